@@ -31,7 +31,7 @@ const LARGE_BYTES: usize = 1 << 20;
 
 /// Starts a thread that gives small memory back two seconds after its last use. Otherwise only later allocations do so,
 /// and an idle process would keep what its start took. If jemalloc has no such thread, nothing changes.
-pub fn give_back_when_idle() {
+pub fn enable_background_purge() {
     // Large memory goes back at once only if its arena is older than that thread: see jemalloc's
     // `arena_create_huge_arena`.
     drop(std::hint::black_box(Vec::<u8>::with_capacity(LARGE_BYTES)));

@@ -59,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 /// Runs a node in this process; calls `listens` as soon as clients can come.
 pub(crate) fn node(config: &Config, listens: impl FnOnce()) -> ExitCode {
-    memring_allocator::give_back_when_idle();
+    memring_allocator::enable_background_purge();
     memring_server::serve_and_notify(config, listens)
 }
 

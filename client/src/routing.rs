@@ -29,7 +29,7 @@ pub(crate) struct Route {
     replicas: ReplicaIndices,
     /// Where the other nodes begin.
     rotation: usize,
-    at: usize,
+    position: usize,
 }
 
 impl Route {
@@ -44,28 +44,28 @@ impl Route {
                 (server.synced_permille < 1000, is_far(server))
             });
         }
-        Self { replicas, rotation, at: 0 }
+        Self { replicas, rotation, position: 0 }
     }
 
     /// The next server that may be asked: homes that are up, then other nodes that are up, then the rest.
     pub(crate) fn next(&mut self, topology: &Topology, is_available: impl Fn(usize) -> bool) -> Option<usize> {
         let (replicas, servers) = (self.replicas.len(), topology.servers());
         loop {
-            let at = self.at;
-            self.at += 1;
-            if let Some(&replica) = self.replicas.get(at) {
+            let position = self.position;
+            self.position += 1;
+            if let Some(&replica) = self.replicas.get(position) {
                 if (servers[replica].is_up() || !topology.is_one_cache()) && is_available(replica) {
                     return Some(replica);
                 }
             } else if !topology.is_one_cache() {
                 return None;
-            } else if at - replicas < servers.len() {
-                let other = (self.rotation + at - replicas) % servers.len();
+            } else if position - replicas < servers.len() {
+                let other = (self.rotation + position - replicas) % servers.len();
                 if !self.replicas.contains(&other) && servers[other].is_up() && is_available(other) {
                     return Some(other);
                 }
-            } else if at - replicas < 2 * servers.len() {
-                let down = (self.rotation + at - replicas) % servers.len();
+            } else if position - replicas < 2 * servers.len() {
+                let down = (self.rotation + position - replicas) % servers.len();
                 if !servers[down].is_up() && is_available(down) {
                     return Some(down);
                 }

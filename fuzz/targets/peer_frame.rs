@@ -37,8 +37,8 @@ fn check_fragments(bytes: &[u8]) {
     loop {
         let before = buffer.len();
         match streams.take(&mut buffer) {
-            Ok(Some(Taken::Begun(id, len))) if id.0 % 2 == 0 && len <= CAPACITY_BYTES => assert!(streams.go_on(id)),
-            Ok(Some(Taken::Begun(id, _))) => streams.decline(id),
+            Ok(Some(Taken::Started(id, len))) if id.0 % 2 == 0 && len <= CAPACITY_BYTES => assert!(streams.go_on(id)),
+            Ok(Some(Taken::Started(id, _))) => streams.decline(id),
             Ok(Some(_)) => {}
             Ok(None) => return,
             Err(error) if error.is_fatal() => return,

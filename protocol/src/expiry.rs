@@ -48,12 +48,12 @@ impl WallOffset {
 pub const RELATIVE_EXPTIME_MAX: i64 = 60 * 60 * 24 * 30;
 
 /// The moment of cluster time that an exptime above 0 names: up to 30 days from now, or a second of the wall clock.
-pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, ahead: WallOffset) -> UnixMillis {
+pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, offset: WallOffset) -> UnixMillis {
     let millis = exptime.saturating_mul(1000);
     if exptime <= RELATIVE_EXPTIME_MAX as u64 {
         UnixMillis(now.0.saturating_add(millis))
     } else {
-        ahead.to_cluster(UnixMillis(millis))
+        offset.to_cluster(UnixMillis(millis))
     }
 }
 
@@ -83,11 +83,11 @@ impl Expiry {
     }
 
     /// memcached's reading of an exptime: 0 never, negative at once, up to 30 days relative, above absolute.
-    pub fn from_exptime(exptime: i64, now: UnixMillis, ahead: WallOffset) -> Self {
+    pub fn from_exptime(exptime: i64, now: UnixMillis, offset: WallOffset) -> Self {
         match exptime {
             0 => Self::NEVER,
             i64::MIN..0 => Self::PAST,
-            1.. => Self::at_millis(exptime_to_cluster_time(exptime as u64, now, ahead).0),
+            1.. => Self::at_millis(exptime_to_cluster_time(exptime as u64, now, offset).0),
         }
     }
 
@@ -109,8 +109,8 @@ impl Expiry {
     }
 
     /// The same moment as the wall clock shows it.
-    pub fn on_wall(self, ahead: WallOffset) -> Self {
-        self.0.map_or(Self::NEVER, |at| Self::at_millis(ahead.to_wall(UnixMillis(at.get())).0))
+    pub fn on_wall(self, offset: WallOffset) -> Self {
+        self.0.map_or(Self::NEVER, |at| Self::at_millis(offset.to_wall(UnixMillis(at.get())).0))
     }
 
     /// Whether a count of seconds tells it as it is.
@@ -162,12 +162,12 @@ mod tests {
     #[test]
     fn a_second_of_the_wall_clock_is_that_of_the_corrected_one() {
         let now = UnixMillis(1_800_000_000_400);
-        for ahead in [WallOffset(-HOUR_MS), WallOffset(0), WallOffset(HOUR_MS)] {
-            let soon = ahead.to_wall(now).seconds() as i64 + 60;
-            let left = Expiry::from_exptime(soon, now, ahead).unix_millis().map(|at| at - now.0);
-            assert_eq!(left, Some(59_600), "{ahead:?}");
-            assert_eq!(Expiry::from_exptime(60, now, ahead).unix_millis(), Some(now.0 + 60_000), "{ahead:?}");
-            assert_eq!(ahead.to_cluster(ahead.to_wall(now)), now);
+        for offset in [WallOffset(-HOUR_MS), WallOffset(0), WallOffset(HOUR_MS)] {
+            let soon = offset.to_wall(now).seconds() as i64 + 60;
+            let left = Expiry::from_exptime(soon, now, offset).unix_millis().map(|at| at - now.0);
+            assert_eq!(left, Some(59_600), "{offset:?}");
+            assert_eq!(Expiry::from_exptime(60, now, offset).unix_millis(), Some(now.0 + 60_000), "{offset:?}");
+            assert_eq!(offset.to_cluster(offset.to_wall(now)), now);
         }
         assert_eq!(WallOffset(-HOUR_MS).to_wall(UnixMillis(5)), UnixMillis(0));
     }

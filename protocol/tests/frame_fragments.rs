@@ -63,7 +63,7 @@ proptest! {
             input.unsplit(std::mem::take(&mut wire));
             while let Some(taken) = streams.decode(&mut input).expect("as sent") {
                 match taken {
-                    DecodedFrame::Begun(id, bytes) => {
+                    DecodedFrame::Started(id, bytes) => {
                         prop_assert!(bytes > UNFRAGMENTED_BYTES_MAX && streams.go_on(id));
                         queue.iter_mut().filter(|(message, _)| message.id() == id).for_each(|(_, go)| *go = true);
                     }
@@ -99,7 +99,7 @@ fn a_fragment_that_is_cut_anywhere_waits_for_its_rest() {
         let (mut streams, mut input) = (FrameDecoder::default(), BytesMut::from(&wire[..cut]));
         assert!(matches!(streams.decode(&mut input), Ok(None)), "{cut}");
         input.extend_from_slice(&wire[cut..]);
-        assert!(matches!(streams.decode(&mut input), Ok(Some(DecodedFrame::Begun(RequestId(7), _)))), "{cut}");
+        assert!(matches!(streams.decode(&mut input), Ok(Some(DecodedFrame::Started(RequestId(7), _)))), "{cut}");
     }
 }
 
@@ -116,7 +116,7 @@ fn a_large_value_is_copied_neither_into_fragments_nor_out_of_what_they_make() {
         assert!(length <= FRAGMENT_FRAME_BYTES_MAX);
         fragment.iter().for_each(|part| wire.put_slice(part));
         match streams.decode(&mut wire).expect("as sent").expect("whole") {
-            DecodedFrame::Begun(id, bytes) => assert!(bytes == message.body_len() && streams.go_on(id)),
+            DecodedFrame::Started(id, bytes) => assert!(bytes == message.body_len() && streams.go_on(id)),
             DecodedFrame::Part(_) => {}
             DecodedFrame::Message(Message::Request(_, Request::Replicate(got))) => {
                 let Some(Entry { body: Body::Item(item), .. }) = got.entry else { panic!("an item was sent") };
@@ -156,7 +156,7 @@ fn a_reply_of_many_values_goes_in_fragments_too() {
     while message_in_pieces.unsent_bytes() > 0 {
         put(&mut message_in_pieces, &mut wire);
         last = streams.decode(&mut wire).expect("as sent");
-        if let Some(DecodedFrame::Begun(id, _)) = last {
+        if let Some(DecodedFrame::Started(id, _)) = last {
             assert!(streams.go_on(id));
         }
     }
@@ -168,16 +168,16 @@ fn nothing_half_received_costs_more_than_was_sent_before_there_is_leave() {
     let mut streams = FrameDecoder::default();
     for id in 0..STREAMS_MAX as u64 {
         let opening = fragment(OF_REQUEST, id, REPLICATE, MESSAGE_BYTES_MAX, 0, 100);
-        assert!(matches!(streams.decode(&mut opening.clone()), Ok(Some(DecodedFrame::Begun(..)))));
+        assert!(matches!(streams.decode(&mut opening.clone()), Ok(Some(DecodedFrame::Started(..)))));
     }
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
     assert!(matches!(streams.decode(&mut one_more), Err(FrameError::Fragment(_))));
     streams.deny(RequestId(0));
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
-    assert!(matches!(streams.decode(&mut one_more), Ok(Some(DecodedFrame::Begun(..)))));
+    assert!(matches!(streams.decode(&mut one_more), Ok(Some(DecodedFrame::Started(..)))));
     // Room for a gigabyte is address space until its bytes come.
-    assert!(streams.go_on(RequestId(1)) && !streams.go_on(RequestId(1)) && streams.is_promised_more());
+    assert!(streams.go_on(RequestId(1)) && !streams.go_on(RequestId(1)) && streams.expects_fragments());
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
 }
 
@@ -207,7 +207,7 @@ fn fragments_that_no_node_sends_end_the_link() {
     for (name, after_opening, mut bytes) in bad {
         let mut streams = FrameDecoder::default();
         if after_opening {
-            assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
+            assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))));
             assert!(streams.go_on(RequestId(7)));
         }
         let error = streams.decode(&mut bytes).expect_err(name);
@@ -215,18 +215,20 @@ fn fragments_that_no_node_sends_end_the_link() {
     }
     // In its place, but nobody has given leave.
     let mut streams = FrameDecoder::default();
-    assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))));
+    assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))));
     assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 100)).is_err());
     // A message that is no such message.
     let mut streams = FrameDecoder::default();
-    assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Begun(..)))) && streams.go_on(RequestId(7)));
+    assert!(
+        matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))) && streams.go_on(RequestId(7))
+    );
     assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 900)).is_err());
 }
 
 #[test]
 fn a_leave_comes_back_and_a_malformed_one_ends_the_link() {
     for (leave, of_reply) in
-        [(Leave::Granted, false), (Leave::Never, false), (Leave::Granted, true), (Leave::Never, true)]
+        [(Leave::Granted, false), (Leave::Denied, false), (Leave::Granted, true), (Leave::Denied, true)]
     {
         let mut bytes = BytesMut::new();
         put_credit(RequestId(5), of_reply, leave, &mut bytes);

@@ -260,7 +260,7 @@ fn replies_have_these_bytes() {
 fn anti_entropy_messages_have_these_bytes() {
     let sender = Slot::new(3).expect("legal");
     let request_for =
-        |what| Request::AntiEntropy(AntiEntropyRequest { epoch: Epoch(9), sender, latest: Stamp(6), what });
+        |what| Request::AntiEntropy(AntiEntropyRequest { epoch: Epoch(9), sender, latest: Stamp(6), query: what });
     let list = List {
         partition: partition(),
         buckets: 1,
@@ -349,7 +349,7 @@ fn fragments_and_leaves_have_these_bytes() {
     }
     for (of_reply, leave, expected) in [
         (false, Leave::Granted, "0100000001870000010203040506070801"),
-        (false, Leave::Never, "0100000001870000010203040506070802"),
+        (false, Leave::Denied, "0100000001870000010203040506070802"),
         (true, Leave::Granted, "0100000001070000010203040506070801"),
     ] {
         let mut bytes = BytesMut::new();
@@ -582,7 +582,7 @@ fn recovery_requests_and_their_answers() {
     }
     let compared = DeltaResult::Compared { shared: vec![1], withheld: vec![(7, version)] };
     let findings = vec![DeltaResult::Refused, DeltaResult::Rebuilt, DeltaResult::Differing(5), compared];
-    let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: true }));
+    let delta = Some(Box::new(Delta { results: findings, acknowledges_single_copies: true }));
     check_reply(
         Reply::Fetch(FetchReply {
             partitions: Vec::new(),

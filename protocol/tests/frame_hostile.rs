@@ -110,7 +110,7 @@ fn check_hostile_streams(bytes: &[u8]) {
     loop {
         let before = buffer.len();
         match streams.decode(&mut buffer) {
-            Ok(Some(DecodedFrame::Begun(id, bytes))) => {
+            Ok(Some(DecodedFrame::Started(id, bytes))) => {
                 assert!(bytes <= MESSAGE_BYTES_MAX);
                 if id.0 % 2 == 0 { assert!(streams.go_on(id)) } else { streams.deny(id) }
             }

@@ -165,7 +165,7 @@ fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
 #[test]
 fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
     let (partition, sender) = (Partition::new(1).expect("legal"), Slot::new(1).expect("legal"));
-    let request_for = |what| AntiEntropyRequest { epoch: Epoch(1), sender, latest: Stamp(1), what };
+    let request_for = |what| AntiEntropyRequest { epoch: Epoch(1), sender, latest: Stamp(1), query: what };
     let list = |entries| List {
         partition,
         buckets: 1,

@@ -23,7 +23,7 @@ use crate::control::ControlLoop;
 use crate::gauges::Connections;
 use crate::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, send_refusal};
 use crate::link::{self, CONTROL_LINK, Caller};
-use crate::reactor::{Remote, Stream};
+use crate::reactor::{RawStream, ThreadWaker};
 use crate::security::Security;
 use crate::security::handshakes::{HandshakeThread, Secured};
 use crate::worker::{Handoff, Phase};
@@ -35,7 +35,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
 
 /// Hands sockets to workers in turn.
-pub(crate) struct Dealer {
+pub(crate) struct Dispatcher {
     workers: Vec<WorkerHandle>,
     next: Cell<usize>,
 }
@@ -43,16 +43,16 @@ pub(crate) struct Dealer {
 /// How a worker gets sockets.
 pub(crate) struct WorkerHandle {
     pub(crate) handoffs: mpsc::Sender<Handoff>,
-    pub(crate) remote: Arc<Remote>,
+    pub(crate) remote: Arc<ThreadWaker>,
 }
 
-impl Dealer {
+impl Dispatcher {
     pub(crate) fn new(workers: Vec<WorkerHandle>) -> Self {
         Self { workers, next: Cell::new(0) }
     }
 
     /// Gives a socket to the next worker; closes it if that one is too far behind.
-    fn deal(&self, handoff: Handoff) {
+    fn dispatch(&self, handoff: Handoff) {
         let index = self.next.get();
         self.next.set((index + 1) % self.workers.len());
         let WorkerHandle { handoffs, remote } = &self.workers[index];
@@ -64,25 +64,25 @@ impl Dealer {
 }
 
 /// What clients come to.
-pub(crate) struct Reception {
-    pub(crate) dealer: Rc<Dealer>,
+pub(crate) struct ClientAcceptor {
+    pub(crate) dispatcher: Rc<Dispatcher>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) clock: Clock,
     pub(crate) conn_limit: usize,
     pub(crate) phase: watch::Receiver<Phase>,
-    pub(crate) guard: Rc<Guard>,
+    pub(crate) tls: Rc<TlsAcceptor>,
     /// The listener needs client certificates, and there is no CA to verify them.
     pub(crate) refuses_all: bool,
 }
 
 /// What shakes hands with those who come.
-pub(crate) struct Guard {
+pub(crate) struct TlsAcceptor {
     pub(crate) security: Arc<Security>,
     /// Absent where nothing is secure.
     pub(crate) handshakes: Option<HandshakeThread>,
 }
 
-impl Guard {
+impl TlsAcceptor {
     pub(crate) fn new(security: &Arc<Security>) -> io::Result<Self> {
         let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
         Ok(Self { security: Arc::clone(security), handshakes })
@@ -95,24 +95,24 @@ impl Guard {
         session: Result<Session, TlsError>,
     ) -> io::Result<Secured> {
         let Some(handshakes) = &self.handshakes else { return Err(io::ErrorKind::Unsupported.into()) };
-        let shaken = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
-        let count = if shaken.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
+        let result = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
+        let count = if result.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
         count.increment();
-        shaken
+        result
     }
 }
 
-impl Reception {
+impl ClientAcceptor {
     /// Accepts clients of one listener for ever; closes them at once when the node is about to end.
     pub(crate) async fn accept_clients(self, listener: Rc<ClientListener>) {
-        let Self { dealer, connections, clock, conn_limit, phase, guard, refuses_all } = self;
+        let Self { dispatcher, connections, clock, conn_limit, phase, tls, refuses_all } = self;
         if refuses_all {
             tracing::warn!(
                 "{} needs client certificates and trusts no CA, so it refuses every client: set -o ssl_ca_cert",
                 listener.endpoint()
             );
         }
-        connections.registry.enter_listener(listener.endpoint(), clock.now().mono);
+        connections.registry.add_listener(listener.endpoint(), clock.now().mono);
         loop {
             let mut client = accept(async || listener.accept().await, "clients", Some(&connections)).await;
             if refuses_all || *phase.borrow() != Phase::Serving {
@@ -126,17 +126,17 @@ impl Reception {
             };
             admission.prefix = listener.prefix().cloned();
             admission.protocol = listener.protocol();
-            let session = guard.security.client_session(listener.tls());
+            let session = tls.security.client_session(listener.tls());
             match (session, client.stream) {
-                (Some(session), Stream::Tcp(stream)) => {
-                    let (dealer, guard) = (Rc::clone(&dealer), Rc::clone(&guard));
+                (Some(session), RawStream::Tcp(stream)) => {
+                    let (dispatcher, tls) = (Rc::clone(&dispatcher), Rc::clone(&tls));
                     tokio::task::spawn_local(async move {
                         let address = stream.peer_addr().ok().map(|from| from.ip());
-                        match guard.handshake(stream, session).await {
+                        match tls.handshake(stream, session).await {
                             Ok((stream, session)) => {
-                                dealer.deal(Handoff::Client(Stream::Tcp(stream), Some(session), admission));
+                                dispatcher.dispatch(Handoff::Client(RawStream::Tcp(stream), Some(session), admission));
                             }
-                            Err(error) if guard.security.warn_of_certificate(address, &error) => {}
+                            Err(error) if tls.security.warn_of_certificate(address, &error) => {}
                             Err(error) if has_hung_up(&error) => {
                                 tracing::debug!("closed {}: {error}", admission.entry().from());
                             }
@@ -147,7 +147,7 @@ impl Reception {
                         }
                     });
                 }
-                (_, stream) => dealer.deal(Handoff::Client(stream, None, admission)),
+                (_, stream) => dispatcher.dispatch(Handoff::Client(stream, None, admission)),
             }
         }
     }
@@ -159,22 +159,27 @@ pub(crate) struct PeerAcceptor {
     /// What nodes of other clusters are told.
     refusal: Bytes,
     addresses: Arc<PeerAddresses>,
-    dealer: Rc<Dealer>,
+    dispatcher: Rc<Dispatcher>,
     control: Rc<ControlLoop>,
-    guard: Rc<Guard>,
+    tls: Rc<TlsAcceptor>,
 }
 
 impl PeerAcceptor {
-    pub(crate) fn new(shared: &Shared, dealer: Rc<Dealer>, control: &Rc<ControlLoop>, guard: Rc<Guard>) -> Self {
+    pub(crate) fn new(
+        shared: &Shared,
+        dispatcher: Rc<Dispatcher>,
+        control: &Rc<ControlLoop>,
+        tls: Rc<TlsAcceptor>,
+    ) -> Self {
         let (settings, addresses) = (shared.settings(), Arc::clone(shared.addresses()));
         let (cluster, refusal) = (settings.cluster.clone(), refusal(settings));
-        Self { cluster, refusal, addresses, dealer, control: Rc::clone(control), guard }
+        Self { cluster, refusal, addresses, dispatcher, control: Rc::clone(control), tls }
     }
 }
 
 /// Accepts peers for ever.
-pub(crate) async fn accept_peers(listener: TcpListener, context: PeerAcceptor) {
-    let context = Rc::new(context);
+pub(crate) async fn accept_peers(listener: TcpListener, acceptor: PeerAcceptor) {
+    let acceptor = Rc::new(acceptor);
     let permits = Arc::new(Semaphore::new(PEER_LINKS_MAX));
     loop {
         let (stream, _from) = accept(async || listener.accept().await, "peers", None).await;
@@ -182,31 +187,31 @@ pub(crate) async fn accept_peers(listener: TcpListener, context: PeerAcceptor) {
             tracing::warn!("closing a new peer connection: {PEER_LINKS_MAX} are open already");
             continue;
         };
-        tokio::task::spawn_local(greet(stream, permit, Rc::clone(&context)));
+        tokio::task::spawn_local(accept_link(stream, permit, Rc::clone(&acceptor)));
     }
 }
 
-async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<PeerAcceptor>) {
+async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: Rc<PeerAcceptor>) {
     let from = stream.peer_addr().ok();
     let first = match first_byte(&stream).await {
         Ok(Some(first)) => first,
         Ok(None) => return,
-        Err(error) => return refuse(&context, from, &error),
+        Err(error) => return refuse(&acceptor, from, &error),
     };
-    let mut stream = match secure(stream, first, &context.guard).await {
+    let mut stream = match secure(stream, first, &acceptor.tls).await {
         Ok(stream) => stream,
-        Err(error) => return refuse(&context, from, &error),
+        Err(error) => return refuse(&acceptor, from, &error),
     };
-    let greeting = match &mut stream {
-        PeerStream::Plain(stream) => handshake(stream, &context.cluster).await,
-        PeerStream::Secure(stream) => handshake(stream, &context.cluster).await,
+    let result = match &mut stream {
+        PeerStream::Plain(stream) => handshake(stream, &acceptor.cluster).await,
+        PeerStream::Tls(stream) => handshake(stream, &acceptor.cluster).await,
     };
-    let (preamble, input) = match greeting {
-        Ok(greeting) => greeting,
+    let (preamble, input) = match result {
+        Ok(result) => result,
         Err(error) => {
             tracing::warn!(?from, %error, "refused a peer connection");
             if let PeerStream::Plain(stream) = &mut stream {
-                send_refusal(stream, &error, &context.refusal).await;
+                send_refusal(stream, &error, &acceptor.refusal).await;
             }
             return;
         }
@@ -214,55 +219,55 @@ async fn greet(stream: TcpStream, permit: OwnedSemaphorePermit, context: Rc<Peer
     let Preamble { features, sender, address, ring, .. } = preamble;
     let (stream, session) = match stream {
         PeerStream::Plain(stream) => (stream, None),
-        PeerStream::Secure(stream) => {
+        PeerStream::Tls(stream) => {
             let (stream, session) = stream.into_parts();
             (stream, Some(session))
         }
     };
-    if let Err(error) = context.guard.security.check_peer(session.as_ref(), &sender) {
-        return refuse(&context, from, &format_args!("it says that it is {sender}, but {error}"));
+    if let Err(error) = acceptor.tls.security.check_peer(session.as_ref(), &sender) {
+        return refuse(&acceptor, from, &format_args!("it says that it is {sender}, but {error}"));
     }
-    if context.addresses.admits_ring(&sender, address, ring) == Admission::Refused {
+    if acceptor.addresses.admits_ring(&sender, address, ring) == Admission::Refused {
         tracing::debug!(%sender, ?address, "refused a peer connection from another ring");
         return;
     }
-    if let Some(address) = address.filter(|_| !context.addresses.admits(&sender, address)) {
+    if let Some(address) = address.filter(|_| !acceptor.addresses.admits(&sender, address)) {
         tracing::debug!(%sender, %address, "refused a peer connection: another process has the same node name");
-        context.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));
+        acceptor.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));
         return;
     }
-    let caller = Caller { features, pass: context.addresses.pass(sender, address).in_ring(ring), session };
+    let caller = Caller { features, pass: acceptor.addresses.pass(sender, address).in_ring(ring), session };
     match stream.into_std() {
-        Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&context.control, stream, caller, input, permit),
-        Ok(stream) => context.dealer.deal(Handoff::Peer(stream, caller, input, permit)),
+        Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&acceptor.control, stream, caller, input, permit),
+        Ok(stream) => acceptor.dispatcher.dispatch(Handoff::Peer(stream, caller, input, permit)),
         Err(error) => tracing::warn!(%error, "cannot use the socket of a peer connection"),
     }
 }
 
-fn refuse(context: &PeerAcceptor, from: Option<SocketAddr>, why: &dyn std::fmt::Display) {
+fn refuse(acceptor: &PeerAcceptor, from: Option<SocketAddr>, why: &dyn std::fmt::Display) {
     if let Some(from) = from {
-        context.guard.security.refuse_peer(from, why);
+        acceptor.tls.security.refuse_peer(from, why);
     }
 }
 
 /// What another node has dialled.
 enum PeerStream {
     Plain(TcpStream),
-    Secure(SecureStream<TcpStream>),
+    Tls(SecureStream<TcpStream>),
 }
 
 /// Shakes hands if this node's links are secure. While plain ones are allowed, the first byte tells which one it is.
-async fn secure(stream: TcpStream, first: u8, guard: &Guard) -> io::Result<PeerStream> {
-    let Some(session) = guard.security.peer_session() else { return Ok(PeerStream::Plain(stream)) };
-    if guard.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
+async fn secure(stream: TcpStream, first: u8, tls: &TlsAcceptor) -> io::Result<PeerStream> {
+    let Some(session) = tls.security.peer_session() else { return Ok(PeerStream::Plain(stream)) };
+    if tls.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
         return Ok(PeerStream::Plain(stream));
     }
-    let (stream, session) = guard.handshake(stream.into_std()?, session).await?;
-    Ok(PeerStream::Secure(SecureStream::new(TcpStream::from_std(stream)?, session)))
+    let (stream, session) = tls.handshake(stream.into_std()?, session).await?;
+    Ok(PeerStream::Tls(SecureStream::new(TcpStream::from_std(stream)?, session)))
 }
 
 /// The next connection, however long the system has no means for one; `gauge` is told of that.
-async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, whom: &str, gauge: Option<&Connections>) -> T {
+async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, callers: &str, gauge: Option<&Connections>) -> T {
     let mut paused = false;
     loop {
         match next().await {
@@ -272,10 +277,10 @@ async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, whom: &str, gauge: Opt
                 }
                 return accepted;
             }
-            Err(error) if is_about_one_connection(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 if !paused {
-                    tracing::warn!(%error, "cannot accept connections from {whom}; retrying");
+                    tracing::warn!(%error, "cannot accept connections from {callers}; retrying");
                     paused = true;
                     if let Some(gauge) = gauge {
                         gauge.pause();
@@ -291,7 +296,7 @@ async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, whom: &str, gauge: Opt
 }
 
 /// The other side gave up before it was accepted: accept(2) says to go on.
-fn is_about_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted

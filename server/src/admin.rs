@@ -38,15 +38,15 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::acceptor::Guard;
-use crate::admin_door::{AdminListener, Visitor};
+use crate::acceptor::TlsAcceptor;
+use crate::admin_door::{AdminClient, AdminListener};
 use crate::attending::Progress;
 use crate::clock::Clock;
 use crate::context::ServerContext;
 use crate::control::ControlHandle;
 use crate::health;
 use crate::inspect::HISTORY_INTERVAL;
-use crate::joining::Findings;
+use crate::joining::JoinProblems;
 use crate::metrics::Metrics;
 use crate::profile::Profiler;
 use crate::security::Security;
@@ -62,7 +62,7 @@ const REPORT_BYTES_MAX: usize = 4096;
 /// What the answers are made from.
 pub(crate) struct Admin {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) findings: Arc<Findings>,
+    pub(crate) join_problems: Arc<JoinProblems>,
     pub(crate) clock: Clock,
     /// When each event loop last turned, in microseconds of the monotonic clock.
     pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
@@ -79,7 +79,7 @@ pub(crate) struct Admin {
 impl Admin {
     /// Whether a visitor may see keys and log lines: whoever may change things. Where clients log in and there is neither token nor
     /// CA, nobody may.
-    fn may_see_keys(&self, visitor: Visitor, headers: &HeaderMap) -> bool {
+    fn may_see_keys(&self, visitor: AdminClient, headers: &HeaderMap) -> bool {
         let context = &self.metrics.context;
         let is_open = !context.security.has_admin_auth() && context.auth.is_none();
         is_open || visitor.has_certificate || has_token(&context.security, headers)
@@ -103,7 +103,7 @@ impl Admin {
 }
 
 /// Serves for ever.
-pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>) {
+pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<TlsAcceptor>) {
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);
     tokio::task::spawn_local(async move { history.record_history().await });
@@ -137,7 +137,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
         .with_state(admin)
         .layer(middleware::from_fn_with_state(security, authorize));
     let admin_listener = AdminListener::open(listener, guard);
-    if let Err(error) = axum::serve(admin_listener, routes.into_make_service_with_connect_info::<Visitor>()).await {
+    if let Err(error) = axum::serve(admin_listener, routes.into_make_service_with_connect_info::<AdminClient>()).await {
         tracing::error!(%error, "the admin port has stopped");
     }
 }
@@ -145,11 +145,11 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<Guard>)
 /// Whether a visitor may ask this. What changes something takes a token or a certificate, once there are any.
 async fn authorize(
     State(security): State<Arc<Security>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     request: Request,
     next: Next,
 ) -> Response {
-    if visitor.wants_tls && !OPEN_PATHS.contains(&request.uri().path()) {
+    if visitor.lacks_tls && !OPEN_PATHS.contains(&request.uri().path()) {
         return tls_required();
     }
     let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
@@ -183,12 +183,12 @@ const BEARER: &[u8] = b"bearer ";
 /// The page for a browser. Load balancers ask for `/` by default, so all others get the status of `/readyz`.
 async fn index(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     headers: HeaderMap,
 ) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok());
     let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
-    match (visitor.wants_tls, is_browser) {
+    match (visitor.lacks_tls, is_browser) {
         (true, true) => tls_required(),
         (true, false) => readyz(State(admin)).await,
         (false, true) => page::index().await,
@@ -216,7 +216,7 @@ async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
 }
 
 async fn startupz(State(admin): State<Arc<Admin>>) -> Response {
-    let waiting = admin.findings.waiting(&admin.shared);
+    let waiting = admin.join_problems.waiting(&admin.shared);
     let has_ring = admin.shared.waiting().is_none_or(|waiting| waiting.knows_ring);
     let started = || health::started(admin.clock.mono(), admin.shared.is_settled(), has_ring, waiting);
     probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| started()))
@@ -228,7 +228,7 @@ async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Respons
 
 async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
     let restoring = health::has_items(admin.restore_progress.percent()).err();
-    let waiting = restoring.or_else(|| admin.findings.waiting(&admin.shared));
+    let waiting = restoring.or_else(|| admin.join_problems.waiting(&admin.shared));
     Json(ClusterView { waiting, ..cluster_view(&admin.shared) }).into_response()
 }
 
@@ -242,9 +242,9 @@ struct StatusJson {
 }
 
 /// What clients are told by `config get status`: the same, with what the engine adds.
-pub(crate) fn status_text(findings: Arc<Findings>, context: Arc<ServerContext>) -> StatusFormatter {
+pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerContext>) -> StatusFormatter {
     Arc::new(move |shared, status| {
-        let cluster = ClusterView { waiting: findings.waiting(shared), ..status.cluster };
+        let cluster = ClusterView { waiting: join_problems.waiting(shared), ..status.cluster };
         context.resources.publish_stats(shared);
         let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
         serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()

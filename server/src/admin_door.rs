@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Sleep;
 
-use crate::acceptor::{Guard, has_hung_up};
+use crate::acceptor::{TlsAcceptor, has_hung_up};
 
 /// HTTP connections at once: probes and scrapers need a few, and the next one waits.
 const CONNECTIONS_MAX: usize = 128;
@@ -31,35 +31,35 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What somebody is told who speaks plain HTTP where only TLS is spoken.
-const SPEAK_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks HTTPS.\n";
+const TLS_REQUIRED: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks HTTPS.\n";
 
 /// What is known of a connection.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Visitor {
+pub(crate) struct AdminClient {
     /// It speaks without TLS, and the port has it.
-    pub(crate) wants_tls: bool,
+    pub(crate) lacks_tls: bool,
     /// It has shown a certificate of our CA.
     pub(crate) has_certificate: bool,
     /// Answers that take long and that it has been promised: until it has them, it need not say anything.
-    promised: Arc<AtomicU32>,
+    slow_responses: Arc<AtomicU32>,
 }
 
-impl Visitor {
+impl AdminClient {
     /// Makes an answer that takes long.
     pub(crate) async fn wait_for<T>(&self, response: impl Future<Output = T>) -> T {
-        self.promised.fetch_add(1, Ordering::Relaxed);
+        self.slow_responses.fetch_add(1, Ordering::Relaxed);
         let result = response.await;
-        let promised = Arc::clone(&self.promised);
+        let slow_responses = Arc::clone(&self.slow_responses);
         // So long it may take to arrive.
         tokio::spawn(async move {
             tokio::time::sleep(IDLE_MAX).await;
-            promised.fetch_sub(1, Ordering::Relaxed);
+            slow_responses.fetch_sub(1, Ordering::Relaxed);
         });
         result
     }
 }
 
-impl Connected<IncomingStream<'_, AdminListener>> for Visitor {
+impl Connected<IncomingStream<'_, AdminListener>> for AdminClient {
     fn connect_info(stream: IncomingStream<'_, AdminListener>) -> Self {
         stream.remote_addr().clone()
     }
@@ -67,19 +67,23 @@ impl Connected<IncomingStream<'_, AdminListener>> for Visitor {
 
 /// See the top of the file.
 pub(crate) struct AdminListener {
-    visitors: mpsc::Receiver<(IdleTimeoutStream, Visitor)>,
+    clients: mpsc::Receiver<(IdleTimeoutStream, AdminClient)>,
 }
 
 impl AdminListener {
     /// Takes who comes from now on.
-    pub(crate) fn open(listener: TcpListener, guard: Rc<Guard>) -> Self {
-        let (inside, visitors) = mpsc::channel(CONNECTIONS_MAX);
-        tokio::task::spawn_local(let_in(listener, guard, inside));
-        Self { visitors }
+    pub(crate) fn open(listener: TcpListener, tls: Rc<TlsAcceptor>) -> Self {
+        let (sender, clients) = mpsc::channel(CONNECTIONS_MAX);
+        tokio::task::spawn_local(accept_loop(listener, tls, sender));
+        Self { clients }
     }
 }
 
-async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(IdleTimeoutStream, Visitor)>) {
+async fn accept_loop(
+    listener: TcpListener,
+    tls: Rc<TlsAcceptor>,
+    sender: mpsc::Sender<(IdleTimeoutStream, AdminClient)>,
+) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // Nobody closes the semaphore.
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
@@ -88,14 +92,14 @@ async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(I
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let (guard, inside) = (Rc::clone(&guard), inside.clone());
+        let (tls, sender) = (Rc::clone(&tls), sender.clone());
         tokio::task::spawn_local(async move {
-            match tokio::time::timeout(IDLE_MAX, greet(stream, &guard)).await {
-                Ok(Ok((stream, visitor))) => {
+            match tokio::time::timeout(IDLE_MAX, negotiate_tls(stream, &tls)).await {
+                Ok(Ok((stream, client))) => {
                     // The server goes on as long as the process.
-                    let _ = inside.send((IdleTimeoutStream::new(stream, &visitor, permit), visitor)).await;
+                    let _ = sender.send((IdleTimeoutStream::new(stream, &client, permit), client)).await;
                 }
-                Ok(Err(error)) if guard.security.warn_of_certificate(Some(from.ip()), &error) => {}
+                Ok(Err(error)) if tls.security.warn_of_certificate(Some(from.ip()), &error) => {}
                 Ok(Err(error)) if has_hung_up(&error) => {}
                 Ok(Err(error)) => tracing::info!("closed a connection from {from} to the admin port: {error}"),
                 Err(_elapsed) => {}
@@ -104,59 +108,59 @@ async fn let_in(listener: TcpListener, guard: Rc<Guard>, inside: mpsc::Sender<(I
     }
 }
 
-async fn greet(mut stream: TcpStream, guard: &Guard) -> io::Result<(HttpStream, Visitor)> {
-    let plain = Visitor::default();
-    let Some(session) = guard.security.admin_session() else { return Ok((HttpStream::Plain(stream), plain)) };
+async fn negotiate_tls(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<(HttpStream, AdminClient)> {
+    let plain = AdminClient::default();
+    let Some(session) = tls.security.admin_session() else { return Ok((HttpStream::Plain(stream), plain)) };
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if first[0] != TLS_HANDSHAKE {
-        if guard.security.options().open_probes {
-            return Ok((HttpStream::Plain(stream), Visitor { wants_tls: true, ..plain }));
+        if tls.security.options().open_probes {
+            return Ok((HttpStream::Plain(stream), AdminClient { lacks_tls: true, ..plain }));
         }
         // It has most likely gone if it takes nothing.
-        let _ = stream.write_all(SPEAK_TLS).await;
+        let _ = stream.write_all(TLS_REQUIRED).await;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS"));
     }
-    let (stream, session) = guard.handshake(stream.into_std()?, session).await?;
-    let visitor = Visitor { has_certificate: session.peer_certificate().is_some(), ..plain };
-    Ok((HttpStream::Secure(Box::new(SecureStream::new(TcpStream::from_std(stream)?, session))), visitor))
+    let (stream, session) = tls.handshake(stream.into_std()?, session).await?;
+    let client = AdminClient { has_certificate: session.peer_certificate().is_some(), ..plain };
+    Ok((HttpStream::Tls(Box::new(SecureStream::new(TcpStream::from_std(stream)?, session))), client))
 }
 
 impl Listener for AdminListener {
     type Io = IdleTimeoutStream;
-    type Addr = Visitor;
+    type Addr = AdminClient;
 
-    async fn accept(&mut self) -> (IdleTimeoutStream, Visitor) {
-        match self.visitors.recv().await {
-            Some(visitor) => visitor,
+    async fn accept(&mut self) -> (IdleTimeoutStream, AdminClient) {
+        match self.clients.recv().await {
+            Some(client) => client,
             None => std::future::pending().await,
         }
     }
 
-    fn local_addr(&self) -> io::Result<Visitor> {
+    fn local_addr(&self) -> io::Result<AdminClient> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
 enum HttpStream {
     Plain(TcpStream),
-    Secure(Box<SecureStream<TcpStream>>),
+    Tls(Box<SecureStream<TcpStream>>),
 }
 
 /// A stream whose reads fail after [`IDLE_MAX`] without a byte, unless the other side has been promised an answer.
 pub(crate) struct IdleTimeoutStream {
     stream: HttpStream,
     idle_timer: Pin<Box<Sleep>>,
-    promised: Arc<AtomicU32>,
+    slow_responses: Arc<AtomicU32>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl IdleTimeoutStream {
-    fn new(stream: HttpStream, visitor: &Visitor, permit: OwnedSemaphorePermit) -> Self {
-        let promised = Arc::clone(&visitor.promised);
-        Self { stream, idle_timer: Box::pin(tokio::time::sleep(IDLE_MAX)), promised, _permit: permit }
+    fn new(stream: HttpStream, client: &AdminClient, permit: OwnedSemaphorePermit) -> Self {
+        let slow_responses = Arc::clone(&client.slow_responses);
+        Self { stream, idle_timer: Box::pin(tokio::time::sleep(IDLE_MAX)), slow_responses, _permit: permit }
     }
 }
 
@@ -164,14 +168,14 @@ impl AsyncRead for IdleTimeoutStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let read = match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            HttpStream::Secure(stream) => Pin::new(stream).poll_read(cx, buffer),
+            HttpStream::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
         };
         if let Poll::Ready(outcome) = read {
             self.idle_timer = Box::pin(tokio::time::sleep(IDLE_MAX));
             return Poll::Ready(outcome);
         }
         while self.idle_timer.as_mut().poll(cx).is_ready() {
-            if self.promised.load(Ordering::Relaxed) == 0 {
+            if self.slow_responses.load(Ordering::Relaxed) == 0 {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
             self.idle_timer = Box::pin(tokio::time::sleep(IDLE_MAX));
@@ -184,21 +188,21 @@ impl AsyncWrite for IdleTimeoutStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-            HttpStream::Secure(stream) => Pin::new(stream).poll_write(cx, bytes),
+            HttpStream::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            HttpStream::Secure(stream) => Pin::new(stream).poll_flush(cx),
+            HttpStream::Tls(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.stream {
             HttpStream::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            HttpStream::Secure(stream) => Pin::new(stream).poll_shutdown(cx),
+            HttpStream::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::signals::Signals;
 use crate::threads;
 
 /// How often the event loops are said to turn while they have nothing to do.
-const BEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT: Duration = Duration::from_millis(500);
 
 /// How often a long read or write says how far it is, in beats.
 const LOG_EVERY: u32 = 10;
@@ -39,26 +39,26 @@ impl Progress {
 }
 
 /// One writing or reading, as its threads and the one that waits for them see it.
-pub(crate) struct Attempt {
+pub(crate) struct FileJob {
     pub(crate) clock: Clock,
     started: Mono,
-    called_off: AtomicBool,
+    cancelled: AtomicBool,
     done: AtomicU64,
     total: AtomicU64,
 }
 
-impl Attempt {
+impl FileJob {
     fn new(clock: Clock) -> Self {
         let (done, total) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { clock, started: clock.mono(), called_off: AtomicBool::new(false), done, total }
+        Self { clock, started: clock.mono(), cancelled: AtomicBool::new(false), done, total }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
         self.clock.mono().since(self.started)
     }
 
-    pub(crate) fn is_called_off(&self) -> bool {
-        self.called_off.load(Ordering::Relaxed)
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Relaxed)
     }
 
     /// Notes how far it is.
@@ -83,13 +83,13 @@ pub(crate) struct Waiting<'a> {
 
 impl Waiting<'_> {
     /// Waits for items to be saved.
-    pub(crate) async fn save(&mut self, work: impl FnOnce(&Attempt) + Send + 'static) {
-        let report = |percent, is_time: bool| {
-            if is_time {
+    pub(crate) async fn save(&mut self, work: impl FnOnce(&FileJob) + Send + 'static) {
+        let report = |percent, should_log: bool| {
+            if should_log {
                 tracing::info!("saving items: {percent} %")
             }
         };
-        if let Err(error) = self.attend(work, report).await {
+        if let Err(error) = self.run(work, report).await {
             tracing::error!("cannot save items: {error}");
         }
     }
@@ -98,41 +98,41 @@ impl Waiting<'_> {
     pub(crate) async fn restore(
         &mut self,
         progress: &Progress,
-        work: impl FnOnce(&Attempt) + Send + 'static,
+        work: impl FnOnce(&FileJob) + Send + 'static,
     ) -> io::Result<bool> {
-        let report = |percent, is_time: bool| {
+        let report = |percent, should_log: bool| {
             progress.0.store(percent, Ordering::Relaxed);
-            if is_time {
+            if should_log {
                 tracing::info!("restoring items: {percent} %");
             }
         };
         report(0, false);
-        let outcome = self.attend(work, report).await;
+        let outcome = self.run(work, report).await;
         progress.0.store(Progress::NONE, Ordering::Relaxed);
         outcome
     }
 
     /// Has a thread work, and waits for it. It is called off at a reason to stop; false if it was.
-    async fn attend(
+    async fn run(
         &mut self,
-        work: impl FnOnce(&Attempt) + Send + 'static,
+        work: impl FnOnce(&FileJob) + Send + 'static,
         report: impl Fn(u8, bool),
     ) -> io::Result<bool> {
-        let attempt = Arc::new(Attempt::new(self.clock));
+        let job = Arc::new(FileJob::new(self.clock));
         let (working, mut ended) = mpsc::channel::<()>(1);
-        let theirs = Arc::clone(&attempt);
+        let shared = Arc::clone(&job);
         threads::spawn("items".to_owned(), move || {
-            work(&theirs);
+            work(&shared);
             drop(working);
         })?;
-        let (mut beats, mut beat) = (0, tokio::time::interval(BEAT));
+        let (mut beats, mut beat) = (0, tokio::time::interval(HEARTBEAT));
         loop {
             tokio::select! {
-                _ = ended.recv() => return Ok(!attempt.is_called_off()),
+                _ = ended.recv() => return Ok(!job.is_cancelled()),
                 stop = self.signals.next() => {
                     tracing::info!("{stop}");
                     // Whoever asks twice does not wait for a disk that hangs.
-                    if attempt.called_off.swap(true, Ordering::Relaxed) {
+                    if job.cancelled.swap(true, Ordering::Relaxed) {
                         return Ok(false);
                     }
                 }
@@ -140,7 +140,7 @@ impl Waiting<'_> {
                     let now = self.clock.mono().0;
                     self.heartbeats.iter().for_each(|heartbeat| heartbeat.store(now, Ordering::Relaxed));
                     beats += 1;
-                    report(attempt.percent(), beats % LOG_EVERY == 0);
+                    report(job.percent(), beats % LOG_EVERY == 0);
                 }
             }
         }

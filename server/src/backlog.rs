@@ -13,10 +13,10 @@ use std::time::Duration;
 const LIMIT_BYTES_MIN: usize = 64 << 20;
 
 /// … and this part of the memory limit.
-const MEMORY_PART: usize = 8;
+const MEMORY_DIVISOR: usize = 8;
 
 /// What one connection may owe its client before it stops taking requests, while too much waits for clients.
-const CROWDED_BYTES_MAX: usize = 64 * 1024;
+const OVERLOAD_BYTES_MAX: usize = 64 * 1024;
 
 /// How long a client may take nothing of what waits for it, while too much waits for clients.
 pub(crate) const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Nothing waits, in a process that may use so much memory for items.
     pub(crate) fn new(memory_limit_bytes: usize) -> Arc<Self> {
-        let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_PART);
+        let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_DIVISOR);
         Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
     }
 
@@ -41,8 +41,8 @@ impl Backlog {
     }
 
     /// What one connection may owe its client now, if `usually` is what it may owe otherwise.
-    pub(crate) fn allowance(&self, usually: usize) -> usize {
-        if self.is_over() { usually.min(CROWDED_BYTES_MAX) } else { usually }
+    pub(crate) fn connection_limit(&self, normal: usize) -> usize {
+        if self.is_over() { normal.min(OVERLOAD_BYTES_MAX) } else { normal }
     }
 
     /// How much may.
@@ -65,7 +65,7 @@ pub(crate) struct BacklogShare {
 
 impl BacklogShare {
     /// A connection that owes nothing.
-    pub(crate) fn none(backlog: &Arc<Backlog>) -> Self {
+    pub(crate) fn new(backlog: &Arc<Backlog>) -> Self {
         Self { backlog: Arc::clone(backlog), bytes: 0 }
     }
 
@@ -75,7 +75,7 @@ impl BacklogShare {
     }
 
     /// It owes so much now.
-    pub(crate) fn is_now(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         if bytes > self.bytes {
             self.backlog.bytes.fetch_add(bytes - self.bytes, Ordering::Relaxed);
         } else if bytes < self.bytes {
@@ -87,7 +87,7 @@ impl BacklogShare {
 
 impl Drop for BacklogShare {
     fn drop(&mut self) {
-        self.is_now(0);
+        self.set(0);
     }
 }
 
@@ -98,14 +98,14 @@ mod tests {
     #[test]
     fn what_connections_owe_is_summed_and_given_back() {
         let backlog = Backlog::new(0);
-        let (mut one, mut other) = (BacklogShare::none(&backlog), BacklogShare::none(&backlog));
-        one.is_now(LIMIT_BYTES_MIN);
-        assert_eq!((backlog.is_over(), backlog.allowance(1 << 20)), (false, 1 << 20));
-        other.is_now(5);
-        assert_eq!((backlog.is_over(), backlog.allowance(1 << 20)), (true, CROWDED_BYTES_MAX));
-        other.is_now(0);
+        let (mut one, mut other) = (BacklogShare::new(&backlog), BacklogShare::new(&backlog));
+        one.set(LIMIT_BYTES_MIN);
+        assert_eq!((backlog.is_over(), backlog.connection_limit(1 << 20)), (false, 1 << 20));
+        other.set(5);
+        assert_eq!((backlog.is_over(), backlog.connection_limit(1 << 20)), (true, OVERLOAD_BYTES_MAX));
+        other.set(0);
         assert!(!backlog.is_over());
-        other.is_now(7);
+        other.set(7);
         drop(one);
         assert_eq!(backlog.bytes(), 7);
         drop(other);
@@ -115,10 +115,10 @@ mod tests {
     #[test]
     fn a_node_with_more_memory_may_owe_more() {
         let backlog = Backlog::new(8 << 30);
-        let mut owed = BacklogShare::none(&backlog);
-        owed.is_now(1 << 30);
+        let mut owed = BacklogShare::new(&backlog);
+        owed.set(1 << 30);
         assert!(!backlog.is_over());
-        owed.is_now((1 << 30) + 1);
+        owed.set((1 << 30) + 1);
         assert!(backlog.is_over());
     }
 }

@@ -10,19 +10,19 @@ use memring_engine::now::Mono;
 
 /// A single thing may cost more than the whole budget, and is paid off later: for so many budgets at most, so that one
 /// large value does not lock its client out for long.
-const DEBT_BUDGETS_MAX: u64 = 10;
+const DEBT_PERIODS_MAX: u64 = 10;
 
 /// So much may be spent over so long: at any rate, as long as the budget lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct Rate {
     count: u64,
     over_ns: u64,
 }
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(crate) struct Budget {
-    allowance: Allowance,
+pub(crate) struct RateLimiter {
+    rate: Rate,
     /// In nanoseconds of the monotonic clock.
     spent_until: AtomicU64,
 }
@@ -31,12 +31,12 @@ pub(crate) struct Budget {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Priority {
     /// Gets something while anything is left.
-    First,
+    High,
     /// Gets something while more than half is left.
-    Second,
+    Low,
 }
 
-impl Allowance {
+impl Rate {
     /// So many in so much time; at least one.
     pub(crate) fn new(count: u64, over: Duration) -> Self {
         Self { count: count.max(1), over_ns: u64::try_from(over.as_nanos()).unwrap_or(u64::MAX) }
@@ -49,26 +49,26 @@ impl Allowance {
     }
 }
 
-impl Budget {
+impl RateLimiter {
     /// A full one.
-    pub(crate) fn new(allowance: Allowance) -> Self {
-        Self { allowance, spent_until: AtomicU64::new(0) }
+    pub(crate) fn new(rate: Rate) -> Self {
+        Self { rate, spent_until: AtomicU64::new(0) }
     }
 
     /// Whether there is something left for this claim.
-    pub(crate) fn has_some_for(&self, now: Mono, priority: Priority) -> bool {
+    pub(crate) fn allows(&self, now: Mono, priority: Priority) -> bool {
         let spent = self.spent_until.load(Ordering::Relaxed).saturating_sub(nanoseconds(now));
-        let budget = self.allowance.over_ns;
+        let budget = self.rate.over_ns;
         match priority {
-            Priority::First => spent < budget,
-            Priority::Second => spent < budget / 2,
+            Priority::High => spent < budget,
+            Priority::Low => spent < budget / 2,
         }
     }
 
     /// Takes so many out, whether they are there or not.
     pub(crate) fn spend(&self, now: Mono, count: u64) {
-        let (now, cost) = (nanoseconds(now), self.allowance.time_for(count));
-        let latest = now.saturating_add(self.allowance.over_ns.saturating_mul(DEBT_BUDGETS_MAX));
+        let (now, cost) = (nanoseconds(now), self.rate.time_for(count));
+        let latest = now.saturating_add(self.rate.over_ns.saturating_mul(DEBT_PERIODS_MAX));
         let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(latest.max(until)));
         let _ = self.spent_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
@@ -94,10 +94,10 @@ mod tests {
     }
 
     /// Tries as many as there may be, one every `every_ms`, for so many seconds; how many got through.
-    fn served(budget: &Budget, priority: Priority, every_ms: u64, seconds: u64) -> usize {
+    fn served(budget: &RateLimiter, priority: Priority, every_ms: u64, seconds: u64) -> usize {
         let times = (0..seconds * 1000).step_by(every_ms as usize).map(at);
         let tries = times.filter(|&now| {
-            let served = budget.has_some_for(now, priority);
+            let served = budget.allows(now, priority);
             if served {
                 budget.spend(now, 1);
             }
@@ -109,27 +109,27 @@ mod tests {
     #[test]
     fn a_budget_lasts_for_its_rate_and_one_burst() {
         for rate in [1, 3, 10, 100] {
-            let budget = Budget::new(Allowance::new(rate, SECOND));
-            let first = served(&budget, Priority::First, 1, 10) as u64;
+            let budget = RateLimiter::new(Rate::new(rate, SECOND));
+            let first = served(&budget, Priority::High, 1, 10) as u64;
             assert!((rate * 11 - 1..=rate * 11 + 1).contains(&first), "{rate} a second: {first} in 10 s");
         }
         // Whoever asks for less is never refused.
-        let budget = Budget::new(Allowance::new(100, SECOND));
-        assert_eq!(served(&budget, Priority::Second, 11, 10), 10_000_usize.div_ceil(11));
+        let budget = RateLimiter::new(Rate::new(100, SECOND));
+        assert_eq!(served(&budget, Priority::Low, 11, 10), 10_000_usize.div_ceil(11));
     }
 
     #[test]
     fn the_second_claim_gives_way_to_the_first() {
-        let budget = Budget::new(Allowance::new(100, SECOND));
+        let budget = RateLimiter::new(Rate::new(100, SECOND));
         let (mut first, mut second) = (0, 0);
         // Both together want twice what there is; the first alone wants 80 of 100.
         for ms in 0..20_000 {
             if ms % 25 < 2 {
-                assert!(budget.has_some_for(at(ms), Priority::First), "at {ms} ms");
+                assert!(budget.allows(at(ms), Priority::High), "at {ms} ms");
                 budget.spend(at(ms), 1);
                 first += 1;
             }
-            if ms % 8 == 0 && budget.has_some_for(at(ms), Priority::Second) {
+            if ms % 8 == 0 && budget.allows(at(ms), Priority::Low) {
                 budget.spend(at(ms), 1);
                 second += 1;
             }
@@ -140,17 +140,15 @@ mod tests {
 
     #[test]
     fn what_costs_more_than_there_is_is_paid_off() {
-        let budget = Budget::new(Allowance::new(1000, SECOND));
+        let budget = RateLimiter::new(Rate::new(1000, SECOND));
         assert!(budget.is_full(at(5)));
         budget.spend(at(5), 4000);
-        assert!(!budget.has_some_for(at(3005), Priority::First) && budget.has_some_for(at(3006), Priority::First));
+        assert!(!budget.allows(at(3005), Priority::High) && budget.allows(at(3006), Priority::High));
         assert!(!budget.is_full(at(4004)) && budget.is_full(at(4005)));
         // But not for ever.
         for _ in 0..2 {
             budget.spend(at(5000), u64::MAX);
-            assert!(
-                !budget.has_some_for(at(14_000), Priority::First) && budget.has_some_for(at(14_001), Priority::First)
-            );
+            assert!(!budget.allows(at(14_000), Priority::High) && budget.allows(at(14_001), Priority::High));
         }
     }
 
@@ -158,11 +156,11 @@ mod tests {
     fn no_number_is_too_large() {
         for count in [0, 1, u64::MAX] {
             for over in [Duration::ZERO, SECOND, Duration::MAX] {
-                let budget = Budget::new(Allowance::new(count, over));
+                let budget = RateLimiter::new(Rate::new(count, over));
                 for now in [Mono(0), Mono(u64::MAX)] {
                     budget.spend(now, u64::MAX);
                     budget.spend(now, 0);
-                    budget.has_some_for(now, Priority::First);
+                    budget.allows(now, Priority::High);
                 }
             }
         }

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 /// SplitMix64 (Steele, Lea and Flood, 2014).
-pub(crate) struct Chance(Cell<u64>);
+pub(crate) struct Rng(Cell<u64>);
 
-impl Chance {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(Cell::new(seed))
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::config::ListenTls;
-use crate::reactor::Stream;
+use crate::reactor::RawStream;
 
 /// One end of a connection, or where a listener listens; shown as memcached shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,8 +64,8 @@ pub(crate) enum ClientListener {
 }
 
 /// A client that has come, with both its ends.
-pub(crate) struct Arrival {
-    pub(crate) stream: Stream,
+pub(crate) struct AcceptedClient {
+    pub(crate) stream: RawStream,
     pub(crate) from: Endpoint,
     pub(crate) to: Endpoint,
 }
@@ -101,20 +101,20 @@ impl ClientListener {
     }
 
     /// The next client.
-    pub(crate) async fn accept(&self) -> io::Result<Arrival> {
+    pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
         match self {
             Self::Tcp { listener, address, .. } => {
                 let (stream, from) = listener.accept().await?;
                 // Which of the host's addresses it came to, where all of them are listened on.
                 let to = stream.local_addr().unwrap_or(*address);
-                let stream = Stream::Tcp(stream.into_std()?);
-                Ok(Arrival { stream, from: Endpoint::of(from), to: Endpoint::of(to) })
+                let stream = RawStream::Tcp(stream.into_std()?);
+                Ok(AcceptedClient { stream, from: Endpoint::of(from), to: Endpoint::of(to) })
             }
             Self::Unix(file, listener) => {
                 let (stream, _unnamed) = listener.accept().await?;
                 let endpoint = Endpoint::Unix(Arc::clone(&file.path));
-                let stream = Stream::Unix(stream.into_std()?);
-                Ok(Arrival { stream, from: endpoint.clone(), to: endpoint })
+                let stream = RawStream::Unix(stream.into_std()?);
+                Ok(AcceptedClient { stream, from: endpoint.clone(), to: endpoint })
             }
         }
     }

@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 
 use crate::config::{Accounts, AuthFile, Config};
 use crate::doctor::recent::RecentCounts;
-use crate::facts::FactSources;
+use crate::facts::Resources;
 use crate::inspect::{History, SlowRequests};
-use crate::logins::Failures;
+use crate::logins::LoginThrottle;
 use crate::security::Security;
-use crate::signals::Stop;
+use crate::signals::StopReason;
 use crate::spans::{Exemplars, SpanCounts};
 use crate::usage::UsageWindow;
 use crate::value_disks::ValueDisks;
@@ -24,16 +24,16 @@ use crate::watch::Watchers;
 
 /// Shared by the workers and the control thread.
 pub(crate) struct ServerContext {
-    pub(crate) resources: FactSources,
+    pub(crate) resources: Resources,
     /// Those who may log in; `None` lets everyone do everything.
     pub(crate) auth: Option<Auth>,
-    pub(crate) failures: Failures,
+    pub(crate) login_throttle: LoginThrottle,
     /// How long a client may take to send a command.
     pub(crate) request_timeout: Option<Duration>,
     /// How long a client may send no command.
     pub(crate) idle_timeout: Option<Duration>,
     /// Why the process is to stop; the first reason is enough.
-    pub(crate) stops: mpsc::Sender<Stop>,
+    pub(crate) stops: mpsc::Sender<StopReason>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) security: Arc<Security>,
@@ -51,8 +51,8 @@ impl ServerContext {
     pub(crate) fn new(
         config: &Config,
         shared: Arc<Shared>,
-        resources: FactSources,
-        stops: mpsc::Sender<Stop>,
+        resources: Resources,
+        stops: mpsc::Sender<StopReason>,
         security: Arc<Security>,
         disks: Option<ValueDisks>,
     ) -> Self {
@@ -60,11 +60,11 @@ impl ServerContext {
         let (request_timeout, idle_timeout) = (timeout(config.request_timeout_s), timeout(config.idle_timeout_s));
         let watchers = Arc::new(Watchers::new(Arc::clone(&shared), resources.clock));
         let auth = config.auth_file.as_ref().map(Auth::new);
-        let failures = Failures::new();
+        let login_throttle = LoginThrottle::new();
         Self {
             resources,
             auth,
-            failures,
+            login_throttle,
             request_timeout,
             idle_timeout,
             stops,

@@ -18,7 +18,7 @@ use crate::hint_disk::HintDisk;
 use crate::security::gossip::SecureGossipSocket;
 
 /// The control thread's event loop.
-pub(crate) type ControlLoop = EventLoop<Control, Outside>;
+pub(crate) type ControlLoop = EventLoop<Control, ControlEffects>;
 
 /// The largest packet that UDP carries.
 const PACKET_BYTES_MAX: usize = 64 * 1024;
@@ -30,7 +30,7 @@ const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Performs the effects that only the control thread has.
-pub(crate) struct Outside {
+pub(crate) struct ControlEffects {
     udp: Rc<SecureGossipSocket>,
     hint_disk: Option<HintDisk>,
     context: Arc<ServerContext>,
@@ -38,7 +38,7 @@ pub(crate) struct Outside {
     exit: Cell<Option<oneshot::Sender<String>>>,
 }
 
-impl Outside {
+impl ControlEffects {
     pub(crate) fn new(
         udp: Rc<SecureGossipSocket>,
         hint_disk: Option<HintDisk>,
@@ -49,7 +49,7 @@ impl Outside {
     }
 }
 
-impl EffectHandler for Outside {
+impl EffectHandler for ControlEffects {
     fn perform(&self, _now: Now, effect: Effect) {
         match effect {
             Effect::Packet(to, packet) => {
@@ -113,15 +113,15 @@ impl ControlHandle {
 }
 
 /// Does all of this for ever.
-pub(crate) fn keep_working(thread: &Rc<ControlLoop>, calls: ControlCalls) {
-    tokio::task::spawn_local(keep_turning(Rc::clone(thread)));
+pub(crate) fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
+    tokio::task::spawn_local(run_loop(Rc::clone(thread)));
     tokio::task::spawn_local(receive_packets(Rc::clone(thread)));
-    tokio::task::spawn_local(keep_reading_clock(Rc::clone(thread)));
+    tokio::task::spawn_local(poll_clock(Rc::clone(thread)));
     tokio::task::spawn_local(run_calls(Rc::clone(thread), calls));
 }
 
 /// Turns the loop for ever. If it cannot, its heartbeat stops, and `/livez` says so.
-async fn keep_turning(thread: Rc<ControlLoop>) {
+async fn run_loop(thread: Rc<ControlLoop>) {
     let Err(error) = thread.run_in_tokio().await;
     tracing::error!(%error, "the control thread cannot wait for sockets");
 }
@@ -143,7 +143,7 @@ async fn receive_packets(thread: Rc<ControlLoop>) {
 }
 
 /// Reads this machine's own clocks for the engine, for ever: the kernel does not tell of every change, nor on every system.
-async fn keep_reading_clock(thread: Rc<ControlLoop>) {
+async fn poll_clock(thread: Rc<ControlLoop>) {
     loop {
         tokio::time::sleep(CLOCK_READ_EVERY).await;
         let own = thread.clock.read_system();

@@ -54,15 +54,15 @@ pub(crate) struct EventLoop<M, S> {
     pub(crate) tracer: Option<Box<Tracer>>,
     pub(crate) sampler: RequestSampler,
     /// An empty list of effects, kept for its memory.
-    spare: Cell<Vec<Effect>>,
+    spare_effects: Cell<Vec<Effect>>,
     lost: RefCell<BTreeSet<SocketAddr>>,
     /// When the machine's timers, or those of the loop itself, are to be looked at.
-    due: Cell<Mono>,
+    next_timer: Cell<Mono>,
     heartbeat: Arc<AtomicU64>,
 }
 
 /// What a loop needs from the process.
-pub(crate) struct Wiring {
+pub(crate) struct LoopParts {
     pub(crate) clock: Clock,
     pub(crate) links: Links,
     pub(crate) poller: Poller,
@@ -71,8 +71,8 @@ pub(crate) struct Wiring {
 }
 
 impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
-    pub(crate) fn new(machine: M, handler: S, wiring: Wiring) -> Rc<Self> {
-        let Wiring { clock, links, poller, tracer, heartbeat } = wiring;
+    pub(crate) fn new(machine: M, handler: S, parts: LoopParts) -> Rc<Self> {
+        let LoopParts { clock, links, poller, tracer, heartbeat } = parts;
         Rc::new(Self {
             machine: RefCell::new(machine),
             handler,
@@ -81,9 +81,9 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             reactor: Reactor::new(poller, clock),
             sampler: RequestSampler::new(tracer.is_some(), clock.unix_us()),
             tracer,
-            spare: Cell::default(),
+            spare_effects: Cell::default(),
             lost: RefCell::default(),
-            due: Cell::new(Mono(0)),
+            next_timer: Cell::new(Mono(0)),
             heartbeat,
         })
     }
@@ -100,15 +100,15 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         input: impl FnOnce(&mut M, Now, &mut Vec<Effect>),
         take: impl FnOnce(&mut Vec<Effect>),
     ) {
-        let mut effects = self.spare.take();
+        let mut effects = self.spare_effects.take();
         {
             let mut machine = self.machine.borrow_mut();
             input(&mut machine, now, &mut effects);
             if let Some(deadline) = machine.next_deadline()
-                && deadline < self.due.get()
+                && deadline < self.next_timer.get()
             {
-                self.due.set(deadline);
-                self.reactor.woken().call_host();
+                self.next_timer.set(deadline);
+                self.reactor.run_queue().notify_driver();
             }
         }
         if self.sampler.is_following() {
@@ -116,7 +116,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         }
         take(&mut effects);
         self.perform(now, &mut effects);
-        self.spare.set(effects);
+        self.spare_effects.set(effects);
     }
 
     /// Lets samples and traces see the effects of a turn, and tells peers which trace their next request belongs to.
@@ -157,12 +157,12 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     /// Tells the machine, in the next turn, that the link to a peer is gone.
     pub(crate) fn peer_lost(&self, peer: SocketAddr) {
         self.lost.borrow_mut().insert(peer);
-        self.reactor.woken().call_host();
+        self.reactor.run_queue().notify_driver();
     }
 
     /// Waits until there is something to do, and does it.
     pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
-        self.run_until(if self.has_lost() { Mono(0) } else { self.due.get() })
+        self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
     }
 
     /// Turns for ever, on a thread that tokio runs.
@@ -178,10 +178,10 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
                 tokio::task::yield_now().await;
                 continue;
             }
-            let wait = self.clock.until(self.due.get().min(self.reactor.next_deadline()));
+            let wait = self.clock.until(self.next_timer.get().min(self.reactor.next_deadline()));
             tokio::select! {
                 ready = readable.readable() => ready?.clear_ready(),
-                () = poll_fn(|cx| self.reactor.woken().poll_called(cx)) => {}
+                () = poll_fn(|cx| self.reactor.run_queue().poll_notified(cx)) => {}
                 () = tokio::time::sleep(wait) => {}
             }
         }
@@ -194,7 +194,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     fn run_until(self: &Rc<Self>, until: Mono) -> io::Result<()> {
         self.reactor.run_once(until)?;
         let now = self.reactor.now();
-        if now.mono >= self.due.get() || self.has_lost() {
+        if now.mono >= self.next_timer.get() || self.has_lost() {
             self.run_timers(now);
         }
         Ok(())
@@ -212,12 +212,12 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         for peer in lost {
             self.call_at(now, |machine, now, fx| machine.on_peer_lost(now, peer, fx), |_effects| {});
         }
-        if now.mono >= self.due.get() {
+        if now.mono >= self.next_timer.get() {
             self.call_at(now, Machine::on_timer, |_effects| {});
         }
         let heartbeat = now.mono.after(HEARTBEAT);
         let deadline = self.machine.borrow().next_deadline();
-        self.due.set(deadline.map_or(heartbeat, |deadline| deadline.min(heartbeat)));
+        self.next_timer.set(deadline.map_or(heartbeat, |deadline| deadline.min(heartbeat)));
     }
 }
 
@@ -232,7 +232,7 @@ impl<S: EffectHandler> EventLoop<Node, S> {
         out: &mut BytesMut,
         on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
-        self.machine.borrow_mut().answer_together(now, commands, known, reply_bytes_max, out, on_answered)
+        self.machine.borrow_mut().answer_batch(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
     /// [`Node::answer_binary`]: has no effects and sets no timers.
@@ -241,8 +241,8 @@ impl<S: EffectHandler> EventLoop<Node, S> {
     }
 
     /// [`Node::look_ahead`].
-    pub(crate) fn look_ahead(&self, keys: &[KeyRef<'_>]) {
-        self.machine.borrow().look_ahead(keys);
+    pub(crate) fn prefetch(&self, keys: &[KeyRef<'_>]) {
+        self.machine.borrow().prefetch(keys);
     }
 
     /// What commands ask of peers until [`Self::release_asks`] goes out together: to be called in one stretch of work.

@@ -11,32 +11,32 @@ use memring_protocol::entry::WallOffset;
 use crate::backlog::Backlog;
 use crate::clock::Clock;
 use crate::gauges::{Connections, Traffic};
-use crate::large::LargeValues;
+use crate::large::LargeValueBudget;
 use crate::link::LinkBudget;
 use crate::process;
-use crate::rates::Rates;
+use crate::rates::RateLimits;
 use crate::security::Security;
 
 /// How often the engine is told without being asked.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the facts are gathered from.
-pub(crate) struct FactSources {
+pub(crate) struct Resources {
     pub(crate) clock: Clock,
     pub(crate) connections: Arc<Connections>,
     /// One a worker.
     pub(crate) traffic: Vec<Arc<Traffic>>,
-    pub(crate) large: Arc<LargeValues>,
+    pub(crate) large: Arc<LargeValueBudget>,
     pub(crate) backlog: Arc<Backlog>,
     /// What has come of unfinished requests.
-    pub(crate) inbox: Arc<Backlog>,
+    pub(crate) partial_requests: Arc<Backlog>,
     pub(crate) link_budget: Arc<LinkBudget>,
-    pub(crate) rates: Rates,
+    pub(crate) rates: RateLimits,
     pub(crate) conn_limit: usize,
     pub(crate) security: Arc<Security>,
 }
 
-impl FactSources {
+impl Resources {
     /// Tells the engine how things are now: before `stats` is answered, so that its figures are those of this moment.
     pub(crate) fn publish_stats(&self, shared: &Shared) {
         shared.set_process_stats(self.gather(shared.wall_ahead()));
@@ -84,7 +84,7 @@ impl FactSources {
             slow_senders_closed: connections.slow_senders.value(),
             slow_readers_closed: connections.slow_readers.value(),
             unsent_reply_bytes: self.backlog.bytes() as u64,
-            unfinished_request_bytes: self.inbox.bytes() as u64,
+            unfinished_request_bytes: self.partial_requests.bytes() as u64,
             rejected_by_address: connections.rejected_by_address.value(),
             large_bytes_in: self.large.received_bytes() as u64,
             large_bytes_out: self.large.sent_bytes() as u64,

@@ -79,7 +79,13 @@ impl Connections {
     }
 
     /// Counts a connection in, unless `limit` are here, or too many from its address; then counts it as rejected.
-    pub(crate) fn admit(self: &Arc<Self>, limit: u64, from: Endpoint, to: Endpoint, now: Mono) -> Option<Admission> {
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        limit: u64,
+        from: Endpoint,
+        to: Endpoint,
+        now: Mono,
+    ) -> Option<ConnectionPermit> {
         // Only the control thread adds, so nobody can pass the limit between the two lines.
         if self.current() >= limit {
             self.rejected.increment();
@@ -92,8 +98,8 @@ impl Connections {
         }
         self.current.fetch_add(1, Ordering::Relaxed);
         self.total.increment();
-        let entry = self.registry.enter_client(from, to, now);
-        Some(Admission { connections: Arc::clone(self), entry, prefix: None, protocol: None })
+        let entry = self.registry.add_client(from, to, now);
+        Some(ConnectionPermit { connections: Arc::clone(self), entry, prefix: None, protocol: None })
     }
 
     /// Counts a connection from an address, unless there are too many. Those by Unix sockets have none and are not counted.
@@ -106,7 +112,7 @@ impl Connections {
         is_below_limit
     }
 
-    fn leave_address(&self, from: &Endpoint) {
+    fn release_address(&self, from: &Endpoint) {
         let (Some(_), Some(address)) = (self.per_address, from.address()) else { return };
         let mut by_address = self.by_address.lock();
         if let Some(open) = by_address.get_mut(&address) {
@@ -164,7 +170,7 @@ impl Connections {
 
 /// A counted connection; counted out when dropped.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     entry: Arc<Entry>,
     /// What goes before the keys that it names.
@@ -173,17 +179,17 @@ pub(crate) struct Admission {
     pub(crate) protocol: Option<&'static str>,
 }
 
-impl Admission {
+impl ConnectionPermit {
     /// Its place in the registry.
     pub(crate) fn entry(&self) -> &Arc<Entry> {
         &self.entry
     }
 }
 
-impl Drop for Admission {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.registry.leave(&self.entry);
-        self.connections.leave_address(self.entry.from());
+        self.connections.registry.remove(&self.entry);
+        self.connections.release_address(self.entry.from());
         self.connections.current.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -209,12 +215,12 @@ impl Traffic {
     }
 
     /// A request waits for others from now on.
-    pub(crate) fn count_begun(&self) {
+    pub(crate) fn count_started(&self) {
         self.started.increment();
     }
 
     /// So many requests wait no more.
-    pub(crate) fn count_ended(&self, requests: usize) {
+    pub(crate) fn count_finished(&self, requests: usize) {
         self.ended.add(requests as u64);
     }
 
@@ -273,10 +279,10 @@ mod tests {
     #[test]
     fn requests_are_in_flight_until_they_end() {
         let traffic = Traffic::default();
-        (0..3).for_each(|_| traffic.count_begun());
-        traffic.count_ended(1);
+        (0..3).for_each(|_| traffic.count_started());
+        traffic.count_finished(1);
         assert_eq!(traffic.in_flight(), 2);
-        traffic.count_ended(2);
+        traffic.count_finished(2);
         assert_eq!(traffic.in_flight(), 0);
     }
 

@@ -41,7 +41,7 @@ impl HintDisk {
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
-        let files = Files { folder: dir.folder(DIRECTORY)?, is_listed: false, is_failing: false };
+        let files = SegmentFiles { folder: dir.folder(DIRECTORY)?, is_listed: false, is_failing: false };
         threads::spawn("hint-disk".to_owned(), move || serve(files, &requests, &answers))?;
         Ok((Self { calls }, responses))
     }
@@ -53,7 +53,7 @@ impl HintDisk {
     }
 }
 
-fn serve(mut files: Files, requests: &mpsc::Receiver<HintDiskCall>, answers: &UnboundedSender<HintDiskResult>) {
+fn serve(mut files: SegmentFiles, requests: &mpsc::Receiver<HintDiskCall>, answers: &UnboundedSender<HintDiskResult>) {
     while let Ok(call) = requests.recv() {
         if answers.send(files.perform(call)).is_err() {
             return;
@@ -81,7 +81,7 @@ pub(crate) async fn save(thread: &Rc<ControlLoop>, shared: &Shared) {
     }
 }
 
-struct Files {
+struct SegmentFiles {
     folder: PathBuf,
     /// Whether it is known which segments there are: what is written before might be appended to one of another life.
     is_listed: bool,
@@ -89,7 +89,7 @@ struct Files {
     is_failing: bool,
 }
 
-impl Files {
+impl SegmentFiles {
     fn perform(&mut self, call: HintDiskCall) -> HintDiskResult {
         match call {
             HintDiskCall::List => {
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn calls_are_performed_on_files() {
         let top = tempfile::tempdir().expect("a folder");
-        let mut files = Files { folder: top.path().to_owned(), is_listed: false, is_failing: false };
+        let mut files = SegmentFiles { folder: top.path().to_owned(), is_listed: false, is_failing: false };
         let (id, none) = (SegmentId(7), SegmentId(8));
         let target = NodeName::new("n2").expect("a legal name");
         let header = SegmentHeader { ring: RingId(1), target, created: UnixMillis(5) }.to_bytes();

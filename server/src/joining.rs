@@ -21,15 +21,15 @@ use tokio::net::TcpListener;
 
 use crate::config::{Config, JoinTarget};
 use crate::control::ControlLoop;
-use crate::knock::{Resident, knock};
+use crate::knock::{ProbeResult, probe};
 use crate::link::handshake::preamble;
 use crate::security::Security;
 
 /// How often the names are looked up while this node is alone…
-const ALONE: Duration = Duration::from_secs(5);
+const LOOKUP_INTERVAL_ALONE: Duration = Duration::from_secs(5);
 
 /// … and afterwards: pods that came since then.
-const IN_COMPANY: Duration = Duration::from_secs(30);
+const LOOKUP_INTERVAL_JOINED: Duration = Duration::from_secs(30);
 
 /// How long nodes have to answer before it is asked why they do not: those that start together found a ring meanwhile.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -45,13 +45,13 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// The most places of which it is told what is wrong with them, and the most addresses of each that are asked.
 const PROBLEMS_MAX: usize = 8;
-const KNOCKS_MAX: usize = 2;
+const PROBES_MAX: usize = 2;
 
 /// What the network says to this node's waiting: one clause a place.
 #[derive(Default)]
-pub(crate) struct Findings(Mutex<Vec<String>>);
+pub(crate) struct JoinProblems(Mutex<Vec<String>>);
 
-impl Findings {
+impl JoinProblems {
     /// Why this node is in no ring, and what can be done about it; `None` if it is in one, or wants none.
     pub(crate) fn waiting(&self, shared: &Shared) -> Option<String> {
         let waiting = shared.waiting()?;
@@ -62,14 +62,14 @@ impl Findings {
 }
 
 /// Joins for ever.
-pub(crate) struct Joining {
+pub(crate) struct Joiner {
     thread: Rc<ControlLoop>,
     shared: Arc<Shared>,
-    findings: Arc<Findings>,
+    problems: Arc<JoinProblems>,
     /// Where this node listens for others.
     listens: SocketAddr,
     /// What it says first on a link.
-    hello: Bytes,
+    preamble: Bytes,
     security: Arc<Security>,
     targets: Vec<JoinTarget>,
     port: u16,
@@ -83,21 +83,21 @@ struct ResolvedTarget {
     addresses: Result<Vec<SocketAddr>, String>,
 }
 
-impl Joining {
+impl Joiner {
     pub(crate) fn new(
         config: &Config,
         thread: &Rc<ControlLoop>,
         shared: &Arc<Shared>,
-        findings: &Arc<Findings>,
+        problems: &Arc<JoinProblems>,
         listener: &TcpListener,
         security: &Arc<Security>,
     ) -> Result<Self, String> {
         Ok(Self {
             thread: Rc::clone(thread),
             shared: Arc::clone(shared),
-            findings: Arc::clone(findings),
+            problems: Arc::clone(problems),
             listens: listener.local_addr().map_err(|error| error.to_string())?,
-            hello: preamble(shared.settings(), 0),
+            preamble: preamble(shared.settings(), 0),
             security: Arc::clone(security),
             targets: config.join.clone(),
             port: config.join_port(),
@@ -112,25 +112,25 @@ impl Joining {
 
     pub(crate) async fn run(self) {
         loop {
-            let targets = self.look_up().await;
-            self.hand_over(&targets);
+            let targets = self.resolve_all().await;
+            self.update_engine(&targets);
             tokio::time::sleep(ANSWER_TIME).await;
             if self.shared.waiting().is_some() {
-                self.find_out(&targets).await;
+                self.diagnose(&targets).await;
             }
-            let mut waited = ALONE;
-            tokio::time::sleep(ALONE - ANSWER_TIME).await;
-            while waited < IN_COMPANY && !self.is_searching() {
-                tokio::time::sleep(ALONE).await;
-                waited += ALONE;
+            let mut waited = LOOKUP_INTERVAL_ALONE;
+            tokio::time::sleep(LOOKUP_INTERVAL_ALONE - ANSWER_TIME).await;
+            while waited < LOOKUP_INTERVAL_JOINED && !self.is_searching() {
+                tokio::time::sleep(LOOKUP_INTERVAL_ALONE).await;
+                waited += LOOKUP_INTERVAL_ALONE;
             }
         }
     }
 
-    async fn look_up(&self) -> Vec<ResolvedTarget> {
+    async fn resolve_all(&self) -> Vec<ResolvedTarget> {
         let mut targets = Vec::new();
         for target in &self.targets {
-            let addresses = look_up(target, self.port).await.map_err(|error| error.to_string());
+            let addresses = resolve(target, self.port).await.map_err(|error| error.to_string());
             if let (Err(error), None) = (&addresses, self.shared.waiting()) {
                 tracing::warn!(%target, %error, "cannot resolve the name of a node to join");
             }
@@ -139,7 +139,7 @@ impl Joining {
         targets
     }
 
-    fn hand_over(&self, targets: &[ResolvedTarget]) {
+    fn update_engine(&self, targets: &[ResolvedTarget]) {
         let mut list = JoinList { addresses: Vec::new(), is_complete: true, digest: self.digest };
         for resolved in targets {
             let found = resolved.addresses.as_deref().unwrap_or_default();
@@ -162,31 +162,31 @@ impl Joining {
     }
 
     /// Asks the places why nobody there is heard of, and tells it.
-    async fn find_out(&self, targets: &[ResolvedTarget]) {
+    async fn diagnose(&self, targets: &[ResolvedTarget]) {
         let now = self.thread.clock.now().mono;
         if self.logged_at.get().is_some_and(|logged| now.since(logged) < LOG_INTERVAL - ANSWER_TIME) {
             return;
         }
         self.logged_at.set(Some(now));
-        let mut findings = Vec::new();
+        let mut problems = Vec::new();
         let mut are_all_own = true;
         for resolved in targets {
-            let finding = self.diagnose_target(resolved).await;
-            are_all_own &= matches!(finding, Diagnosis::Own);
-            if let Diagnosis::Wrong(why) = finding {
-                findings.push(why);
+            let diagnosis = self.diagnose_target(resolved).await;
+            are_all_own &= matches!(diagnosis, Diagnosis::Own);
+            if let Diagnosis::Problem(why) = diagnosis {
+                problems.push(why);
             }
         }
         if are_all_own {
-            findings.push("--join names only this node".to_owned());
+            problems.push("--join names only this node".to_owned());
         }
-        let more = findings.len().saturating_sub(PROBLEMS_MAX);
-        findings.truncate(PROBLEMS_MAX);
+        let more = problems.len().saturating_sub(PROBLEMS_MAX);
+        problems.truncate(PROBLEMS_MAX);
         if more > 0 {
-            findings.push(format!("and {more} more nodes with problems"));
+            problems.push(format!("and {more} more nodes with problems"));
         }
-        *self.findings.0.lock() = findings;
-        if let Some(waiting) = self.findings.waiting(&self.shared) {
+        *self.problems.0.lock() = problems;
+        if let Some(waiting) = self.problems.waiting(&self.shared) {
             tracing::warn!("{waiting}");
         }
     }
@@ -195,7 +195,7 @@ impl Joining {
         let target = &resolved.target;
         let addresses = match &resolved.addresses {
             Ok(addresses) => addresses,
-            Err(error) => return Diagnosis::Wrong(format!("cannot resolve {target} ({error})")),
+            Err(error) => return Diagnosis::Problem(format!("cannot resolve {target} ({error})")),
         };
         let own = self.shared.settings().peer;
         let others: Vec<SocketAddr> = addresses.iter().copied().filter(|&address| address != own).collect();
@@ -206,22 +206,22 @@ impl Joining {
         let mut worst = match others.first() {
             Some(first) if reachable.clone().next().is_none() => {
                 let why = self.unreachable_from_here(*first).unwrap_or_default();
-                Diagnosis::Wrong(format!("{} {why}", named(*first)))
+                Diagnosis::Problem(format!("{} {why}", named(*first)))
             }
             _ => Diagnosis::Own,
         };
-        for address in reachable.take(KNOCKS_MAX) {
+        for address in reachable.take(PROBES_MAX) {
             // What is wrong with our own files was told when they were read.
             let session = self.security.dial(address).and_then(Result::ok);
-            let resident = knock(address, &self.hello, &self.shared.settings().cluster, session).await;
-            if matches!(&resident, Resident::Node(node, _) if !self.is_known(node)) {
+            let result = probe(address, &self.preamble, &self.shared.settings().cluster, session).await;
+            if matches!(&result, ProbeResult::Node(node, _) if !self.is_known(node)) {
                 // It may have started only now.
                 tokio::time::sleep(ANSWER_TIME).await;
             }
-            match self.weigh(&named(address), resident) {
-                Diagnosis::Well => return Diagnosis::Well,
-                finding @ Diagnosis::Wrong(_) if matches!(worst, Diagnosis::Own) => worst = finding,
-                Diagnosis::Wrong(_) | Diagnosis::Own => {}
+            match self.interpret(&named(address), result) {
+                Diagnosis::Healthy => return Diagnosis::Healthy,
+                diagnosis @ Diagnosis::Problem(_) if matches!(worst, Diagnosis::Own) => worst = diagnosis,
+                Diagnosis::Problem(_) | Diagnosis::Own => {}
             }
         }
         worst
@@ -237,40 +237,40 @@ impl Joining {
         self.shared.waiting().is_none_or(|waiting| waiting.present.contains(node))
     }
 
-    fn weigh(&self, at: &str, resident: Resident) -> Diagnosis {
+    fn interpret(&self, at: &str, result: ProbeResult) -> Diagnosis {
         let settings = self.shared.settings();
         let (name, cluster) = (&settings.name, &settings.cluster);
-        Diagnosis::Wrong(match resident {
-            Resident::Node(node, generation) if node == *name && generation == settings.generation => {
+        Diagnosis::Problem(match result {
+            ProbeResult::Node(node, generation) if node == *name && generation == settings.generation => {
                 return Diagnosis::Own;
             }
-            Resident::Node(node, _) if node == *name => format!("the node at {at} is also called {node} (--name)"),
-            Resident::Node(node, _) if self.is_known(&node) => return Diagnosis::Well,
-            Resident::Node(node, _) => {
+            ProbeResult::Node(node, _) if node == *name => format!("the node at {at} is also called {node} (--name)"),
+            ProbeResult::Node(node, _) if self.is_known(&node) => return Diagnosis::Healthy,
+            ProbeResult::Node(node, _) => {
                 format!(
                     "{node} at {at} answers over TCP but not over UDP: check its UDP port and its --advertise address"
                 )
             }
-            Resident::Unreachable(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+            ProbeResult::Unreachable(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 format!("nothing listens at {at}")
             }
-            Resident::Unreachable(error) => format!("no answer from {at} ({error})"),
-            Resident::Secure => format!("the node at {at} requires TLS (--gossip-keys)"),
-            Resident::Unsafe(error) => format!("cannot talk to {at} over TLS ({error})"),
-            Resident::OfAnotherCluster(Some((node, theirs))) => {
+            ProbeResult::Unreachable(error) => format!("no answer from {at} ({error})"),
+            ProbeResult::RequiresTls => format!("the node at {at} requires TLS (--gossip-keys)"),
+            ProbeResult::TlsFailed(error) => format!("cannot talk to {at} over TLS ({error})"),
+            ProbeResult::OtherCluster(Some((node, theirs))) => {
                 format!("{node} at {at} belongs to the cluster {theirs:?}, this node to {cluster:?} (--cluster-name)")
             }
-            Resident::OfAnotherCluster(None) => {
+            ProbeResult::OtherCluster(None) => {
                 let speaks_tls = self.security.options().peers().is_some();
                 let tls = if speaks_tls { "" } else { ", or require TLS (--gossip-keys)" };
                 format!(
                     "{at} refuses this node: does it belong to another cluster than {cluster:?} (--cluster-name){tls}?"
                 )
             }
-            Resident::OfAnotherVersion(error) => format!("{at} runs another version: {error}"),
-            Resident::Memcached => format!("{at} is a client port: --join needs the peer port, 11212 by default"),
-            Resident::Http => format!("{at} is an HTTP port: --join needs the peer port, 11212 by default"),
-            Resident::Unknown => format!("{at} is not a memring node"),
+            ProbeResult::OtherVersion(error) => format!("{at} runs another version: {error}"),
+            ProbeResult::Memcached => format!("{at} is a client port: --join needs the peer port, 11212 by default"),
+            ProbeResult::Http => format!("{at} is an HTTP port: --join needs the peer port, 11212 by default"),
+            ProbeResult::Unknown => format!("{at} is not a memring node"),
         })
     }
 }
@@ -280,9 +280,9 @@ enum Diagnosis {
     /// This node itself.
     Own,
     /// A node that is here.
-    Well,
+    Healthy,
     /// What is wrong.
-    Wrong(String),
+    Problem(String),
 }
 
 /// Why a node that listens `here` and is known to others as `told` cannot speak with `there`.
@@ -297,12 +297,12 @@ fn unreachable(here: IpAddr, advertised: IpAddr, there: IpAddr) -> Option<String
             "cannot answer to {advertised}, the address that this node gives to others (--advertise)"
         ));
     }
-    let speaks_both = here == Ipv6Addr::UNSPECIFIED;
-    (here.is_ipv4() != there.is_ipv4() && !speaks_both)
+    let is_dual_stack = here == Ipv6Addr::UNSPECIFIED;
+    (here.is_ipv4() != there.is_ipv4() && !is_dual_stack)
         .then(|| format!("cannot be reached from {here}, the peer address of this node (set --peer-listen ::)"))
 }
 
-async fn look_up(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAddr>> {
+async fn resolve(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     let lookup = tokio::net::lookup_host((target.host.as_str(), target.port.unwrap_or(port)));
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
         .await

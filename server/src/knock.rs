@@ -29,99 +29,103 @@ const WORDS_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
 
 /// Who is there.
 #[derive(Debug)]
-pub(crate) enum Resident {
+pub(crate) enum ProbeResult {
     /// It cannot be connected to.
     Unreachable(io::Error),
     /// A node of this cluster, in this life of it.
     Node(NodeName, u64),
     /// A node of another cluster; one of an earlier release does not say which.
-    OfAnotherCluster(Option<(NodeName, String)>),
+    OtherCluster(Option<(NodeName, String)>),
     /// A node that speaks another version of the wire.
-    OfAnotherVersion(PreambleError),
+    OtherVersion(PreambleError),
     /// It speaks text, as memcached does, and memring to clients.
     Memcached,
     /// It speaks HTTP, as an admin port does.
     Http,
     /// It speaks TLS only.
-    Secure,
+    RequiresTls,
     /// It speaks no TLS, or is not trusted.
-    Unsafe(io::Error),
+    TlsFailed(io::Error),
     /// Something else, or it says nothing.
     Unknown,
 }
 
 /// Asks; `hello` is this node's preamble, encoded, and `session` its half of TLS, if it speaks that.
-pub(crate) async fn knock(at: SocketAddr, hello: &[u8], cluster: &str, session: Option<Session>) -> Resident {
+pub(crate) async fn probe(at: SocketAddr, own_preamble: &[u8], cluster: &str, session: Option<Session>) -> ProbeResult {
     let timed_out = |_elapsed| io::Error::from(io::ErrorKind::TimedOut);
     let dialled = tokio::time::timeout(STEP_TIMEOUT, TcpStream::connect(at)).await.map_err(timed_out);
     let stream = match dialled.and_then(|dialled| dialled) {
         Ok(stream) => stream,
-        Err(error) => return Resident::Unreachable(error),
+        Err(error) => return ProbeResult::Unreachable(error),
     };
-    let Some(session) = session else { return identify(stream, hello, cluster).await };
+    let Some(session) = session else { return identify(stream, own_preamble, cluster).await };
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, SecureStream::establish(stream, session)).await {
-        Ok(Ok(stream)) => identify(stream, hello, cluster).await,
-        Ok(Err(error)) => Resident::Unsafe(error),
-        Err(elapsed) => Resident::Unsafe(timed_out(elapsed)),
+        Ok(Ok(stream)) => identify(stream, own_preamble, cluster).await,
+        Ok(Err(error)) => ProbeResult::TlsFailed(error),
+        Err(elapsed) => ProbeResult::TlsFailed(timed_out(elapsed)),
     }
 }
 
-async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, hello: &[u8], cluster: &str) -> Resident {
+async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, own_preamble: &[u8], cluster: &str) -> ProbeResult {
     let mut words = BytesMut::with_capacity(WORDS_BYTES_MAX);
     // Who speaks text waits for the end of a line; a node passes over what is no whole frame.
-    for message in [hello, b"\r\n"] {
+    for message in [own_preamble, b"\r\n"] {
         // Whoever has closed may have said why.
         let _ = stream.write_all(message).await;
-        let listening = listen(&mut stream, &mut words, cluster);
-        match tokio::time::timeout(STEP_TIMEOUT, listening).await {
-            Ok(Some(resident)) => return resident,
+        let reading = read_response(&mut stream, &mut words, cluster);
+        match tokio::time::timeout(STEP_TIMEOUT, reading).await {
+            Ok(Some(result)) => return result,
             Ok(None) => break,
             Err(_elapsed) => {}
         }
     }
-    Resident::Unknown
+    ProbeResult::Unknown
 }
 
 /// Reads until it can be told; `None` if the other side ends before.
-async fn listen(stream: &mut (impl AsyncRead + Unpin), words: &mut BytesMut, cluster: &str) -> Option<Resident> {
+async fn read_response(
+    stream: &mut (impl AsyncRead + Unpin),
+    words: &mut BytesMut,
+    cluster: &str,
+) -> Option<ProbeResult> {
     loop {
-        if let Some(resident) = recognise(words, cluster) {
-            return Some(resident);
+        if let Some(result) = classify(words, cluster) {
+            return Some(result);
         }
         let count = if words.len() < WORDS_BYTES_MAX { stream.read_buf(words).await } else { Ok(0) };
         match count {
             Ok(1..) => {}
             // Over TLS 1.3 it looks at this node's certificate after this node has looked at its own.
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Some(Resident::Unsafe(error)),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Some(ProbeResult::TlsFailed(error)),
             // Nodes with TLS, and those of earlier releases, turn others away without a word.
-            Ok(0) | Err(_) => return words.is_empty().then_some(Resident::OfAnotherCluster(None)),
+            Ok(0) | Err(_) => return words.is_empty().then_some(ProbeResult::OtherCluster(None)),
         }
     }
 }
 
 /// Who begins so; `None` while that cannot be told.
-fn recognise(words: &[u8], cluster: &str) -> Option<Resident> {
+fn classify(words: &[u8], cluster: &str) -> Option<ProbeResult> {
     let mut words = BytesMut::from(words);
     let preamble = match decode_preamble(&mut words) {
         Ok(preamble) => preamble?,
-        Err(_) if words.starts_with(TLS_ALERT) => return Some(Resident::Secure),
-        Err(_) if words.starts_with(b"HTTP/") => return Some(Resident::Http),
+        Err(_) if words.starts_with(TLS_ALERT) => return Some(ProbeResult::RequiresTls),
+        Err(_) if words.starts_with(b"HTTP/") => return Some(ProbeResult::Http),
         Err(_) if words.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) => {
-            return Some(Resident::Memcached);
+            return Some(ProbeResult::Memcached);
         }
-        Err(_) => return Some(Resident::Unknown),
+        Err(_) => return Some(ProbeResult::Unknown),
     };
     match preamble.check(cluster) {
-        Ok(()) => Some(Resident::Node(preamble.sender, preamble.generation)),
-        Err(error @ PreambleError::WireVersion { .. }) => Some(Resident::OfAnotherVersion(error)),
+        Ok(()) => Some(ProbeResult::Node(preamble.sender, preamble.generation)),
+        Err(error @ PreambleError::WireVersion { .. }) => Some(ProbeResult::OtherVersion(error)),
         // What it is called comes next.
         Err(PreambleError::Cluster(_)) => match frame::decode(&mut words) {
             Ok(None) => None,
             Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { from, message })))) => {
-                let RingMessage::OtherCluster { cluster } = message else { return Some(Resident::Unknown) };
-                Some(Resident::OfAnotherCluster(Some((from, cluster))))
+                let RingMessage::OtherCluster { cluster } = message else { return Some(ProbeResult::Unknown) };
+                Some(ProbeResult::OtherCluster(Some((from, cluster))))
             }
-            _ => Some(Resident::OfAnotherCluster(None)),
+            _ => Some(ProbeResult::OtherCluster(None)),
         },
     }
 }

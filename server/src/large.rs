@@ -29,7 +29,7 @@ const UNIT_BYTES: usize = 4096;
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(crate) struct LargeValues {
+pub(crate) struct LargeValueBudget {
     bytes_max: usize,
     /// For values that come in, from when they are announced until they are the store's.
     incoming: Arc<Semaphore>,
@@ -48,7 +48,7 @@ struct Pinned {
     readers: BTreeMap<usize, usize>,
 }
 
-impl LargeValues {
+impl LargeValueBudget {
     /// Room for the largest item, and for an eighth of the memory limit.
     pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
         let bytes_max = item_bytes_max.max(memory_limit_bytes / MEMORY_SHARE);
@@ -63,30 +63,30 @@ impl LargeValues {
     }
 
     /// Room to receive a value of so many bytes, if there is some now and nobody waits for it.
-    pub(crate) fn receive(self: &Arc<Self>, bytes: usize) -> Option<Receiving> {
+    pub(crate) fn try_reserve_receive(self: &Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
         let permit = Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()?;
-        Some(self.receiving(bytes, permit))
+        Some(self.receive_permit(bytes, permit))
     }
 
     /// Room to receive a value of so many bytes, when its turn has come. `None` never comes: nobody closes the semaphore.
-    pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<Receiving> {
+    pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
         let _waiting = Waiting::of(&self);
         let permit = Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()?;
-        Some(self.receiving(bytes, permit))
+        Some(self.receive_permit(bytes, permit))
     }
 
     /// Whether somebody waits for room.
-    pub(crate) fn is_awaited(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    fn receiving(self: &Arc<Self>, bytes: usize, permit: OwnedSemaphorePermit) -> Receiving {
+    fn receive_permit(self: &Arc<Self>, bytes: usize, permit: OwnedSemaphorePermit) -> ReceivePermit {
         self.received_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Receiving { bytes, large: Arc::clone(self), _permit: permit }
+        ReceivePermit { bytes, large: Arc::clone(self), _permit: permit }
     }
 
     /// Room to send a value, if there is: always, if somebody is being sent the very same.
-    pub(crate) fn send(self: &Arc<Self>, value: &Bytes) -> Option<Sending> {
+    pub(crate) fn try_reserve_send(self: &Arc<Self>, value: &Bytes) -> Option<SendPermit> {
         let mut sent = self.sent.lock();
         let Pinned { bytes, readers } = &mut *sent;
         let address = value.as_ptr().addr();
@@ -98,7 +98,7 @@ impl LargeValues {
                 readers.insert(address, 1);
             }
         }
-        Some(Sending { value: value.clone(), large: Arc::clone(self) })
+        Some(SendPermit { value: value.clone(), large: Arc::clone(self) })
     }
 
     /// Whether so much is being sent that nobody may hold room for that and stand still.
@@ -119,13 +119,13 @@ impl LargeValues {
 
 /// Room for a value that comes; given back when dropped.
 #[derive(Debug)]
-pub(crate) struct Receiving {
+pub(crate) struct ReceivePermit {
     bytes: usize,
-    large: Arc<LargeValues>,
+    large: Arc<LargeValueBudget>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Drop for Receiving {
+impl Drop for ReceivePermit {
     fn drop(&mut self) {
         self.large.received_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -135,7 +135,7 @@ impl Drop for Receiving {
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl<'a> Waiting<'a> {
-    fn of(large: &'a LargeValues) -> Self {
+    fn of(large: &'a LargeValueBudget) -> Self {
         large.waiting.fetch_add(1, Ordering::Relaxed);
         Self(&large.waiting)
     }
@@ -154,13 +154,13 @@ fn units(bytes: usize) -> u32 {
 
 /// Room for a value that is sent; given back when dropped.
 #[derive(Debug)]
-pub(crate) struct Sending {
+pub(crate) struct SendPermit {
     /// Held, so that its address stays its own.
     value: Bytes,
-    large: Arc<LargeValues>,
+    large: Arc<LargeValueBudget>,
 }
 
-impl Drop for Sending {
+impl Drop for SendPermit {
     fn drop(&mut self) {
         let mut sent = self.large.sent.lock();
         let address = self.value.as_ptr().addr();
@@ -184,56 +184,60 @@ mod tests {
     fn what_is_received_is_bounded_by_one_item_or_an_eighth_of_memory() {
         let most = 10 * UNIT_BYTES;
         for (item, memory) in [(most, 7 * most), (UNIT_BYTES, 8 * most)] {
-            let large = LargeValues::new(item, memory);
-            let first = large.receive(most - UNIT_BYTES).expect("there is room");
-            assert!(large.receive(UNIT_BYTES + 1).is_none() && large.receive(usize::MAX).is_none());
-            let second = large.receive(1).expect("there is room");
+            let large = LargeValueBudget::new(item, memory);
+            let first = large.try_reserve_receive(most - UNIT_BYTES).expect("there is room");
+            assert!(
+                large.try_reserve_receive(UNIT_BYTES + 1).is_none() && large.try_reserve_receive(usize::MAX).is_none()
+            );
+            let second = large.try_reserve_receive(1).expect("there is room");
             assert_eq!(large.received_bytes(), most - UNIT_BYTES + 1);
             drop(first);
             assert_eq!(large.received_bytes(), 1);
             drop(second);
-            assert!(large.receive(most).is_some());
+            assert!(large.try_reserve_receive(most).is_some());
         }
     }
 
     #[test]
     fn a_waiter_for_the_budget_is_not_overtaken() {
-        let large = LargeValues::new(10 * UNIT_BYTES, 0);
+        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
         let mut cx = Context::from_waker(Waker::noop());
-        let first = large.receive(6 * UNIT_BYTES);
+        let first = large.try_reserve_receive(6 * UNIT_BYTES);
         let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
-        assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.is_awaited());
-        assert!(large.receive(1).is_none(), "what is free is kept for whoever came first");
+        assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.has_waiters());
+        assert!(large.try_reserve_receive(1).is_none(), "what is free is kept for whoever came first");
         drop(first);
         let Poll::Ready(Some(permit)) = waiting.as_mut().poll(&mut cx) else { panic!("there is room") };
-        assert!(!large.is_awaited() && large.received_bytes() == 8 * UNIT_BYTES);
-        assert!(large.receive(2 * UNIT_BYTES).is_some() && large.receive(3 * UNIT_BYTES).is_none());
+        assert!(!large.has_waiters() && large.received_bytes() == 8 * UNIT_BYTES);
+        assert!(
+            large.try_reserve_receive(2 * UNIT_BYTES).is_some() && large.try_reserve_receive(3 * UNIT_BYTES).is_none()
+        );
         drop(permit);
     }
 
     #[test]
     fn who_gives_up_waiting_stands_in_nobodys_way() {
-        let large = LargeValues::new(10 * UNIT_BYTES, 0);
-        let first = large.receive(6 * UNIT_BYTES);
+        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
+        let first = large.try_reserve_receive(6 * UNIT_BYTES);
         {
             let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
             assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }
-        assert!(first.is_some() && !large.is_awaited() && large.receive(4 * UNIT_BYTES).is_some());
+        assert!(first.is_some() && !large.has_waiters() && large.try_reserve_receive(4 * UNIT_BYTES).is_some());
     }
 
     #[test]
     fn a_value_that_many_are_sent_counts_once() {
-        let large = LargeValues::new(100, 0);
+        let large = LargeValueBudget::new(100, 0);
         let (one, other) = (Bytes::from(vec![1; 60]), Bytes::from(vec![2; 60]));
-        let pins: Vec<_> = (0..3).map(|_| large.send(&one).expect("there is room")).collect();
+        let pins: Vec<_> = (0..3).map(|_| large.try_reserve_send(&one).expect("there is room")).collect();
         assert_eq!(large.sent_bytes(), 60);
-        assert!(large.send(&other).is_none());
+        assert!(large.try_reserve_send(&other).is_none());
         for pin in pins {
-            assert!(large.send(&other).is_none());
+            assert!(large.try_reserve_send(&other).is_none());
             drop(pin);
         }
         assert_eq!(large.sent_bytes(), 0);
-        assert!(large.send(&other).is_some());
+        assert!(large.try_reserve_send(&other).is_some());
     }
 }

@@ -9,72 +9,72 @@ use std::time::Duration;
 
 use memring_engine::now::Mono;
 
-use crate::budget::Budget;
+use crate::budget::RateLimiter;
 
 /// The most owners: as many as there may be connections by default. An entry takes about 150 bytes.
-pub(crate) const OWNERS_MAX: usize = 16_384;
+pub(crate) const ENTRIES_MAX: usize = 16_384;
 
 /// How often it is looked at most who can be forgotten: that takes a millisecond.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 /// What owners have.
-pub(crate) trait Account {
+pub(crate) trait Forgettable {
     /// Whether it says no more than a new one.
-    fn is_new(&self, now: Mono) -> bool;
+    fn is_fresh(&self, now: Mono) -> bool;
 }
 
-impl Account for Budget {
-    fn is_new(&self, now: Mono) -> bool {
+impl Forgettable for RateLimiter {
+    fn is_fresh(&self, now: Mono) -> bool {
         self.is_full(now)
     }
 }
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(crate) struct Ledger<K, V> {
-    accounts: BTreeMap<K, Arc<V>>,
+pub(crate) struct BoundedMap<K, V> {
+    entries: BTreeMap<K, Arc<V>>,
     /// Of all for whom there was no room.
-    shared: Arc<V>,
+    overflow: Arc<V>,
     swept: Option<Mono>,
 }
 
-impl<K: Ord, V: Account> Ledger<K, V> {
+impl<K: Ord, V: Forgettable> BoundedMap<K, V> {
     /// Nobody is known; `shared` is for those without room.
-    pub(crate) fn new(shared: V) -> Self {
-        Self { accounts: BTreeMap::new(), shared: Arc::new(shared), swept: None }
+    pub(crate) fn new(overflow: V) -> Self {
+        Self { entries: BTreeMap::new(), overflow: Arc::new(overflow), swept: None }
     }
 
     /// An owner's, if the owner is known.
-    pub(crate) fn find(&self, owner: &K) -> Option<&Arc<V>> {
-        self.accounts.get(owner)
+    pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
+        self.entries.get(key)
     }
 
     /// An owner's; a new one if the owner is not known.
-    pub(crate) fn get_or_insert(&mut self, now: Mono, owner: K, new: impl FnOnce() -> V) -> Arc<V> {
-        if let Some(account) = self.accounts.get(&owner) {
-            return Arc::clone(account);
+    pub(crate) fn get_or_insert(&mut self, now: Mono, key: K, new: impl FnOnce() -> V) -> Arc<V> {
+        if let Some(value) = self.entries.get(&key) {
+            return Arc::clone(value);
         }
         let may_sweep = self.swept.is_none_or(|swept| now.since(swept) >= SWEEP_EVERY);
-        if self.accounts.len() >= OWNERS_MAX && may_sweep {
+        if self.entries.len() >= ENTRIES_MAX && may_sweep {
             self.swept = Some(now);
-            self.accounts.retain(|_, account| Arc::strong_count(account) > 1 || !account.is_new(now));
+            self.entries.retain(|_, value| Arc::strong_count(value) > 1 || !value.is_fresh(now));
         }
-        if self.accounts.len() >= OWNERS_MAX {
-            return Arc::clone(&self.shared);
+        if self.entries.len() >= ENTRIES_MAX {
+            return Arc::clone(&self.overflow);
         }
-        let account = Arc::new(new());
-        self.accounts.insert(owner, Arc::clone(&account));
-        account
+        let value = Arc::new(new());
+        self.entries.insert(key, Arc::clone(&value));
+        value
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Allowance;
+    use crate::budget::Rate;
 
-    fn budget() -> Budget {
-        Budget::new(Allowance::new(1, Duration::from_secs(10)))
+    fn budget() -> RateLimiter {
+        RateLimiter::new(Rate::new(1, Duration::from_secs(10)))
     }
 
     fn at(seconds: u64) -> Mono {
@@ -83,20 +83,20 @@ mod tests {
 
     #[test]
     fn owners_are_forgotten_once_they_are_like_new_ones() {
-        let mut ledger = Ledger::new(budget());
-        let held = ledger.get_or_insert(at(0), OWNERS_MAX, budget);
-        for owner in 0..OWNERS_MAX - 1 {
-            ledger.get_or_insert(at(0), owner, budget).spend(at(0), 1);
+        let mut ledger = BoundedMap::new(budget());
+        let held = ledger.get_or_insert(at(0), ENTRIES_MAX, budget);
+        for key in 0..ENTRIES_MAX - 1 {
+            ledger.get_or_insert(at(0), key, budget).spend(at(0), 1);
         }
-        assert!(ledger.find(&5).is_some() && ledger.accounts.len() == OWNERS_MAX);
+        assert!(ledger.get(&5).is_some() && ledger.entries.len() == ENTRIES_MAX);
         // No room: they share one.
         let late =
             [ledger.get_or_insert(at(1), usize::MAX, budget), ledger.get_or_insert(at(1), usize::MAX - 1, budget)];
-        assert!(Arc::ptr_eq(&late[0], &late[1]) && ledger.find(&usize::MAX).is_none());
-        assert!(Arc::ptr_eq(&held, &ledger.get_or_insert(at(1), OWNERS_MAX, budget)));
+        assert!(Arc::ptr_eq(&late[0], &late[1]) && ledger.get(&usize::MAX).is_none());
+        assert!(Arc::ptr_eq(&held, &ledger.get_or_insert(at(1), ENTRIES_MAX, budget)));
         // Once the others have their budgets back, there is.
         ledger.get_or_insert(at(10), usize::MAX, budget).spend(at(10), 1);
-        assert!(ledger.find(&usize::MAX).is_some() && ledger.find(&5).is_none());
-        assert_eq!(ledger.accounts.len(), 2, "the one that is held, and the new one");
+        assert!(ledger.get(&usize::MAX).is_some() && ledger.get(&5).is_none());
+        assert_eq!(ledger.entries.len(), 2, "the one that is held, and the new one");
     }
 }

@@ -20,7 +20,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use crate::config::{Config, LogFormat};
 
 /// How many lines one place in the code may log in a window.
-const LINES_A_WINDOW: u64 = 20;
+const LINES_PER_WINDOW: u64 = 20;
 
 /// The target of lines that are never suppressed, because an operator has asked for them and their number is bounded.
 pub(crate) const UNLIMITED: &str = "memring_server::operator";
@@ -32,7 +32,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
 
 /// Lines left out since the start.
-static LEFT_OUT: AtomicU64 = AtomicU64::new(0);
+static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
 
 /// The last lines, of those that are always logged.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
@@ -53,10 +53,10 @@ pub(crate) fn start(config: &Config) {
     };
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_target(config.verbosity > 0);
     // By its writer: a filter of the layer's own would have each request ask whether it is traced.
-    let recent = tracing_subscriber::fmt::layer().with_writer((|| Recent).with_max_level(Level::INFO));
+    let recent = tracing_subscriber::fmt::layer().with_writer((|| RecentWriter).with_max_level(Level::INFO));
     let bounded = tracing_subscriber::registry()
         .with(level)
-        .with(Bounded(&CALLSITES))
+        .with(RateLimitLayer(&CALLSITES))
         .with(recent.with_ansi(false).with_target(false));
     let started = match config.log_format {
         LogFormat::Text => {
@@ -72,8 +72,8 @@ pub(crate) fn start(config: &Config) {
 pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
-        for (place, Logged { lines, first_suppressed }) in CALLSITES.begin_window() {
-            let (lines, seconds) = (lines - LINES_A_WINDOW, WINDOW.as_secs());
+        for (place, CallsiteCount { lines, first_suppressed }) in CALLSITES.begin_window() {
+            let (lines, seconds) = (lines - LINES_PER_WINDOW, WINDOW.as_secs());
             tracing::warn!(
                 place,
                 lines,
@@ -89,9 +89,9 @@ pub(crate) fn recent() -> Vec<String> {
 }
 
 /// Keeps each line that is written.
-struct Recent;
+struct RecentWriter;
 
-impl io::Write for Recent {
+impl io::Write for RecentWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let shown = &line[..line.len().min(RECENT_LINE_BYTES_MAX)];
         let mut recent = RECENT.lock();
@@ -108,17 +108,17 @@ impl io::Write for Recent {
 }
 
 /// How many lines were left out since the start.
-pub(crate) fn left_out() -> u64 {
-    LEFT_OUT.load(Ordering::Relaxed)
+pub(crate) fn suppressed_lines() -> u64 {
+    SUPPRESSED.load(Ordering::Relaxed)
 }
 
 /// Lines of this window, by the place in the code where they come from.
 #[derive(Debug)]
-struct Callsites(Mutex<BTreeMap<(&'static str, u32), Logged>>);
+struct Callsites(Mutex<BTreeMap<(&'static str, u32), CallsiteCount>>);
 
 /// What one place has tried to log in a window.
 #[derive(Debug, Default)]
-struct Logged {
+struct CallsiteCount {
     lines: u64,
     first_suppressed: String,
 }
@@ -129,16 +129,16 @@ impl Callsites {
         let mut callsites = self.0.lock();
         let logged = callsites.entry(callsite_of(event.metadata())).or_default();
         logged.lines += 1;
-        if logged.lines == LINES_A_WINDOW + 1 {
+        if logged.lines == LINES_PER_WINDOW + 1 {
             logged.first_suppressed = text_of(event);
         }
-        logged.lines <= LINES_A_WINDOW
+        logged.lines <= LINES_PER_WINDOW
     }
 
     /// The places that had lines left out in the window that ends.
-    fn begin_window(&self) -> Vec<(String, Logged)> {
+    fn begin_window(&self) -> Vec<(String, CallsiteCount)> {
         let callsites = std::mem::take(&mut *self.0.lock());
-        let over = callsites.into_iter().filter(|(_, logged)| logged.lines > LINES_A_WINDOW);
+        let over = callsites.into_iter().filter(|(_, logged)| logged.lines > LINES_PER_WINDOW);
         over.map(|((file, line), logged)| (format!("{file}:{line}"), logged)).collect()
     }
 }
@@ -158,13 +158,13 @@ fn text_of(event: &Event<'_>) -> String {
 }
 
 /// Lets lines pass while there are few of them.
-struct Bounded(&'static Callsites);
+struct RateLimitLayer(&'static Callsites);
 
-impl<S: Subscriber> Layer<S> for Bounded {
+impl<S: Subscriber> Layer<S> for RateLimitLayer {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
         let passes = is_unlimited(event.metadata()) || self.0.admit(event);
         if !passes {
-            LEFT_OUT.fetch_add(1, Ordering::Relaxed);
+            SUPPRESSED.fetch_add(1, Ordering::Relaxed);
         }
         passes
     }
@@ -205,9 +205,10 @@ mod tests {
         let written = Written::default();
         let writer = written.clone();
         let lines = tracing_subscriber::fmt::layer().with_writer(move || writer.clone()).with_ansi(false);
-        let subscriber = tracing_subscriber::registry().with(LevelFilter::DEBUG).with(Bounded(&CALLSITES)).with(lines);
+        let subscriber =
+            tracing_subscriber::registry().with(LevelFilter::DEBUG).with(RateLimitLayer(&CALLSITES)).with(lines);
         let count = |word: &str| String::from_utf8_lossy(&written.0.lock()).matches(word).count() as u64;
-        let before = left_out();
+        let before = suppressed_lines();
         tracing::subscriber::with_default(subscriber, || {
             let storm = |lines: u64| {
                 for _ in 0..lines {
@@ -215,19 +216,22 @@ mod tests {
                     tracing::debug!("asked for");
                 }
             };
-            storm(LINES_A_WINDOW + 7);
+            storm(LINES_PER_WINDOW + 7);
             tracing::warn!("other");
-            assert_eq!((count("storm"), count("asked for"), count("other")), (LINES_A_WINDOW, LINES_A_WINDOW + 7, 1));
-            assert!(left_out() >= before + 7);
+            assert_eq!(
+                (count("storm"), count("asked for"), count("other")),
+                (LINES_PER_WINDOW, LINES_PER_WINDOW + 7, 1)
+            );
+            assert!(suppressed_lines() >= before + 7);
             let suppressed = CALLSITES.begin_window();
             assert_eq!(suppressed.len(), 1);
             assert!(
-                suppressed[0].0.contains("log.rs:") && suppressed[0].1.lines == LINES_A_WINDOW + 7,
+                suppressed[0].0.contains("log.rs:") && suppressed[0].1.lines == LINES_PER_WINDOW + 7,
                 "{suppressed:?}"
             );
             assert_eq!(suppressed[0].1.first_suppressed, "storm peer=1");
             storm(1);
-            assert_eq!(count("storm"), LINES_A_WINDOW + 1, "a new window");
+            assert_eq!(count("storm"), LINES_PER_WINDOW + 1, "a new window");
             assert!(CALLSITES.begin_window().is_empty());
         });
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
-use crate::budget::{Allowance, Budget, Priority};
-use crate::ledger::Ledger;
+use crate::budget::{Priority, Rate, RateLimiter};
+use crate::ledger::BoundedMap;
 
 /// Failed logins of an address that slow nobody down, …
 const FREE_FAILURES: u64 = 10;
@@ -25,30 +25,30 @@ pub(crate) const LOGIN_WAIT: Duration = Duration::from_millis(250);
 
 /// Failed logins by address; those by Unix sockets have none, and count together.
 #[derive(Debug)]
-pub(crate) struct Failures(Mutex<Ledger<Option<IpAddr>, Budget>>);
+pub(crate) struct LoginThrottle(Mutex<BoundedMap<Option<IpAddr>, RateLimiter>>);
 
-impl Failures {
+impl LoginThrottle {
     /// None so far.
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(Ledger::new(new_limiter())))
+        Self(Mutex::new(BoundedMap::new(new_limiter())))
     }
 
     /// Whether a login from there has to wait.
-    pub(crate) fn slow_down(&self, now: Mono, from: Option<IpAddr>) -> bool {
-        self.0.lock().find(&from).is_some_and(|limiter| !limiter.has_some_for(now, Priority::First))
+    pub(crate) fn must_delay(&self, now: Mono, from: Option<IpAddr>) -> bool {
+        self.0.lock().get(&from).is_some_and(|limiter| !limiter.allows(now, Priority::High))
     }
 
     /// Notes a failed login; whether it is the one after which others wait.
     pub(crate) fn record_failure(&self, now: Mono, from: Option<IpAddr>) -> bool {
         let limiter = self.0.lock().get_or_insert(now, from, new_limiter);
-        let had_some = limiter.has_some_for(now, Priority::First);
+        let was_allowed = limiter.allows(now, Priority::High);
         limiter.spend(now, 1);
-        had_some && !limiter.has_some_for(now, Priority::First)
+        was_allowed && !limiter.allows(now, Priority::High)
     }
 }
 
-fn new_limiter() -> Budget {
-    Budget::new(Allowance::new(FREE_FAILURES, FORGOTTEN_AFTER))
+fn new_limiter() -> RateLimiter {
+    RateLimiter::new(Rate::new(FREE_FAILURES, FORGOTTEN_AFTER))
 }
 
 #[cfg(test)]
@@ -57,20 +57,20 @@ mod tests {
 
     #[test]
     fn an_address_with_many_failures_waits_and_others_do_not() {
-        let failures = Failures::new();
+        let failures = LoginThrottle::new();
         let (guesser, other) = (Some("10.0.0.1".parse().expect("legal")), Some("10.0.0.2".parse().expect("legal")));
         for failure in 1..=FREE_FAILURES {
-            assert!(!failures.slow_down(Mono(5), guesser));
+            assert!(!failures.must_delay(Mono(5), guesser));
             assert_eq!(failures.record_failure(Mono(5), guesser), failure == FREE_FAILURES);
         }
-        assert!(failures.slow_down(Mono(5), guesser));
-        assert!(!failures.slow_down(Mono(5), other) && !failures.slow_down(Mono(5), None));
+        assert!(failures.must_delay(Mono(5), guesser));
+        assert!(!failures.must_delay(Mono(5), other) && !failures.must_delay(Mono(5), None));
         assert!(!failures.record_failure(Mono(5), guesser), "told once");
         // It is forgotten in time, however many there were.
         for _ in 0..100_000 {
             failures.record_failure(Mono(5), guesser);
         }
-        assert!(failures.slow_down(Mono(5).after(FORGOTTEN_AFTER), guesser));
-        assert!(!failures.slow_down(Mono(5).after(10 * FORGOTTEN_AFTER), guesser));
+        assert!(failures.must_delay(Mono(5).after(FORGOTTEN_AFTER), guesser));
+        assert!(!failures.must_delay(Mono(5).after(10 * FORGOTTEN_AFTER), guesser));
     }
 }

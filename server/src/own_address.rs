@@ -29,16 +29,16 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     if !listen.is_unspecified() {
         return Ok(listen);
     }
-    let towards = best(ways(config, listen).await);
-    if let Some(address) = towards.filter(|address| !address.is_loopback()) {
+    let best_source = best_route_source(ways(config, listen).await);
+    if let Some(address) = best_source.filter(|address| !address.is_loopback()) {
         return Ok(address);
     }
     // Others may come from elsewhere than those on this host that it joins.
-    let error = match address_towards_world(listen) {
+    let error = match default_source_address(listen) {
         Ok(address) => return Ok(address),
         Err(error) => error,
     };
-    if let Some(address) = address_towards_neighbours(listen).or(towards) {
+    if let Some(address) = local_source_address(listen).or(best_source) {
         return Ok(address);
     }
     let why = format!(
@@ -70,14 +70,14 @@ async fn ways(config: &Config, listen: IpAddr) -> Vec<Way> {
     for lookup in lookups {
         let found = timeout_at(end, lookup).await.ok().and_then(Result::ok).and_then(Result::ok);
         let addresses = found.into_iter().flatten().map(|address| address.ip().to_canonical());
-        ways.extend(addresses.filter_map(|to| Some(Way { to, from: address_towards(listen, to).ok()? })));
+        ways.extend(addresses.filter_map(|to| Some(Way { to, from: source_address(listen, to).ok()? })));
     }
     ways
 }
 
 /// Where this host comes from on its way to another one. The list of nodes to join often names this host too, and by whatever
 /// address its own name has here: that counts only if there is no other.
-fn best(ways: Vec<Way>) -> Option<IpAddr> {
+fn best_route_source(ways: Vec<Way>) -> Option<IpAddr> {
     let rank = |way: &Way| match way {
         Way { from, .. } if from.is_loopback() => 2,
         Way { to, from } if to == from => 1,
@@ -88,19 +88,19 @@ fn best(ways: Vec<Way>) -> Option<IpAddr> {
 }
 
 /// The address that packets to anywhere would come from: anywhere is an address set aside for documentation.
-fn address_towards_world(listen: IpAddr) -> io::Result<IpAddr> {
-    let v4 = || address_towards(listen, Ipv4Addr::new(192, 0, 2, 1).into());
-    let v6 = || address_towards(listen, Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
+fn default_source_address(listen: IpAddr) -> io::Result<IpAddr> {
+    let v4 = || source_address(listen, Ipv4Addr::new(192, 0, 2, 1).into());
+    let v6 = || source_address(listen, Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
     if listen.is_ipv4() { v4() } else { v6().or_else(|error| v4().map_err(|_| error)) }
 }
 
 /// The address that packets to a neighbour would come from, on a host that has networks and no way out of them.
-fn address_towards_neighbours(listen: IpAddr) -> Option<IpAddr> {
+fn local_source_address(listen: IpAddr) -> Option<IpAddr> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let v4 = || neighbours_v4(&read("/proc/net/route")).into_iter().map(IpAddr::V4);
     let v6 = || own_v6(&read("/proc/net/if_inet6")).into_iter().map(IpAddr::V6);
     let candidates: Vec<IpAddr> = if listen.is_ipv4() { v4().collect() } else { v6().chain(v4()).collect() };
-    let mut from = candidates.into_iter().filter_map(|to| address_towards(listen, to).ok());
+    let mut from = candidates.into_iter().filter_map(|to| source_address(listen, to).ok());
     from.find(|address| !address.is_loopback())
 }
 
@@ -128,7 +128,7 @@ fn own_v6(addresses: &str) -> Vec<Ipv6Addr> {
 
 /// Which of this host's addresses packets to another one would come from. Nothing is sent: connecting a UDP socket only
 /// asks the routing table.
-fn address_towards(listen: IpAddr, other: IpAddr) -> io::Result<IpAddr> {
+fn source_address(listen: IpAddr, other: IpAddr) -> io::Result<IpAddr> {
     // `::` takes IPv4 too, but has no address of it.
     let takes_both = listen == Ipv6Addr::UNSPECIFIED && other.is_ipv4();
     let from = if takes_both { Ipv4Addr::UNSPECIFIED.into() } else { listen };
@@ -157,7 +157,7 @@ mod tests {
             (&[("127.0.1.1", "127.0.0.1")], Some("127.0.0.1")),
         ] {
             let expected = address.map(|address| address.parse::<IpAddr>().expect("an address"));
-            assert_eq!(best(ways.iter().map(way).collect()), expected, "{ways:?}");
+            assert_eq!(best_route_source(ways.iter().map(way).collect()), expected, "{ways:?}");
         }
     }
 

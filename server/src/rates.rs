@@ -12,17 +12,17 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
-use crate::budget::{Allowance, Budget, Priority};
+use crate::budget::{Priority, Rate, RateLimiter};
 use crate::config::{LimitScope, RateLimit};
 use crate::gauges::SharedCounter;
-use crate::ledger::{Account, Ledger};
+use crate::ledger::{BoundedMap, Forgettable};
 
 /// What rates are told in.
 const SECOND: Duration = Duration::from_secs(1);
 
 /// All limits of the process.
 #[derive(Debug)]
-pub(crate) struct Rates {
+pub(crate) struct RateLimits {
     rules: Mutex<Vec<Arc<Rule>>>,
     /// How often the rules were replaced.
     generation: AtomicU64,
@@ -35,35 +35,35 @@ pub(crate) struct Rates {
 struct Rule {
     limit: RateLimit,
     /// By user and address, where those have budgets of their own.
-    purses: Mutex<Ledger<Owner, Purse>>,
-    refused: Arc<Refused>,
+    quotas: Mutex<BoundedMap<QuotaKey, Quota>>,
+    refused: Arc<RefusalCounts>,
     refused_total: Arc<SharedCounter>,
 }
 
 /// Requests that a limit has refused. The counts continue when its rates change.
 #[derive(Debug, Default)]
-struct Refused {
+struct RefusalCounts {
     reads: SharedCounter,
     writes: SharedCounter,
 }
 
-type Owner = (Option<Box<[u8]>>, Option<IpAddr>);
+type QuotaKey = (Option<Box<[u8]>>, Option<IpAddr>);
 
 /// What is left to those who share a limit.
 #[derive(Debug)]
-pub(crate) struct Purse {
-    operations: Option<Budget>,
-    bytes: Option<Budget>,
+pub(crate) struct Quota {
+    operations: Option<RateLimiter>,
+    bytes: Option<RateLimiter>,
 }
 
 /// A limit that a client is under.
 #[derive(Clone, Debug)]
 pub(crate) struct Share {
     rule: Arc<Rule>,
-    purse: Arc<Purse>,
+    quota: Arc<Quota>,
 }
 
-impl Rates {
+impl RateLimits {
     pub(crate) fn new(limits: &[RateLimit]) -> Self {
         let rates = Self { rules: Mutex::default(), generation: AtomicU64::new(0), refused_total: Arc::default() };
         rates.replace(limits);
@@ -77,7 +77,7 @@ impl Rates {
             Some(rule) if rule.limit == *limit => Arc::clone(rule),
             previous => Arc::new(Rule {
                 limit: limit.clone(),
-                purses: Mutex::new(Ledger::new(Purse::of(limit))),
+                quotas: Mutex::new(BoundedMap::new(Quota::of(limit))),
                 refused: previous.map(|rule| Arc::clone(&rule.refused)).unwrap_or_default(),
                 refused_total: Arc::clone(&self.refused_total),
             }),
@@ -115,31 +115,31 @@ impl Rates {
                 LimitScope::Each => Some(address?),
                 LimitScope::Only(network) => network.contains(address?).then_some(None)?,
             };
-            let purse = rule.purses.lock().get_or_insert(now, (user, address), || Purse::of(&rule.limit));
-            Some(Share { rule: Arc::clone(rule), purse })
+            let quota = rule.quotas.lock().get_or_insert(now, (user, address), || Quota::of(&rule.limit));
+            Some(Share { rule: Arc::clone(rule), quota })
         };
         let rules = self.rules.lock().clone();
         rules.iter().filter_map(apply).collect()
     }
 }
 
-impl Purse {
+impl Quota {
     fn of(limit: &RateLimit) -> Self {
-        let budget = |rate: Option<u64>| rate.map(|rate| Budget::new(Allowance::new(rate, SECOND)));
-        Self { operations: budget(limit.operations), bytes: budget(limit.bytes) }
+        let limiter = |rate: Option<u64>| rate.map(|rate| RateLimiter::new(Rate::new(rate, SECOND)));
+        Self { operations: limiter(limit.operations), bytes: limiter(limit.bytes) }
     }
 
     /// Counts bytes, received or sent.
     pub(crate) fn count_bytes(&self, now: Mono, bytes: usize) {
-        if let Some(budget) = &self.bytes {
-            budget.spend(now, bytes as u64);
+        if let Some(limiter) = &self.bytes {
+            limiter.spend(now, bytes as u64);
         }
     }
 }
 
-impl Account for Purse {
-    fn is_new(&self, now: Mono) -> bool {
-        [&self.operations, &self.bytes].into_iter().flatten().all(|budget| budget.is_full(now))
+impl Forgettable for Quota {
+    fn is_fresh(&self, now: Mono) -> bool {
+        [&self.operations, &self.bytes].into_iter().flatten().all(|limiter| limiter.is_full(now))
     }
 }
 
@@ -151,12 +151,12 @@ impl Share {
 
     /// Whether a request may begin; counts it as refused if not.
     pub(crate) fn admits(&self, now: Mono, priority: Priority) -> bool {
-        let Purse { operations, bytes } = &*self.purse;
-        let admits = [operations, bytes].into_iter().flatten().all(|budget| budget.has_some_for(now, priority));
+        let Quota { operations, bytes } = &*self.quota;
+        let admits = [operations, bytes].into_iter().flatten().all(|limiter| limiter.allows(now, priority));
         if !admits {
             match priority {
-                Priority::First => self.rule.refused.reads.increment(),
-                Priority::Second => self.rule.refused.writes.increment(),
+                Priority::High => self.rule.refused.reads.increment(),
+                Priority::Low => self.rule.refused.writes.increment(),
             }
             self.rule.refused_total.increment();
         }
@@ -165,13 +165,13 @@ impl Share {
 
     /// Counts keys that are read or written.
     pub(crate) fn count_keys(&self, now: Mono, keys: usize) {
-        if let Some(budget) = &self.purse.operations {
-            budget.spend(now, keys as u64);
+        if let Some(limiter) = &self.quota.operations {
+            limiter.spend(now, keys as u64);
         }
     }
 
     /// What its bytes are counted on, if they are limited.
-    pub(crate) fn purse_of_bytes(&self) -> Option<&Arc<Purse>> {
-        self.purse.bytes.as_ref().map(|_| &self.purse)
+    pub(crate) fn byte_quota(&self) -> Option<&Arc<Quota>> {
+        self.quota.bytes.as_ref().map(|_| &self.quota)
     }
 }

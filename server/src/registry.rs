@@ -72,12 +72,12 @@ const STATES: [(State, &str); 8] = [
 
 impl Registry {
     /// Adds a client, with the end it came from and the end it came to.
-    pub(crate) fn enter_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<Entry> {
+    pub(crate) fn add_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<Entry> {
         self.add(from, Some(to), State::Read, now)
     }
 
     /// Adds a listener; it stays.
-    pub(crate) fn enter_listener(&self, at: Endpoint, now: Mono) {
+    pub(crate) fn add_listener(&self, at: Endpoint, now: Mono) {
         self.add(at, None, State::Listening, now);
     }
 
@@ -91,7 +91,7 @@ impl Registry {
     }
 
     /// Removes an entry.
-    pub(crate) fn leave(&self, entry: &Entry) {
+    pub(crate) fn remove(&self, entry: &Entry) {
         self.entries.lock().remove(&entry.number);
     }
 
@@ -113,12 +113,12 @@ impl Entry {
         &self.from
     }
 
-    pub(crate) fn is_now(&self, state: State) {
+    pub(crate) fn set_state(&self, state: State) {
         self.state.store(state as u8, Ordering::Relaxed);
     }
 
     /// Notes that it has sent a command.
-    pub(crate) fn commanded(&self, now: Mono) {
+    pub(crate) fn record_command(&self, now: Mono) {
         self.last_command.store(now.0, Ordering::Relaxed);
     }
 
@@ -128,7 +128,7 @@ impl Entry {
     }
 
     /// Notes that it speaks the binary protocol.
-    pub(crate) fn speaks_binary(&self) {
+    pub(crate) fn set_binary(&self) {
         self.is_binary.store(true, Ordering::Relaxed);
     }
 
@@ -167,12 +167,12 @@ mod tests {
         let at = |s: u64| Mono(s * 1_000_000);
         let tcp = |text: &str| Endpoint::Tcp(text.parse().expect("an address"));
         let registry = Registry::default();
-        registry.enter_listener(tcp("[::1]:11211"), at(0));
-        let gone = registry.enter_client(tcp("[::1]:1"), tcp("[::1]:11211"), at(1));
-        let stays = registry.enter_client(tcp("[::1]:2"), tcp("[::1]:11211"), at(1));
-        registry.leave(&gone);
-        stays.commanded(at(3));
-        stays.is_now(State::Command);
+        registry.add_listener(tcp("[::1]:11211"), at(0));
+        let gone = registry.add_client(tcp("[::1]:1"), tcp("[::1]:11211"), at(1));
+        let stays = registry.add_client(tcp("[::1]:2"), tcp("[::1]:11211"), at(1));
+        registry.remove(&gone);
+        stays.record_command(at(3));
+        stays.set_state(State::Command);
         let lines: Vec<String> = registry.lines(at(5)).iter().map(|(name, value)| format!("{name} {value}")).collect();
         assert_eq!(
             lines,

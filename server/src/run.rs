@@ -7,7 +7,7 @@
 mod identity;
 mod persistence;
 mod preflight;
-mod stopping;
+mod shutdown;
 mod workers;
 
 use std::cell::RefCell;
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::identity::Identity;
 pub use self::preflight::check_start;
 use self::workers::{control_loop, start_workers};
-use crate::acceptor::{self, Dealer, Guard, PeerAcceptor, Reception};
+use crate::acceptor::{self, ClientAcceptor, Dispatcher, PeerAcceptor, TlsAcceptor};
 use crate::admin::{self, Admin};
 use crate::attending::Progress;
 use crate::backlog::Backlog;
@@ -35,22 +35,22 @@ use crate::client_socket::ClientListener;
 use crate::clock::Clock;
 use crate::config::{BoundAddresses, Config};
 use crate::context::{Auth, ServerContext};
-use crate::control::{self, Outside};
+use crate::control::{self, ControlEffects};
 use crate::data_dir::DataDir;
-use crate::facts::FactSources;
+use crate::facts::Resources;
 use crate::gauges::{Connections, Traffic};
 use crate::hint_disk::{self, HintDisk};
-use crate::joining::{Findings, Joining};
-use crate::large::LargeValues;
+use crate::joining::{JoinProblems, Joiner};
+use crate::large::LargeValueBudget;
 use crate::link::LinkBudget;
 use crate::metrics::Metrics;
 use crate::pid_file::PidFile;
 use crate::profile::Profiler;
-use crate::rates::Rates;
-use crate::reactor::Remote;
+use crate::rates::RateLimits;
+use crate::reactor::ThreadWaker;
 use crate::reload::Reloader;
 use crate::security::gossip::SecureGossipSocket;
-use crate::signals::{Hangups, Signals, Stop};
+use crate::signals::{Hangups, Signals, StopReason};
 use crate::spans::Traces;
 use crate::stopwatch::Latencies;
 use crate::value_disks::ValueDisks;
@@ -129,10 +129,10 @@ struct Process {
     link_budget: Arc<LinkBudget>,
     phase: watch::Sender<Phase>,
     /// By which workers are told to look at the phase, and at the rate limits.
-    remotes: Rc<RefCell<Vec<Arc<Remote>>>>,
+    wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
     stopping: Arc<AtomicBool>,
     restore_progress: Arc<Progress>,
-    findings: Arc<Findings>,
+    join_problems: Arc<JoinProblems>,
 }
 
 /// Where clients come in.
@@ -152,13 +152,13 @@ async fn run(
     let (clock, security) = (identity.clock, Arc::clone(&identity.security));
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
-    let guard = Rc::new(Guard::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
-    let process = Process::new(config, identity, sockets.at, stops)?;
+    let tls = Rc::new(TlsAcceptor::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
+    let process = Process::new(config, identity, sockets.advertised, stops)?;
     let (handle, calls) = control::ControlHandle::new();
-    tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&guard)));
+    tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&tls)));
     tokio::task::spawn_local(log::report_suppressed());
-    process.keep_files_read(config, hangups);
-    if !process.take_items_back(config, dir.as_ref(), &mut signals).await? {
+    process.spawn_reloader(config, hangups);
+    if !process.restore_items(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.compat.backlog)?;
@@ -167,72 +167,78 @@ async fn run(
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
-    let (exit, must_end) = oneshot::channel();
+    let (exit, must_exit) = oneshot::channel();
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
-    let control = control_loop(&process, Outside::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
+    let control =
+        control_loop(&process, ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
     if let Some(hint_answers) = hint_answers {
         tokio::task::spawn_local(hint_disk::receive_answers(Rc::clone(&control), hint_answers));
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
-    let dealer = Rc::new(Dealer::new(workers));
+    let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));
-    process.accept_clients(config, listeners, &dealer, &guard);
-    let joining = Joining::new(config, &control, &process.shared, &process.findings, &peers, &security)?;
+    process.accept_clients(config, listeners, &dispatcher, &tls);
+    let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
     listens();
     tokio::task::spawn_local(acceptor::accept_peers(
         peers,
-        PeerAcceptor::new(&process.shared, dealer, &control, guard),
+        PeerAcceptor::new(&process.shared, dispatcher, &control, tls),
     ));
-    control::keep_working(&control, calls);
+    control::spawn_tasks(&control, calls);
     process.spawn_stats_publisher();
     if !config.join.is_empty() {
-        tokio::task::spawn_local(joining.run());
+        tokio::task::spawn_local(joiner.run());
     }
 
-    let mut keep_until = None;
+    let mut save_deadline = None;
     let outcome = tokio::select! {
         stop = signals.next() => {
             tracing::info!("{stop}");
             let signalled = clock.mono();
-            let is_planned = stop.is_gentle() && process.stop_gently(&control, config.stop_wait, &mut signals).await;
-            keep_until = is_planned.then_some(signalled.after(config.stop_wait));
+            let is_planned = stop.is_graceful() && process.stop_gracefully(&control, config.stop_wait, &mut signals).await;
+            save_deadline = is_planned.then_some(signalled.after(config.stop_wait));
             Ok(())
         }
-        () = until_one_ends(&handles) => Err("a worker thread has ended".to_owned()),
-        Ok(reason) = must_end => Err(reason),
+        () = until_one_exits(&handles) => Err("a worker thread has ended".to_owned()),
+        Ok(reason) = must_exit => Err(reason),
     };
     let is_quiet = process.join_workers(handles).await;
-    if let Some(until) = keep_until {
+    if let Some(until) = save_deadline {
         hint_disk::save(&control, &process.shared).await;
         // A worker that still runs could acknowledge a write that the saved copies lack.
         let control = is_quiet.then_some(&control);
-        tokio::join!(process.keep_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));
+        tokio::join!(process.save_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));
     }
     outcome
 }
 
 impl Process {
-    fn new(config: &Config, identity: Identity, at: BoundAddresses, stops: mpsc::Sender<Stop>) -> Result<Self, String> {
+    fn new(
+        config: &Config,
+        identity: Identity,
+        at: BoundAddresses,
+        stops: mpsc::Sender<StopReason>,
+    ) -> Result<Self, String> {
         let Identity { clock, name, security } = identity;
         let workers = config.threads.unwrap_or_else(threads::cores).max(1);
         let shared = Shared::new(config.settings(name, at, clock.wall_at_start().0, random_seed(), workers));
         let disks = ValueDisks::start(config, &shared, clock)?;
         let workers = usize::from(workers);
-        let findings = Arc::new(Findings::default());
+        let join_problems = Arc::new(JoinProblems::default());
         let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
         let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
         let link_budget = Arc::new(LinkBudget::new(config.item_bytes_max, config.memory_limit_bytes));
-        let resources = FactSources {
+        let resources = Resources {
             clock,
             link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
             traffic: traffic.clone(),
-            large: LargeValues::new(shared.settings().item_bytes_max, shared.settings().memory_limit_bytes),
+            large: LargeValueBudget::new(shared.settings().item_bytes_max, shared.settings().memory_limit_bytes),
             backlog: Backlog::new(shared.settings().memory_limit_bytes),
-            inbox: Backlog::new(shared.settings().memory_limit_bytes),
-            rates: Rates::new(&config.limits),
+            partial_requests: Backlog::new(shared.settings().memory_limit_bytes),
+            rates: RateLimits::new(&config.limits),
             conn_limit: connections_max(config.conn_limit),
             security: Arc::clone(&security),
         };
@@ -249,17 +255,17 @@ impl Process {
             context,
             latencies: (0..timed).map(|_| Arc::new(Latencies::new())).collect(),
             phase: watch::Sender::new(Phase::Serving),
-            remotes: Rc::default(),
+            wakers: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
             restore_progress: Arc::new(Progress::new()),
-            findings,
+            join_problems,
         })
     }
 
     /// Tells all threads how far the process is.
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
-        self.remotes.borrow().iter().for_each(|remote| remote.notify());
+        self.wakers.borrow().iter().for_each(|waker| waker.notify());
     }
 
     fn spawn_stats_publisher(&self) {
@@ -270,7 +276,7 @@ impl Process {
     fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {
         Admin {
             shared: Arc::clone(&self.shared),
-            findings: Arc::clone(&self.findings),
+            join_problems: Arc::clone(&self.join_problems),
             clock: self.clock,
             heartbeats: self.heartbeats.clone(),
             stopping: Arc::clone(&self.stopping),
@@ -283,13 +289,13 @@ impl Process {
     }
 
     /// Reads the configuration, accounts, certificates and keys again at SIGHUP, and the latter when they change.
-    fn keep_files_read(&self, config: &Config, hangups: Hangups) {
-        let (context, remotes) = (Arc::clone(&self.context), Rc::clone(&self.remotes));
+    fn spawn_reloader(&self, config: &Config, hangups: Hangups) {
+        let (context, wakers) = (Arc::clone(&self.context), Rc::clone(&self.wakers));
         let mut reloader = Reloader::new(config, Arc::clone(&context));
         tokio::task::spawn_local(hangups.for_each(move || {
             context.auth.iter().for_each(Auth::reload);
             reloader.reload();
-            remotes.borrow().iter().for_each(|remote| remote.notify());
+            wakers.borrow().iter().for_each(|waker| waker.notify());
             // It is told there if a file is wrong.
             let _ = context.security.reload();
         }));
@@ -302,24 +308,24 @@ impl Process {
         &self,
         config: &Config,
         listeners: &[Rc<ClientListener>],
-        dealer: &Rc<Dealer>,
-        guard: &Rc<Guard>,
+        dispatcher: &Rc<Dispatcher>,
+        tls: &Rc<TlsAcceptor>,
     ) {
         for listener in listeners {
-            let reception = Reception {
-                dealer: Rc::clone(dealer),
+            let acceptor = ClientAcceptor {
+                dispatcher: Rc::clone(dispatcher),
                 connections: Arc::clone(&self.connections),
                 clock: self.clock,
                 conn_limit: self.context.resources.conn_limit,
                 phase: self.phase.subscribe(),
-                guard: Rc::clone(guard),
+                tls: Rc::clone(tls),
                 refuses_all: config.refuses_all_clients(listener.tls()),
             };
             let (shared, listener) = (Arc::clone(&self.shared), Rc::clone(listener));
             tokio::task::spawn_local(async move {
                 // A node that founds a ring is ready in a moment; one that joins may have to answer misses for a while.
                 let _ = tokio::time::timeout(ACCEPT_WAIT, until_answering(&shared)).await;
-                reception.accept_clients(listener).await;
+                acceptor.accept_clients(listener).await;
             });
         }
     }
@@ -338,7 +344,7 @@ fn random_seed() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
-async fn until_one_ends(handles: &[JoinHandle<io::Result<()>>]) {
+async fn until_one_exits(handles: &[JoinHandle<io::Result<()>>]) {
     while !handles.iter().any(JoinHandle::is_finished) {
         tokio::time::sleep(SUPERVISE_EVERY).await;
     }

@@ -13,7 +13,7 @@ use crate::threads;
 
 /// What told the process to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Stop {
+pub(crate) enum StopReason {
     Terminate,
     /// memcached's signal for a graceful stop.
     User1,
@@ -25,14 +25,14 @@ pub(crate) enum Stop {
     },
 }
 
-impl Stop {
+impl StopReason {
     /// Whether there is time to finish what is in flight.
-    pub(crate) fn is_gentle(self) -> bool {
+    pub(crate) fn is_graceful(self) -> bool {
         matches!(self, Self::Terminate | Self::User1 | Self::Shutdown { graceful: true })
     }
 }
 
-impl fmt::Display for Stop {
+impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Terminate => "SIGTERM: stopping after the requests in flight",
@@ -53,13 +53,13 @@ pub(crate) struct Signals {
     user1: Signal,
     interrupt: Signal,
     stdin_closed: Arc<Notify>,
-    requests: mpsc::Receiver<Stop>,
+    requests: mpsc::Receiver<StopReason>,
 }
 
 impl Signals {
     /// Watches from now on; stdin too if asked. Reasons that come from inside come through `told`, whose senders the
     /// caller keeps.
-    pub(crate) fn new(watch_stdin: bool, requests: mpsc::Receiver<Stop>) -> io::Result<Self> {
+    pub(crate) fn new(watch_stdin: bool, requests: mpsc::Receiver<StopReason>) -> io::Result<Self> {
         let stdin_closed = Arc::new(Notify::new());
         if watch_stdin {
             let closed = Arc::clone(&stdin_closed);
@@ -80,12 +80,12 @@ impl Signals {
     }
 
     /// The next reason to stop.
-    pub(crate) async fn next(&mut self) -> Stop {
+    pub(crate) async fn next(&mut self) -> StopReason {
         tokio::select! {
-            _ = self.terminate.recv() => Stop::Terminate,
-            _ = self.user1.recv() => Stop::User1,
-            _ = self.interrupt.recv() => Stop::Interrupt,
-            () = self.stdin_closed.notified() => Stop::StdinClosed,
+            _ = self.terminate.recv() => StopReason::Terminate,
+            _ = self.user1.recv() => StopReason::User1,
+            _ = self.interrupt.recv() => StopReason::Interrupt,
+            () = self.stdin_closed.notified() => StopReason::StdinClosed,
             Some(stop) = self.requests.recv() => stop,
         }
     }

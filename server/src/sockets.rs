@@ -27,7 +27,7 @@ const BACKLOG: i32 = 1024;
 /// more than two hours; and no router on the way forgets a connection that is used once a minute.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-const QUESTIONS: u32 = 4;
+const KEEPALIVE_PROBES: u32 = 4;
 
 /// All of a node's sockets.
 pub(crate) struct Sockets {
@@ -37,7 +37,7 @@ pub(crate) struct Sockets {
     pub(crate) admin: TcpListener,
     /// Where peers and admin are.
     pub(crate) local_addresses: [SocketAddr; 2],
-    pub(crate) at: BoundAddresses,
+    pub(crate) advertised: BoundAddresses,
 }
 
 /// Has its address, and does not listen yet: who connects is refused, and tries again.
@@ -72,7 +72,7 @@ impl BoundTcp {
         // What accepted sockets inherit: set here, it costs nothing for each of them.
         socket.set_tcp_nodelay(true)?;
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
-        socket.set_tcp_keepalive(&keepalive.with_retries(QUESTIONS))?;
+        socket.set_tcp_keepalive(&keepalive.with_retries(KEEPALIVE_PROBES))?;
         socket.bind(&address.into())?;
         let address = socket.local_addr()?.as_socket().unwrap_or(address);
         Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::Inherit, protocol: None, prefix: None })
@@ -92,7 +92,7 @@ impl ClientSocket {
     }
 
     /// Whether clients name whole keys there.
-    fn has_whole_keys(&self) -> bool {
+    fn is_unprefixed(&self) -> bool {
         !matches!(self, Self::Tcp(BoundTcp { prefix: Some(_), .. }))
     }
 
@@ -127,7 +127,7 @@ struct Ports {
     peers: BoundTcp,
     admin: BoundTcp,
     /// What other nodes are told.
-    advertised: IpAddr,
+    advertised_ip: IpAddr,
 }
 
 impl Binder {
@@ -160,7 +160,7 @@ impl Binder {
             self.bind(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
         };
         let (peers, admin) = (bind_port(config.peer_port, "peer-port")?, bind_port(config.admin_port, "admin-port")?);
-        Ok(Ports { clients, peers, admin, advertised: own_address(config, ip, flag).await? })
+        Ok(Ports { clients, peers, admin, advertised_ip: own_address(config, ip, flag).await? })
     }
 }
 
@@ -173,20 +173,23 @@ pub(crate) async fn try_ports(config: &Config) -> Result<Vec<SocketAddr>, String
 
 /// Binds them all; an error is one line that says which. Only the admin port is open then.
 pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
-    let Ports { mut clients, peers, admin, advertised } = Binder::default().bind_all(config).await?;
+    let Ports { mut clients, peers, admin, advertised_ip } = Binder::default().bind_all(config).await?;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Nobody is told of the others: whoever is told of a port asks there for whole keys.
-    let unprefixed = clients.iter().filter(|client| client.has_whole_keys());
+    let unprefixed = clients.iter().filter(|client| client.is_unprefixed());
     let advertised_addresses: Vec<SocketAddr> = unprefixed.filter_map(ClientSocket::tcp_address).collect();
     let local_addresses = [peers.address, admin.address];
     let [peer_port, admin_port] = local_addresses.map(|address| address.port());
     let admin = admin.listen(BACKLOG)?;
     let gossip = GossipSocket::bind(peers.address).await;
     let gossip = gossip.map_err(|error| cannot_listen(peers.address, "peer-port, UDP", &error))?;
-    let at = BoundAddresses {
-        peer: SocketAddr::new(advertised, config.advertise.peer.as_ref().and_then(|at| at.port).unwrap_or(peer_port)),
+    let advertised = BoundAddresses {
+        peer: SocketAddr::new(
+            advertised_ip,
+            config.advertise.peer.as_ref().and_then(|target| target.port).unwrap_or(peer_port),
+        ),
         client_port: advertised_addresses.first().map_or(0, SocketAddr::port),
-        advertised_client_port: port_at(advertised, &advertised_addresses),
+        advertised_client_port: port_at(advertised_ip, &advertised_addresses),
         serves_other_hosts: client_addresses.iter().any(|address| !address.ip().is_loopback()),
         admin_port,
     };
@@ -195,7 +198,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
         let socket = bind_path(path, config.socket_mode);
         clients.push(socket.map_err(|why| format!("cannot listen on --socket {path}: {why}"))?);
     }
-    Ok(Sockets { clients, peers, gossip, admin, local_addresses, at })
+    Ok(Sockets { clients, peers, gossip, admin, local_addresses, advertised })
 }
 
 /// Opens what clients and peers come to; `backlog` clients may wait to be accepted.
@@ -239,7 +242,7 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
                     }));
                 }
                 // A name may have addresses of a kind that this host is without, as localhost often has.
-                Err(error) if found.len() > 1 && is_not_here(&error) => {
+                Err(error) if found.len() > 1 && is_unavailable(&error) => {
                     missing.get_or_insert((address, error));
                 }
                 Err(error) => return Err(cannot_listen(address, &flag, &error)),
@@ -260,7 +263,7 @@ fn port_at(ip: IpAddr, listeners: &[SocketAddr]) -> u16 {
     listeners.iter().find(takes).map_or(0, SocketAddr::port)
 }
 
-fn is_not_here(error: &io::Error) -> bool {
+fn is_unavailable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
 }
 
@@ -271,7 +274,7 @@ fn bind_path(path: &str, mode: u32) -> Result<ClientSocket, String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(describe(error)),
         Ok(file) if !file.file_type().is_socket() => return Err("the file exists and is not a socket".to_owned()),
-        Ok(_) => match knock(path) {
+        Ok(_) => match try_connect(path) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 fs::remove_file(path).map_err(describe)?
             }
@@ -289,7 +292,7 @@ fn bind_path(path: &str, mode: u32) -> Result<ClientSocket, String> {
 }
 
 /// Connects, without waiting for a listener whose backlog is full.
-fn knock(path: &str) -> io::Result<()> {
+fn try_connect(path: &str) -> io::Result<()> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(path)?)
@@ -302,12 +305,12 @@ fn cannot_listen(address: SocketAddr, flag: &str, error: &io::Error) -> String {
 /// The first address that a host has here.
 pub(crate) async fn first_address(host: &str) -> Result<IpAddr, String> {
     let mut found = lookup_host((host, 0)).await.map_err(|error| error.to_string())?;
-    found.next().map(|address| as_here(address.ip())).ok_or_else(|| "no such host".to_owned())
+    found.next().map(|address| normalize(address.ip())).ok_or_else(|| "no such host".to_owned())
 }
 
 /// An address as this host has it: `::` stands for every address, and where the system knows no IPv6 these are IPv4's alone. One of
 /// IPv4 that is written as one of IPv6 is the same.
-fn as_here(ip: IpAddr) -> IpAddr {
+fn normalize(ip: IpAddr) -> IpAddr {
     let ip = ip.to_canonical();
     let is_missing = ip == Ipv6Addr::UNSPECIFIED && Socket::new(Domain::IPV6, Type::STREAM, None).is_err();
     if is_missing { Ipv4Addr::UNSPECIFIED.into() } else { ip }
@@ -318,7 +321,7 @@ async fn all_addresses(entry: &ListenAddress, port: u16) -> Result<Vec<SocketAdd
     let mut addresses = Vec::new();
     for mut address in found.map_err(|error| error.to_string())? {
         // This keeps the interface of a link-local address.
-        address.set_ip(as_here(address.ip()));
+        address.set_ip(normalize(address.ip()));
         if !addresses.contains(&address) {
             addresses.push(address);
         }
@@ -372,9 +375,9 @@ mod tests {
     fn the_sockets_of_clients_inherit_how_those_that_vanish_are_noticed() {
         crate::threads::runtime().expect("a runtime").block_on(async {
             let bound = BoundTcp::new("127.0.0.1:0".parse().expect("legal"), false, "port").expect("a port");
-            let at = bound.address;
+            let advertised = bound.address;
             let listener = bound.listen(BACKLOG).expect("it is free");
-            let _client = std::net::TcpStream::connect(at).expect("it listens");
+            let _client = std::net::TcpStream::connect(advertised).expect("it listens");
             let (accepted, _from) = listener.accept().await.expect("a client");
             let socket = socket2::SockRef::from(&accepted);
             assert!(socket.keepalive().expect("told") && socket.tcp_nodelay().expect("told"));

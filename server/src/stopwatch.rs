@@ -53,7 +53,7 @@ pub(crate) const OUTCOMES: [&str; 5] = ["hit", "miss", "error", "refused", "unme
 const FIRST_BUCKETS: [u8; 65] = first_buckets();
 
 /// Kinds of commands that one turn answers, before memory is asked for to tell them apart.
-const KINDS_AT_ONCE: usize = 8;
+const INLINE_SERIES: usize = 8;
 
 /// No turn is under way.
 const NO_SLICE: Mono = Mono(u64::MAX);
@@ -188,7 +188,7 @@ const KINDS: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
 /// The histograms of one worker; only its thread adds to them.
 #[derive(Debug)]
 pub(crate) struct Latencies {
-    each: Box<[Histogram]>,
+    histograms: Box<[Histogram]>,
 }
 
 #[derive(Debug, Default)]
@@ -200,7 +200,7 @@ struct Histogram {
 
 /// One histogram, summed up over all workers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Summed {
+pub(crate) struct LatencySum {
     pub(crate) command: &'static str,
     pub(crate) level: &'static str,
     pub(crate) outcome: &'static str,
@@ -241,27 +241,28 @@ impl Histogram {
 
 impl Latencies {
     pub(crate) fn new() -> Self {
-        Self { each: (0..KINDS).map(|_| Histogram::default()).collect() }
+        Self { histograms: (0..KINDS).map(|_| Histogram::default()).collect() }
     }
 
     fn add(&self, series: Series, us: u64, count: u64) {
-        let histogram = &self.each[usize::from(series.0)];
+        let histogram = &self.histograms[usize::from(series.0)];
         histogram.counts[bucket_of(us)].add(count);
         histogram.sum_us.add(us * count);
     }
 
     /// Those that are not empty, of all workers together.
-    pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<Summed> {
+    pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<LatencySum> {
         let mut sums = Vec::new();
         for series in 0..KINDS {
             let (rest, outcome) = (series / OUTCOMES.len(), series % OUTCOMES.len());
-            let mut sum = Summed {
+            let mut sum = LatencySum {
                 command: COMMANDS[rest / LEVELS.len()],
                 level: LEVELS[rest % LEVELS.len()],
                 outcome: OUTCOMES[outcome],
-                ..Summed::default()
+                ..LatencySum::default()
             };
-            for histogram in workers.iter().map(|worker| &worker.each[series]).filter(|histogram| !histogram.is_empty())
+            for histogram in
+                workers.iter().map(|worker| &worker.histograms[series]).filter(|histogram| !histogram.is_empty())
             {
                 for (total, count) in sum.counts.iter_mut().zip(&histogram.counts) {
                     *total += count.value();
@@ -277,7 +278,7 @@ impl Latencies {
 }
 
 /// A worker's.
-pub(crate) struct Stopwatch {
+pub(crate) struct LatencyRecorder {
     /// `None` measures nothing.
     latencies: Option<Arc<Latencies>>,
     /// When the turn began that is under way.
@@ -286,10 +287,10 @@ pub(crate) struct Stopwatch {
     last: Cell<(Series, u32)>,
     /// What was answered before that, if anything was.
     has_before: Cell<bool>,
-    before: RefCell<SmallVec<[(Series, u32); KINDS_AT_ONCE]>>,
+    before: RefCell<SmallVec<[(Series, u32); INLINE_SERIES]>>,
 }
 
-impl Stopwatch {
+impl LatencyRecorder {
     pub(crate) fn new(latencies: Option<Arc<Latencies>>) -> Self {
         let (slice_start, last) = (Cell::new(NO_SLICE), Cell::new((Series(0), 0)));
         Self { latencies, slice_start, last, has_before: Cell::new(false), before: RefCell::default() }
@@ -323,7 +324,7 @@ impl Stopwatch {
 
     /// A command was answered by the node alone, in the turn that is under way.
     #[inline]
-    pub(crate) fn answered_alone(&self, command: &Command<'_>, answered: FastAnswer) {
+    pub(crate) fn answered_locally(&self, command: &Command<'_>, answered: FastAnswer) {
         if self.is_on()
             && let Some(label) = CommandLabel::of(command, answered.level)
         {
@@ -372,7 +373,7 @@ mod tests {
     }
 
     fn summaries(latencies: &Arc<Latencies>) -> Vec<(String, Vec<u64>, u64)> {
-        let summarize = |sum: Summed| {
+        let summarize = |sum: LatencySum| {
             let name = format!("{} {} {}", sum.command, sum.level, sum.outcome);
             (name, sum.counts.to_vec(), sum.sum_us)
         };
@@ -400,14 +401,14 @@ mod tests {
     #[test]
     fn commands_of_one_time_slice_share_its_end() {
         let latencies = Arc::new(Latencies::new());
-        let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
+        let watch = LatencyRecorder::new(Some(Arc::clone(&latencies)));
         watch.begin_slice(Mono(1000));
         for status in [AnswerStatus::Hit, AnswerStatus::Miss, AnswerStatus::Hit] {
-            watch.answered_alone(&command(), FastAnswer { status, level: Some(Level::One) });
+            watch.answered_locally(&command(), FastAnswer { status, level: Some(Level::One) });
         }
         let label = CommandLabel::of(&command(), Some(Level::One));
         watch.answered(label, CommandOutcome::Hit, Mono(1000), Mono(1000));
-        watch.answered_alone(&Command::MetaNoop, FastAnswer { status: AnswerStatus::Hit, level: None });
+        watch.answered_locally(&Command::MetaNoop, FastAnswer { status: AnswerStatus::Hit, level: None });
         watch.end_slice(|| Mono(1051));
         let (hits, misses) = (counts(&[(1, 3)]), counts(&[(1, 1)]));
         let expected = [("delete one hit".to_owned(), hits, 153), ("delete one miss".to_owned(), misses, 51)];
@@ -419,7 +420,7 @@ mod tests {
     #[test]
     fn what_waits_for_others_has_its_own_time() {
         let latencies = Arc::new(Latencies::new());
-        let watch = Stopwatch::new(Some(Arc::clone(&latencies)));
+        let watch = LatencyRecorder::new(Some(Arc::clone(&latencies)));
         let label = CommandLabel::of(&command(), None);
         watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(1050));
         watch.begin_slice(Mono(11_001_001));
@@ -431,9 +432,9 @@ mod tests {
 
     #[test]
     fn off_it_measures_nothing() {
-        let watch = Stopwatch::new(None);
+        let watch = LatencyRecorder::new(None);
         watch.begin_slice(Mono(0));
-        watch.answered_alone(&command(), FastAnswer { status: AnswerStatus::Hit, level: None });
+        watch.answered_locally(&command(), FastAnswer { status: AnswerStatus::Hit, level: None });
         watch.answered(CommandLabel::of(&command(), None), CommandOutcome::Hit, Mono(0), Mono(0));
         watch.end_slice(|| panic!("the clock need not be read"));
         assert!(!watch.is_on());

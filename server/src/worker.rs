@@ -18,11 +18,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use crate::connection::{self, Clients, WorkerLoop};
 use crate::context::ServerContext;
-use crate::event_loop::{EventLoop, Wiring};
-use crate::gauges::{Admission, Traffic};
+use crate::event_loop::{EventLoop, LoopParts};
+use crate::gauges::{ConnectionPermit, Traffic};
 use crate::link;
-use crate::reactor::Stream;
-use crate::stopwatch::{Latencies, Stopwatch};
+use crate::reactor::RawStream;
+use crate::stopwatch::{Latencies, LatencyRecorder};
 
 /// Sockets on their way to one worker. A worker that is so far behind gets no more.
 pub(crate) const HANDOFFS_MAX: usize = 1024;
@@ -36,7 +36,7 @@ pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 /// A socket for a worker. Between runtimes sockets travel as the standard library's.
 pub(crate) enum Handoff {
     /// With its half of TLS, if it is secure.
-    Client(Stream, Option<Session>, Admission),
+    Client(RawStream, Option<Session>, ConnectionPermit),
     /// With the bytes that came behind the preamble.
     Peer(std::net::TcpStream, link::Caller, BytesMut, OwnedSemaphorePermit),
 }
@@ -52,7 +52,7 @@ pub(crate) enum Phase {
 }
 
 /// What a worker is started with.
-pub(crate) struct Worker {
+pub(crate) struct WorkerThread {
     pub(crate) number: u16,
     pub(crate) shared: Arc<Shared>,
     pub(crate) traffic: Arc<Traffic>,
@@ -61,35 +61,35 @@ pub(crate) struct Worker {
     pub(crate) context: Arc<ServerContext>,
     pub(crate) status_text: StatusFormatter,
     /// Present if the worker is to use io_uring: where it reports whether it got a ring. Without one it uses epoll.
-    pub(crate) ring_setup: Option<SyncSender<io::Result<()>>>,
+    pub(crate) uring_setup: Option<SyncSender<io::Result<()>>>,
     pub(crate) handoffs: mpsc::Receiver<Handoff>,
     pub(crate) phase: watch::Receiver<Phase>,
 }
 
-impl Worker {
+impl WorkerThread {
     /// Runs on the calling thread until the phase is [`Phase::Ended`].
-    pub(crate) fn run(mut self, wiring: Wiring) -> io::Result<()> {
-        let stopwatch = Stopwatch::new(self.latencies.take());
+    pub(crate) fn run(mut self, parts: LoopParts) -> io::Result<()> {
+        let stopwatch = LatencyRecorder::new(self.latencies.take());
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
         let clients = Clients::new(self.shared.settings().item_bytes_max, traffic, stopwatch, context, self.number);
         let mut node = Node::new(Arc::clone(&self.shared), self.number);
         node.set_status_formatter(Arc::clone(&self.status_text));
-        let thread = EventLoop::new(node, clients, wiring);
-        if let Some(ring_setup) = self.ring_setup.take() {
+        let thread = EventLoop::new(node, clients, parts);
+        if let Some(uring_setup) = self.uring_setup.take() {
             // Nobody listens if the start has failed already.
-            let _ = ring_setup.send(thread.reactor.add_ring());
+            let _ = uring_setup.send(thread.reactor.enable_uring());
         }
         let ended = self.serve(&thread);
         // What they own has the loop, which has them.
-        thread.reactor.end_tasks();
+        thread.reactor.drop_tasks();
         ended
     }
 
     fn serve(&mut self, thread: &Rc<WorkerLoop>) -> io::Result<()> {
         loop {
-            if thread.reactor.remote().take_called() {
-                self.take_some(thread);
-                self.take_read(thread);
+            if thread.reactor.remote().take_notified() {
+                self.accept_handoffs(thread);
+                self.deliver_disk_reads(thread);
                 thread.handler.notice_new_limits();
                 match *self.phase.borrow_and_update() {
                     Phase::Serving => {}
@@ -103,7 +103,7 @@ impl Worker {
     }
 
     /// Hands over what was read from disks.
-    fn take_read(&self, thread: &Rc<WorkerLoop>) {
+    fn deliver_disk_reads(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
         for (read, loaded) in disks.take_completed(self.number.into()) {
             thread.call(|node, now, fx| node.on_disk_read(now, read, &loaded, fx));
@@ -111,7 +111,7 @@ impl Worker {
     }
 
     /// Takes sockets that are on their way here; the rest in the next turns.
-    fn take_some(&mut self, thread: &Rc<WorkerLoop>) {
+    fn accept_handoffs(&mut self, thread: &Rc<WorkerLoop>) {
         for _ in 0..HANDOFF_BATCH_MAX {
             let Ok(handoff) = self.handoffs.try_recv() else { return };
             accept_handoff(thread, handoff);

@@ -24,26 +24,26 @@ pub(crate) const GROUP: u16 = 0;
 
 /// What has arrived in one buffer, and is not read yet.
 #[derive(Debug)]
-pub(crate) struct Piece {
+pub(crate) struct FilledBuffer {
     buffer: u16,
     start: usize,
     end: usize,
 }
 
-impl Piece {
+impl FilledBuffer {
     pub(crate) fn len(&self) -> usize {
         self.end - self.start
     }
 }
 
 /// See the top of the file.
-pub(crate) struct Buffers {
+pub(crate) struct BufferRing {
     entries: NonNull<BufRingEntry>,
     memory: NonNull<u8>,
     tail: u16,
 }
 
-impl Buffers {
+impl BufferRing {
     pub(crate) fn register(submitter: &Submitter<'_>) -> io::Result<Self> {
         let [entries, memory] = Self::layouts().map(|layout| {
             // SAFETY: the layout is not empty.
@@ -52,7 +52,7 @@ impl Buffers {
         let mut buffers = Self { entries: entries.cast(), memory, tail: 0 };
         // SAFETY: the entries are as many, begin at a page, and live as long as the ring, which is dropped before them.
         unsafe { submitter.register_buf_ring_with_flags(entries.as_ptr() as u64, BUFFERS, GROUP, 0)? };
-        (0..BUFFERS).for_each(|buffer| buffers.give(buffer));
+        (0..BUFFERS).for_each(|buffer| buffers.provide(buffer));
         buffers.publish();
         Ok(buffers)
     }
@@ -66,34 +66,34 @@ impl Buffers {
     }
 
     /// The kernel has put so many bytes into this buffer.
-    pub(crate) fn filled(&self, buffer: u16, bytes: usize) -> Piece {
+    pub(crate) fn filled(&self, buffer: u16, bytes: usize) -> FilledBuffer {
         assert!(buffer < BUFFERS && bytes <= BUFFER_BYTES, "the kernel names a buffer that it was given");
-        Piece { buffer, start: 0, end: bytes }
+        FilledBuffer { buffer, start: 0, end: bytes }
     }
 
     /// What is left of a piece.
-    pub(crate) fn bytes(&self, piece: &Piece) -> &[u8] {
+    pub(crate) fn bytes(&self, filled: &FilledBuffer) -> &[u8] {
         // SAFETY: it lies within its buffer, which the kernel has filled up to there and leaves alone until it is given back.
         unsafe {
-            let at = self.memory.as_ptr().add(usize::from(piece.buffer) * STRIDE_BYTES + piece.start);
-            std::slice::from_raw_parts(at, piece.len())
+            let at = self.memory.as_ptr().add(usize::from(filled.buffer) * STRIDE_BYTES + filled.start);
+            std::slice::from_raw_parts(at, filled.len())
         }
     }
 
     /// Copies as much as fits, and forgets it.
-    pub(crate) fn take(&self, piece: &mut Piece, into: &mut [u8]) -> usize {
-        let count = piece.len().min(into.len());
-        into[..count].copy_from_slice(&self.bytes(piece)[..count]);
-        piece.start += count;
+    pub(crate) fn take(&self, filled: &mut FilledBuffer, into: &mut [u8]) -> usize {
+        let count = filled.len().min(into.len());
+        into[..count].copy_from_slice(&self.bytes(filled)[..count]);
+        filled.start += count;
         count
     }
 
     /// The kernel may use the buffer again, once this was published.
-    pub(crate) fn give_back(&mut self, piece: Piece) {
-        self.give(piece.buffer);
+    pub(crate) fn recycle(&mut self, filled: FilledBuffer) {
+        self.provide(filled.buffer);
     }
 
-    fn give(&mut self, buffer: u16) {
+    fn provide(&mut self, buffer: u16) {
         // SAFETY: there are as many entries, and the kernel does not read this one before it is published.
         let entry = unsafe { self.entries.add(usize::from(self.tail % BUFFERS)).as_mut() };
         entry.set_addr(self.memory.as_ptr() as u64 + u64::from(buffer) * STRIDE_BYTES as u64);
@@ -109,7 +109,7 @@ impl Buffers {
     }
 }
 
-impl Drop for Buffers {
+impl Drop for BufferRing {
     fn drop(&mut self) {
         for (at, layout) in [self.entries.cast(), self.memory].into_iter().zip(Self::layouts()) {
             // SAFETY: it was allocated so.

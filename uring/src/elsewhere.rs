@@ -28,7 +28,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn leave(&mut self, _index: usize) {
+    pub fn deregister(&mut self, _index: usize) {
         match self.0 {}
     }
 
@@ -72,7 +72,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn take_next(&mut self) -> Option<Happened> {
+    pub fn next_event(&mut self) -> Option<Happened> {
         match self.0 {}
     }
 }

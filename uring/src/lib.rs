@@ -38,7 +38,7 @@ pub enum WriteResult {
     /// All of it leaves with the next wait.
     Queued,
     /// The one before is not over: [`Happened::Writable`] will tell.
-    Later,
+    Busy,
     /// It is for the caller to write by itself: the bytes are many, or the ring has no room for them.
     Declined,
 }

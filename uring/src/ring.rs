@@ -12,9 +12,9 @@ use std::time::Duration;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 
-use crate::buffers::{BUFFERS, Buffers, GROUP};
-use crate::socket_state::{Receive, SocketState};
-use crate::writes::{WriteSlice, Writes};
+use crate::buffers::{BUFFERS, BufferRing, GROUP};
+use crate::socket_state::{ReceiveState, SocketState};
+use crate::writes::{WriteArena, WriteSlice};
 use crate::{Happened, WriteResult};
 
 /// Requests that one system call takes; more need another.
@@ -41,10 +41,10 @@ const CANCEL: u64 = 5;
 pub struct Ring {
     // Dropped before the memory that it uses.
     io: IoUring,
-    buffers: Buffers,
+    buffers: BufferRing,
     others: RawFd,
     sockets: Vec<SocketState>,
-    writes: Writes,
+    writes: WriteArena,
     /// Writes of sockets that are gone, until the kernel has let go of their bytes.
     orphaned_writes: BTreeMap<u64, WriteSlice>,
     /// Requests that the queue had no room for, although it was submitted.
@@ -69,14 +69,14 @@ impl Ring {
             .setup_taskrun_flag()
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
-        let buffers = Buffers::register(&io.submitter())?;
+        let buffers = BufferRing::register(&io.submitter())?;
         let wait_flags = if io.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
         let mut ring = Self {
             io,
             buffers,
             others: others.as_raw_fd(),
             sockets: Vec::new(),
-            writes: Writes::default(),
+            writes: WriteArena::default(),
             orphaned_writes: BTreeMap::new(),
             overflow: VecDeque::new(),
             starved: VecDeque::new(),
@@ -106,16 +106,16 @@ impl Ring {
     }
 
     /// A socket is about to be closed. What it has not sent is given up. The kernel keeps it open for whatever is still asked.
-    pub fn leave(&mut self, index: usize) {
+    pub fn deregister(&mut self, index: usize) {
         let next = SocketState { generation: self.sockets[index].generation.wrapping_add(1), ..SocketState::default() };
-        let names = [RECEIVE, SEND, READABLE, WRITABLE].map(|kind| self.name(kind, index));
+        let ids = [RECEIVE, SEND, READABLE, WRITABLE].map(|kind| self.request_id(kind, index));
         let state = std::mem::replace(&mut self.sockets[index], next);
-        state.piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
-        let is_receiving = matches!(state.receive, Receive::Armed | Receive::Retried);
+        state.filled.into_iter().for_each(|filled| self.buffers.recycle(filled));
+        let is_receiving = matches!(state.receive, ReceiveState::Armed | ReceiveState::Retried);
         let in_flight = [is_receiving, state.write.is_some(), state.awaits_readable, state.awaits_writable];
-        names.into_iter().zip(in_flight).filter(|(_, in_flight)| *in_flight).for_each(|(name, _)| self.cancel(name));
+        ids.into_iter().zip(in_flight).filter(|(_, in_flight)| *in_flight).for_each(|(id, _)| self.cancel(id));
         if let Some(slice) = state.write {
-            self.orphaned_writes.insert(names[1], slice);
+            self.orphaned_writes.insert(ids[1], slice);
         }
         // The kernel must know what is meant before the descriptor is another's. If it cannot be told now, the next wait fails too.
         let _ = self.io.submit();
@@ -124,8 +124,8 @@ impl Ring {
     /// Copies what has arrived, as much as fits: 0 if no more will arrive, `None` if nothing has. Then it goes on receiving.
     pub fn read(&mut self, index: usize, into: &mut [u8]) -> io::Result<Option<usize>> {
         let state = &mut self.sockets[index];
-        let count = match &mut state.piece {
-            Some(piece) => self.buffers.take(piece, into),
+        let count = match &mut state.filled {
+            Some(filled) => self.buffers.take(filled, into),
             None => {
                 let count = state.held.len().min(into.len());
                 into[..count].copy_from_slice(&state.held[..count]);
@@ -133,15 +133,15 @@ impl Ring {
                 count
             }
         };
-        self.end_read(index, count)
+        self.finish_read(index, count)
     }
 
-    fn end_read(&mut self, index: usize, count: usize) -> io::Result<Option<usize>> {
+    fn finish_read(&mut self, index: usize, count: usize) -> io::Result<Option<usize>> {
         let state = &mut self.sockets[index];
-        if let Some(piece) = state.piece.take_if(|piece| piece.len() == 0) {
-            self.buffers.give_back(piece);
+        if let Some(filled) = state.filled.take_if(|filled| filled.len() == 0) {
+            self.buffers.recycle(filled);
         }
-        if !state.has_news() && state.receive == Receive::Idle {
+        if !state.has_result() && state.receive == ReceiveState::Idle {
             state.held = Vec::new();
             self.receive(index);
         }
@@ -156,7 +156,7 @@ impl Ring {
     /// Moves at most so much of what has arrived behind what is in `into`. What comes after that is the owner's to read from the
     /// socket, until it reads here again: [`Ring::await_readable`]. `None` while the ring still receives.
     pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, max: usize) -> Option<usize> {
-        if self.sockets[index].receive != Receive::Idle {
+        if self.sockets[index].receive != ReceiveState::Idle {
             return None;
         }
         self.hold(index);
@@ -169,15 +169,15 @@ impl Ring {
     /// What was not read after all waits in memory of its own: a socket must not keep a buffer from others.
     pub fn hold(&mut self, index: usize) {
         let Some(state) = self.sockets.get_mut(index) else { return };
-        if let Some(piece) = state.piece.take() {
-            state.held.extend_from_slice(self.buffers.bytes(&piece));
-            self.buffers.give_back(piece);
+        if let Some(filled) = state.filled.take() {
+            state.held.extend_from_slice(self.buffers.bytes(&filled));
+            self.buffers.recycle(filled);
         }
     }
 
     /// Whether a read would find something.
     pub fn is_readable(&self, index: usize) -> bool {
-        self.sockets[index].has_news()
+        self.sockets[index].has_result()
     }
 
     /// Whether the connection is broken, as far as is known.
@@ -190,7 +190,7 @@ impl Ring {
         let state = &mut self.sockets[index];
         if state.write.is_some() {
             state.wants_write = true;
-            return WriteResult::Later;
+            return WriteResult::Busy;
         }
         let slice = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.begin(bytes) };
         let Some(slice) = slice else { return WriteResult::Declined };
@@ -198,7 +198,7 @@ impl Ring {
         let (bytes, fd) = (self.writes.bytes(slice), Fd(state.fd));
         let send = opcode::Send::new(fd, bytes.as_ptr(), bytes.len() as u32);
         let send = send.flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL).build();
-        self.push(send, self.name(SEND, index));
+        self.push(send, self.request_id(SEND, index));
         WriteResult::Queued
     }
 
@@ -215,7 +215,7 @@ impl Ring {
             return;
         }
         let poll = opcode::PollAdd::new(Fd(self.sockets[index].fd), libc::POLLIN as u32).build();
-        self.push(poll, self.name(READABLE, index));
+        self.push(poll, self.request_id(READABLE, index));
     }
 
     /// Has [`Happened::Writable`] tell when the socket takes bytes from its owner again.
@@ -224,7 +224,7 @@ impl Ring {
             return;
         }
         let poll = opcode::PollAdd::new(Fd(self.sockets[index].fd), libc::POLLOUT as u32).build();
-        self.push(poll, self.name(WRITABLE, index));
+        self.push(poll, self.request_id(WRITABLE, index));
     }
 
     /// Sends what was written, and waits at most so long for something to happen. How much has, or a little less.
@@ -234,7 +234,7 @@ impl Ring {
         let timespec = Timespec::from(wait);
         let args = SubmitArgs::new().timespec(&timespec);
         match self.io.submitter().submit_with_args_and_flags(usize::from(waits), &args, self.wait_flags) {
-            Err(error) if !is_for_now(&error) => Err(error),
+            Err(error) if !is_transient(&error) => Err(error),
             _ => Ok(self.io.completion().len()),
         }
     }
@@ -247,18 +247,18 @@ impl Ring {
     #[cold]
     fn submit_backlog(&mut self) -> bool {
         while let Some(request) = self.overflow.pop_front() {
-            if !self.is_queued(&request) {
+            if !self.try_push(&request) {
                 self.overflow.push_front(request);
                 return false;
             }
         }
         let mut retries = 0;
         while retries < BUFFERS
-            && let Some(name) = self.starved.pop_front()
+            && let Some(id) = self.starved.pop_front()
         {
-            let index = (name >> 32) as usize;
-            if self.name(RECEIVE, index) == name {
-                self.sockets[index].receive = Receive::Retried;
+            let index = (id >> 32) as usize;
+            if self.request_id(RECEIVE, index) == id {
+                self.sockets[index].receive = ReceiveState::Retried;
                 // Without `POLL_FIRST` it runs during submission, before the deferred receives can take the buffers.
                 self.push_receive(index, 0);
                 retries += 1;
@@ -268,19 +268,19 @@ impl Ring {
     }
 
     /// The next thing that has happened.
-    pub fn take_next(&mut self) -> Option<Happened> {
+    pub fn next_event(&mut self) -> Option<Happened> {
         loop {
             let completion = self.io.completion().next()?;
-            let (name, result, flags) = (completion.user_data(), completion.result(), completion.flags());
-            let index = (name >> 32) as usize;
-            let happened = match name & 0xff {
-                RECEIVE => self.received(name, result, flags),
-                SEND => self.sent(name, result),
-                READABLE if self.name(READABLE, index) == name => {
+            let (id, result, flags) = (completion.user_data(), completion.result(), completion.flags());
+            let index = (id >> 32) as usize;
+            let happened = match id & 0xff {
+                RECEIVE => self.received(id, result, flags),
+                SEND => self.sent(id, result),
+                READABLE if self.request_id(READABLE, index) == id => {
                     self.sockets[index].awaits_readable = false;
                     Some(Happened::Readable(index))
                 }
-                WRITABLE if self.name(WRITABLE, index) == name => {
+                WRITABLE if self.request_id(WRITABLE, index) == id => {
                     self.sockets[index].awaits_writable = false;
                     Some(Happened::Writable(index))
                 }
@@ -298,38 +298,38 @@ impl Ring {
         }
     }
 
-    fn received(&mut self, name: u64, result: i32, flags: u32) -> Option<Happened> {
-        let index = (name >> 32) as usize;
-        let piece = cqueue::buffer_select(flags).map(|buffer| self.buffers.filled(buffer, result.max(0) as usize));
-        if self.name(RECEIVE, index) != name {
-            piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
+    fn received(&mut self, id: u64, result: i32, flags: u32) -> Option<Happened> {
+        let index = (id >> 32) as usize;
+        let filled = cqueue::buffer_select(flags).map(|buffer| self.buffers.filled(buffer, result.max(0) as usize));
+        if self.request_id(RECEIVE, index) != id {
+            filled.into_iter().for_each(|filled| self.buffers.recycle(filled));
             return None;
         }
         let state = &mut self.sockets[index];
-        match (result, piece) {
-            (1.., Some(piece)) => state.piece = Some(piece),
-            (0, piece) => {
-                piece.into_iter().for_each(|piece| self.buffers.give_back(piece));
+        match (result, filled) {
+            (1.., Some(filled)) => state.filled = Some(filled),
+            (0, filled) => {
+                filled.into_iter().for_each(|filled| self.buffers.recycle(filled));
                 state.has_ended = true;
             }
             _ if result == -libc::ENOBUFS => {
                 // A retry fails if completions that were not taken yet hold buffers. It keeps its turn.
-                match std::mem::replace(&mut state.receive, Receive::Queued) {
-                    Receive::Retried => self.starved.push_front(name),
-                    _ => self.starved.push_back(name),
+                match std::mem::replace(&mut state.receive, ReceiveState::Queued) {
+                    ReceiveState::Retried => self.starved.push_front(id),
+                    _ => self.starved.push_back(id),
                 }
                 return None;
             }
             _ => state.error = Some(-result),
         }
-        state.receive = Receive::Idle;
+        state.receive = ReceiveState::Idle;
         Some(Happened::Readable(index))
     }
 
-    fn sent(&mut self, name: u64, result: i32) -> Option<Happened> {
-        let index = (name >> 32) as usize;
-        if self.name(SEND, index) != name {
-            let orphaned = self.orphaned_writes.remove(&name);
+    fn sent(&mut self, id: u64, result: i32) -> Option<Happened> {
+        let index = (id >> 32) as usize;
+        if self.request_id(SEND, index) != id {
+            let orphaned = self.orphaned_writes.remove(&id);
             orphaned.into_iter().for_each(|slice| self.writes.release(slice));
             return None;
         }
@@ -343,7 +343,7 @@ impl Ring {
     }
 
     fn receive(&mut self, index: usize) {
-        self.sockets[index].receive = Receive::Armed;
+        self.sockets[index].receive = ReceiveState::Armed;
         self.push_receive(index, POLL_FIRST);
     }
 
@@ -351,7 +351,7 @@ impl Ring {
     fn push_receive(&mut self, index: usize, flags: u16) {
         let receive = opcode::Recv::new(Fd(self.sockets[index].fd), std::ptr::null_mut(), 0).buf_group(GROUP);
         let receive = receive.ioprio(flags).build().flags(squeue::Flags::BUFFER_SELECT);
-        self.push(receive, self.name(RECEIVE, index));
+        self.push(receive, self.request_id(RECEIVE, index));
     }
 
     fn watch_others(&mut self) {
@@ -359,35 +359,35 @@ impl Ring {
         self.push(poll, OTHERS);
     }
 
-    fn cancel(&mut self, name: u64) {
-        self.push(opcode::AsyncCancel::new(name).build(), CANCEL);
+    fn cancel(&mut self, id: u64) {
+        self.push(opcode::AsyncCancel::new(id).build(), CANCEL);
     }
 
     /// What the answer to a request is called.
-    fn name(&self, kind: u64, index: usize) -> u64 {
+    fn request_id(&self, kind: u64, index: usize) -> u64 {
         kind | u64::from(self.sockets[index].generation & 0x00ff_ffff) << 8 | (index as u64) << 32
     }
 
-    fn push(&mut self, request: squeue::Entry, name: u64) {
-        let request = request.user_data(name);
-        if self.overflow.is_empty() && self.is_queued(&request) {
+    fn push(&mut self, request: squeue::Entry, id: u64) {
+        let request = request.user_data(id);
+        if self.overflow.is_empty() && self.try_push(&request) {
             return;
         }
         // The queue is full. The kernel empties it, unless too many answers wait to be looked at.
         let is_empty = self.overflow.is_empty() && self.io.submit().is_ok();
-        if !is_empty || !self.is_queued(&request) {
+        if !is_empty || !self.try_push(&request) {
             self.overflow.push_back(request);
         }
     }
 
-    fn is_queued(&mut self, request: &squeue::Entry) -> bool {
+    fn try_push(&mut self, request: &squeue::Entry) -> bool {
         // SAFETY: a request points to nothing but a write's bytes, which stay until its answer has come.
         unsafe { self.io.submission().push(request) }.is_ok()
     }
 }
 
 /// Whether the next wait may go well: the time is over, a signal has come, or the kernel has no room at the moment.
-fn is_for_now(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN | libc::ENOMEM))
 }
 

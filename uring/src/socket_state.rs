@@ -2,7 +2,7 @@
 
 use std::os::fd::RawFd;
 
-use crate::buffers::Piece;
+use crate::buffers::FilledBuffer;
 use crate::writes::WriteSlice;
 
 /// A socket.
@@ -12,9 +12,9 @@ pub(crate) struct SocketState {
     pub(crate) generation: u32,
     pub(crate) fd: RawFd,
     /// What has arrived and is not read, in a buffer of the ring, or in memory of its own.
-    pub(crate) piece: Option<Piece>,
+    pub(crate) filled: Option<FilledBuffer>,
     pub(crate) held: Vec<u8>,
-    pub(crate) receive: Receive,
+    pub(crate) receive: ReceiveState,
     /// No more will arrive.
     pub(crate) has_ended: bool,
     pub(crate) error: Option<i32>,
@@ -29,14 +29,14 @@ pub(crate) struct SocketState {
 
 impl SocketState {
     /// Whether a read finds something without asking the kernel.
-    pub(crate) fn has_news(&self) -> bool {
-        self.piece.is_some() || !self.held.is_empty() || self.has_ended || self.error.is_some()
+    pub(crate) fn has_result(&self) -> bool {
+        self.filled.is_some() || !self.held.is_empty() || self.has_ended || self.error.is_some()
     }
 }
 
 /// The state of a socket's receive request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Receive {
+pub(crate) enum ReceiveState {
     /// There is none, so the owner may read from the socket directly.
     #[default]
     Idle,

@@ -18,7 +18,7 @@ pub(crate) struct WriteSlice {
 }
 
 #[derive(Debug)]
-struct Block {
+struct WriteBlock {
     /// Never more than its capacity, so that it never moves.
     bytes: Vec<u8>,
     /// Writes that the kernel has not taken.
@@ -27,22 +27,22 @@ struct Block {
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub(crate) struct Writes {
-    blocks: Vec<Block>,
+pub(crate) struct WriteArena {
+    blocks: Vec<WriteBlock>,
     /// Where the next write goes, if it fits.
     current: usize,
 }
 
-impl Writes {
+impl WriteArena {
     /// Copies the bytes of a write; `None` if there is no room, or they are too many for that.
     pub(crate) fn begin(&mut self, bytes: &[u8]) -> Option<WriteSlice> {
-        let fits = |block: &Block| block.bytes.capacity() - block.bytes.len() >= bytes.len();
+        let fits = |block: &WriteBlock| block.bytes.capacity() - block.bytes.len() >= bytes.len();
         if !self.blocks.get(self.current).is_some_and(fits) {
             self.current = match self.blocks.iter().position(fits) {
                 Some(found) => found,
                 None if self.blocks.len() == BLOCKS_MAX || bytes.len() > BLOCK_BYTES => return None,
                 None => {
-                    self.blocks.push(Block { bytes: Vec::with_capacity(BLOCK_BYTES), in_flight: 0 });
+                    self.blocks.push(WriteBlock { bytes: Vec::with_capacity(BLOCK_BYTES), in_flight: 0 });
                     self.blocks.len() - 1
                 }
             };

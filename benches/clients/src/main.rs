@@ -71,9 +71,9 @@ fn run() -> Result<(), Failure> {
     for (size, rate) in pools.iter().zip(&medians[1..]) {
         print(&format!("memcache 0.21, {ASKERS} threads, {size} connections"), rate);
     }
-    let best = medians[1..].iter().map(|rate| rate.a_second).fold(0.0, f64::max);
+    let best_route_source = medians[1..].iter().map(|rate| rate.a_second).fold(0.0, f64::max);
     let cheapest = medians[1..].iter().map(|rate| rate.processor_us).fold(f64::INFINITY, f64::min);
-    let (faster, cheaper) = (medians[0].a_second / best, cheapest / medians[0].processor_us);
+    let (faster, cheaper) = (medians[0].a_second / best_route_source, cheapest / medians[0].processor_us);
     println!(
         "clients: {faster:.2} times as fast as the crate memcache at its best, at 1/{cheaper:.2} of its processor time"
     );

@@ -88,7 +88,7 @@ impl Client {
         CallLimits {
             within,
             deadline: Instant::now() + within,
-            attempt: if may_retry && has_others { self.shared.options.attempt } else { within },
+            attempt_timeout: if may_retry && has_others { self.shared.options.attempt } else { within },
             may_retry,
         }
     }
@@ -101,7 +101,7 @@ pub(super) struct CallLimits {
     pub(super) within: Duration,
     deadline: Instant,
     /// The time for one server.
-    attempt: Duration,
+    attempt_timeout: Duration,
     /// Whether it may be repeated although it may have been applied.
     may_retry: bool,
 }
@@ -109,7 +109,11 @@ pub(super) struct CallLimits {
 impl CallLimits {
     /// The end of the time for the present server.
     pub(super) fn attempt_deadline(&self) -> Instant {
-        if self.attempt >= self.within { self.deadline } else { self.deadline.min(Instant::now() + self.attempt) }
+        if self.attempt_timeout >= self.within {
+            self.deadline
+        } else {
+            self.deadline.min(Instant::now() + self.attempt_timeout)
+        }
     }
 
     /// Whether to ask another server after this failure. If so, this may have taken from the budget.

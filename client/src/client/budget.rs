@@ -28,14 +28,14 @@ const RETRY_COST: u64 = 100;
 
 /// The rest of a budget.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct RetryBucket {
     config: RetryBudget,
     tokens: u64,
     calls: u64,
     filled_at: Duration,
 }
 
-impl Budget {
+impl RetryBucket {
     /// A full budget.
     pub(crate) fn new(config: RetryBudget) -> Self {
         Self { config, tokens: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
@@ -70,13 +70,13 @@ mod tests {
 
     const TERMS: RetryBudget = RetryBudget { percent: 10, floor_per_second: 5, saved_max: 20 };
 
-    fn granted(budget: &mut Budget, tries: usize, at_ms: u64, calls: u64) -> usize {
+    fn granted(budget: &mut RetryBucket, tries: usize, at_ms: u64, calls: u64) -> usize {
         (0..tries).filter(|_| budget.take(Duration::from_millis(at_ms), calls)).count()
     }
 
     #[test]
     fn what_is_saved_is_granted_then_a_share_of_the_calls_then_a_floor() {
-        let mut budget = Budget::new(TERMS);
+        let mut budget = RetryBucket::new(TERMS);
         assert_eq!(granted(&mut budget, 100, 0, 0), 20, "saved up at the start");
         assert_eq!(granted(&mut budget, 100, 0, 90), 9, "a tenth of the calls");
         assert_eq!(granted(&mut budget, 100, 0, 95), 0);
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_floor_that_is_polled_often_still_fills() {
-        let mut budget = Budget::new(TERMS);
+        let mut budget = RetryBucket::new(TERMS);
         granted(&mut budget, 100, 0, 0);
         let all: usize = (0..2000).map(|at_ms| granted(&mut budget, 1, at_ms, 0)).sum();
         assert!((9..=10).contains(&all), "{all} in two seconds at five a second");
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn no_budget_repeats_nothing() {
-        let mut budget = Budget::new(RetryBudget { percent: 0, floor_per_second: 0, saved_max: 0 });
+        let mut budget = RetryBucket::new(RetryBudget { percent: 0, floor_per_second: 0, saved_max: 0 });
         assert_eq!(granted(&mut budget, 10, 1_000_000, 1_000_000), 0);
     }
 }

@@ -88,12 +88,12 @@ impl Loads {
 impl LoadGuard<'_> {
     /// Gives the others a value. Who comes later asks the cache.
     fn publish(&self, value: &Bytes, is_current: bool) {
-        self.leave();
+        self.unregister();
         self.result.send_replace(Some(Loaded { value: value.clone(), is_current }));
     }
 
     /// Nobody follows this task any more. Another one may lead by now, and stays.
-    fn leave(&self) {
+    fn unregister(&self) {
         let mut loads = self.loads.0.lock();
         if loads.get(&self.key).is_some_and(|result| result.same_channel(&self.result.subscribe())) {
             loads.remove(&self.key);
@@ -103,7 +103,7 @@ impl LoadGuard<'_> {
 
 impl Drop for LoadGuard<'_> {
     fn drop(&mut self) {
-        self.leave();
+        self.unregister();
     }
 }
 

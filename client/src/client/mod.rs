@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::budget::Budget;
+use self::budget::RetryBucket;
 use self::load::Loads;
 use self::options::Options;
 use self::view::View;
@@ -81,7 +81,7 @@ struct ClientState {
     options: Options,
     link_config: LinkConfig,
     view: ArcSwap<View>,
-    budget: Mutex<Budget>,
+    budget: Mutex<RetryBucket>,
     /// When the budget began to fill.
     began: Instant,
     /// The number of calls so far.
@@ -144,9 +144,9 @@ impl Client {
         let refresh_signal = Arc::new(Notify::new());
         let call_options =
             CallOptions { level: None, deadline: options.deadline, retries_writes: false, names_servers: false };
-        let view = refresh::find(&seeds, &options, &link_config, &refresh_signal).await?;
+        let view = refresh::discover_initial(&seeds, &options, &link_config, &refresh_signal).await?;
         let shared = Arc::new(ClientState {
-            budget: Mutex::new(Budget::new(options.retries)),
+            budget: Mutex::new(RetryBucket::new(options.retries)),
             seeds,
             options,
             link_config,

@@ -30,7 +30,7 @@ const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(1);
 const REFRESHES_AFTER_FAILURE: u32 = 5;
 
 /// The first view, from the first seed that answers.
-pub(super) async fn find(
+pub(super) async fn discover_initial(
     seeds: &[String],
     options: &Options,
     config: &LinkConfig,

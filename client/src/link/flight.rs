@@ -18,7 +18,7 @@ use crate::error::Error;
 struct SentRequest {
     /// The place of its first byte in everything sent on the connection.
     start: u64,
-    what: RequestKind,
+    kind: RequestKind,
 }
 
 #[derive(Debug)]
@@ -94,8 +94,8 @@ impl InFlight {
         }
     }
 
-    fn push(&mut self, bytes: usize, what: RequestKind) {
-        self.due.push_back(SentRequest { start: self.bytes_encoded, what });
+    fn push(&mut self, bytes: usize, kind: RequestKind) {
+        self.due.push_back(SentRequest { start: self.bytes_encoded, kind });
         self.bytes_encoded += bytes as u64;
     }
 
@@ -104,7 +104,7 @@ impl InFlight {
         let Some(due) = self.due.front_mut() else {
             return Err(Error::OutOfProtocol("more answers than requests".to_owned()));
         };
-        let answer = match &mut due.what {
+        let answer = match &mut due.kind {
             RequestKind::Said { partial, validator, .. } => match partial.take(reply)? {
                 None => return Ok(0),
                 Some(answer) if validator.allows(&answer) => answer,
@@ -126,12 +126,12 @@ impl InFlight {
             },
         };
         let due = self.due.pop_front().expect("it was there");
-        Ok(due.what.answer(&mut || Ok(answer.clone())))
+        Ok(due.kind.answer(&mut || Ok(answer.clone())))
     }
 
     /// The first line is complete: its readers get their values.
     fn complete_batch(&mut self) -> usize {
-        let Some(SentRequest { what: RequestKind::Line { batch, waiting }, .. }) = self.due.pop_front() else {
+        let Some(SentRequest { kind: RequestKind::Line { batch, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
         };
         let count = waiting.len();
@@ -147,7 +147,7 @@ impl InFlight {
         let mut count = 0;
         for due in self.due.drain(..) {
             let is_unsent = due.start >= written;
-            count += due.what.answer(&mut || {
+            count += due.kind.answer(&mut || {
                 Err(if is_unsent {
                     Error::NotSent("the connection ended before it was its turn")
                 } else {

@@ -187,25 +187,25 @@ impl Link {
     }
 
     /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
-    pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<Begun<'_>, Error> {
+    pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<PendingAnswer<'_>, Error> {
         let (reply_to, answer) = oneshot::channel();
         let queue = &self.queues[connection_index(self.queues.len())];
         match timeout_at(deadline, queue.put(Job { request, reply_to })).await {
             Ok(put) => put?,
             Err(_) => return Err(Error::NotSent("there was no room in the whole time of the call")),
         }
-        Ok(Begun { link: self, answer })
+        Ok(PendingAnswer { link: self, answer })
     }
 }
 
 /// An open request. If this is dropped, its answer is read and dropped too.
 #[derive(Debug)]
-pub(crate) struct Begun<'a> {
+pub(crate) struct PendingAnswer<'a> {
     link: &'a Link,
     answer: oneshot::Receiver<Result<Answer, Error>>,
 }
 
-impl Begun<'_> {
+impl PendingAnswer<'_> {
     /// Waits for the answer until `deadline`, which is `within` after the start of the call. Silence counts as a
     /// failure of the server.
     pub(crate) async fn answer(self, deadline: Instant, within: Duration) -> Result<Answer, Error> {

@@ -155,13 +155,13 @@ impl Queue {
     pub(crate) fn take(&self, bytes_max: usize, out: &mut Vec<Job>) {
         let mut state = self.state.lock();
         let mut taken = 0;
-        let mut left_out = false;
+        let mut has_skipped = false;
         while taken < bytes_max {
             let Some(job) = state.jobs.pop_front() else { break };
             let bytes = job.request.bytes();
             state.bytes -= bytes;
             if job.reply_to.is_closed() {
-                left_out = true;
+                has_skipped = true;
                 continue;
             }
             taken += bytes.max(1);
@@ -169,7 +169,7 @@ impl Queue {
             out.push(job);
         }
         drop(state);
-        if left_out || taken > 0 {
+        if has_skipped || taken > 0 {
             self.not_full.notify_waiters();
         }
     }

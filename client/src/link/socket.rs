@@ -17,14 +17,14 @@ use crate::stream::Stream;
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
-    Tls(Box<Sealed>),
+    Tls(Box<TlsSocket>),
     #[cfg(unix)]
     Unix(UnixStream),
 }
 
 /// One with TLS.
 #[derive(Debug)]
-pub(super) struct Sealed {
+pub(super) struct TlsSocket {
     stream: TcpStream,
     session: Session,
 }
@@ -79,7 +79,7 @@ impl From<Stream> for Socket {
             Stream::Tcp(stream) => Self::Tcp(stream),
             Stream::Tls(stream) => {
                 let (stream, session) = stream.into_parts();
-                Self::Tls(Box::new(Sealed { stream, session }))
+                Self::Tls(Box::new(TlsSocket { stream, session }))
             }
             #[cfg(unix)]
             Stream::Unix(stream) => Self::Unix(stream),
@@ -87,7 +87,7 @@ impl From<Stream> for Socket {
     }
 }
 
-impl Sealed {
+impl TlsSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.session.write_to(bytes, |ciphertext| self.stream.try_write(ciphertext))
     }

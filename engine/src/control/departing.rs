@@ -269,7 +269,7 @@ impl Control {
             };
             let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
             let what = AntiEntropyQuery::Lists(partitions.iter().map(|partition| empty_list(*partition)).collect());
-            let request = AntiEntropyRequest { epoch, sender: me, latest, what };
+            let request = AntiEntropyRequest { epoch, sender: me, latest, query: what };
             self.copy_queries.insert(slot, (epoch, partitions));
             self.call(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
         }

@@ -52,7 +52,7 @@ impl Control {
         }
         let (calls, lost) = (hints.poll_disk(&ctx), hints.take_lost());
         drop(hints);
-        self.shared.suspects.lock().extend(lost);
+        self.shared.hint_gaps.lock().extend(lost);
         effects.extend(calls.into_iter().map(Effect::HintDisk));
     }
 }

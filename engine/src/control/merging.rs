@@ -121,7 +121,7 @@ impl Control {
             let mut queue = queue.lock();
             slots.iter().for_each(|slot| queue.forget(*slot));
         }
-        shared.suspects.lock().clear();
+        shared.hint_gaps.lock().clear();
         *shared.agreements.lock() = Agreements::default();
         self.owned.fill(false);
         self.was_complete.fill(false);

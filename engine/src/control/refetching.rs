@@ -57,7 +57,7 @@ impl Control {
         let Some(delta) = &page.delta else { return Vec::new() };
         self.returning.note_single_copies(delta.acknowledges_single_copies);
         let mut tokens = Vec::new();
-        for ((fetched, finding), listed) in page.partitions.iter().zip(&delta.findings).zip(listed) {
+        for ((fetched, finding), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
             let partition = fetched.partition;
             match finding {
                 DeltaResult::Rebuilt => self.give_up_saved(partition),

@@ -17,7 +17,7 @@ use super::machine::{CallKind, Control, PendingQuery};
 use crate::cluster::repair::{RepairQuery, ReplicaPair};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, owe};
+use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
 use crate::state::Layout;
 
 impl Control {
@@ -82,7 +82,8 @@ impl Control {
             }
         };
         self.comparing.queries.insert(slot, pending);
-        let request = AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), what };
+        let request =
+            AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query: what };
         self.call(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
     }
 
@@ -126,7 +127,7 @@ impl Control {
                 let topology = self.shared.topology();
                 for (SentList { partition, next, all }, difference) in listed.into_iter().zip(differences) {
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
-                    let owed = owe(&self.shared, &topology, from, partition, lacks, all);
+                    let owed = queue_repairs(&self.shared, &topology, from, partition, lacks, all);
                     pair.on_difference(now.mono, partition, next, difference, owed);
                     agree(pair, partition);
                 }
@@ -146,7 +147,7 @@ impl Control {
 
     /// Marks suspected partitions for comparison, here or at the other home if that one asks in the pair.
     fn pass_on_suspects(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let suspects = std::mem::take(&mut *self.shared.suspects.lock());
+        let suspects = std::mem::take(&mut *self.shared.hint_gaps.lock());
         let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
         for (slot, partition) in suspects {
             match self.repair.pair(slot) {
@@ -172,7 +173,7 @@ impl Control {
             for partitions in partitions.chunks(DIGEST_PARTITIONS_MAX) {
                 let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
                 let what = AntiEntropyQuery::Start(partitions.to_vec());
-                let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, what });
+                let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, query: what });
                 self.call(now, peer.address, CallKind::Start, request, effects);
             }
         }

@@ -12,7 +12,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use super::header::{self, CleanShutdown};
 use super::writer::DiskWriter;
 use crate::now::Now;
-use crate::store::disk::Stream;
+use crate::store::disk::WriteStream;
 use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 /// What a file held at the start.
@@ -78,7 +78,8 @@ impl DiskWriter {
                 Some(_) => 0,
                 None => store.unverified_max(&self.tier) - scan.count,
             });
-            let stream = footer.stubs.first().map(|stub| Stream { pool: store.pool_of(&stub.key), promoted: proven });
+            let stream =
+                footer.stubs.first().map(|stub| WriteStream { pool: store.pool_of(&stub.key), promoted: proven });
             let now_s = now.cluster.seconds() as u32;
             if !stream.is_some_and(|stream| self.tier.lock().space.inherit(segment, slot, stream, now_s)) {
                 self.erase_footer(slot);

@@ -38,7 +38,7 @@ pub(crate) fn answer(
 ) -> AntiEntropyReply {
     shared.clock.observe(request.latest);
     let sender = Sender { slot: request.sender, epoch: request.epoch };
-    let found = match request.what {
+    let found = match request.query {
         AntiEntropyQuery::Digests(agreements) => AntiEntropyResult::Digests(
             agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect(),
         ),
@@ -49,7 +49,7 @@ pub(crate) fn answer(
             lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
         ),
         AntiEntropyQuery::Start(partitions) => {
-            let mut suspects = shared.suspects.lock();
+            let mut suspects = shared.hint_gaps.lock();
             let shared_partitions =
                 partitions.into_iter().filter(|of| check_comparable(shared, topology, sender, *of).is_ok());
             suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
@@ -111,7 +111,7 @@ fn compare_list(
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = diff_lists(list, &covered, mine.evicted);
     let QueuedEntries { count: gives, deferred: left, is_complete: whole } =
-        owe(shared, topology, sender.slot, partition, &found.gives, list.all);
+        queue_repairs(shared, topology, sender.slot, partition, &found.gives, list.all);
     Ok(CopyDifference {
         missing: found.lacks,
         to_send: gives,
@@ -154,7 +154,7 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (V
 /// Queues the entries with these tokens for another home. Unless `all` is set, it leaves out entries that a third home
 /// has made, if that home can be asked: it sends them itself. The maker of an entry is the home that stamped it, and
 /// also the one that confirmed it in a later term.
-pub(crate) fn owe(
+pub(crate) fn queue_repairs(
     shared: &Shared,
     topology: &Topology,
     target: Slot,

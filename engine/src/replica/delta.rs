@@ -143,7 +143,7 @@ pub(crate) fn answer(
     }
     let EntryPage { entries, away, mut popular, .. } = answer.page;
     popular.truncate(POPULAR_ITEMS_MAX);
-    let delta = Some(Box::new(Delta { findings, acknowledges_single_copies: false }));
+    let delta = Some(Box::new(Delta { results: findings, acknowledges_single_copies: false }));
     let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
     (FetchReply { partitions, entries, flush, popular, prefixes, delta }, away)
 }

@@ -93,7 +93,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
         Request::Prefixes(request) => horizon.prefixes(&request.table),
         Request::AntiEntropy(request) => {
-            let is_plausible = match &request.what {
+            let is_plausible = match &request.query {
                 AntiEntropyQuery::Lists(lists) => {
                     lists.iter().flat_map(|list| &list.entries).all(|(_, version)| horizon.version(*version))
                 }
@@ -200,7 +200,7 @@ mod tests {
             assert_eq!(is_plausible_stamp(now, stamp), plausible);
             let agreed = vec![Watermark { partition: Partition::new(1).unwrap(), upto: stamp }];
             let what = AntiEntropyQuery::Digests(agreed);
-            let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, what };
+            let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, query: what };
             assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);
         }
     }

@@ -144,16 +144,16 @@ impl LinkPermit {
 
     /// Whether the process still has its name, and is in this node's ring.
     #[inline]
-    pub fn holds(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let changes = self.addresses.changes.load(Ordering::Acquire);
         self.checked_at.get() == Some(changes) || self.revalidate(changes)
     }
 
     #[cold]
     fn revalidate(&self, changes: u64) -> bool {
-        let holds = self.admission() == Admission::Full;
-        self.checked_at.set(holds.then_some(changes));
-        holds
+        let is_valid = self.admission() == Admission::Full;
+        self.checked_at.set(is_valid.then_some(changes));
+        is_valid
     }
 }
 
@@ -196,7 +196,7 @@ mod tests {
         let addresses = Arc::new(PeerAddresses::default());
         let pass = |port: Option<u16>| addresses.pass(name("n2"), port.map(at));
         let (first, second, unsaid) = (pass(Some(1)), pass(Some(2)), pass(None));
-        let hold = || [&first, &second, &unsaid].map(LinkPermit::holds);
+        let hold = || [&first, &second, &unsaid].map(LinkPermit::is_valid);
         assert_eq!(hold(), [true; 3], "nobody is known");
         addresses.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
         assert_eq!(hold(), [true, false, true]);
@@ -223,9 +223,9 @@ mod tests {
         addresses.set(BTreeMap::from([(name.clone(), at)]));
         addresses.set_ring(ring(Some(1), None));
         assert_eq!(admitted(), [Full, Full, Full, RingMessages]);
-        assert_eq!(passes.each_ref().map(LinkPermit::holds), [true, true, true, false]);
+        assert_eq!(passes.each_ref().map(LinkPermit::is_valid), [true, true, true, false]);
         addresses.set_ring(ring(Some(2), Some(1)));
-        assert_eq!(passes.each_ref().map(LinkPermit::holds), [true, false, false, true]);
+        assert_eq!(passes.each_ref().map(LinkPermit::is_valid), [true, false, false, true]);
         assert_eq!(addresses.rings_left(), 1);
     }
 }

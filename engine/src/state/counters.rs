@@ -229,11 +229,11 @@ impl Counters {
 pub(crate) struct CounterSets {
     /// Only the control thread adds to these.
     pub(crate) control: Counters,
-    registry: Mutex<Ledger>,
+    registry: Mutex<CounterRegistry>,
 }
 
 #[derive(Debug, Default)]
-struct Ledger {
+struct CounterRegistry {
     /// By number: one for each worker.
     workers: BTreeMap<u16, Arc<Counters>>,
     /// The sums at the last reset. Counting never stops, so that only a counter's own thread writes to it.
@@ -271,7 +271,7 @@ impl CounterSets {
         registry.at_reset = self.totals(&registry);
     }
 
-    fn totals(&self, registry: &Ledger) -> Counters {
+    fn totals(&self, registry: &CounterRegistry) -> Counters {
         let sums = Counters::default();
         sums.add_all(&self.control);
         for worker in registry.workers.values() {

@@ -44,8 +44,8 @@ impl DroppedKeys {
 /// The latest writes that this node has answered with an error. Each kind has its own queue, so that the failures of an outage do not displace the rare values that are too large.
 #[derive(Debug, Default)]
 pub(crate) struct FailedWrites {
-    too_large: Recent,
-    unmet: Recent,
+    too_large: RecentKeys,
+    unmet: RecentKeys,
 }
 
 impl FailedWrites {
@@ -69,9 +69,9 @@ impl FailedWrites {
 
 /// Keys with a time, the latest first.
 #[derive(Debug, Default)]
-struct Recent(Mutex<VecDeque<(Token, UnixMillis)>>);
+struct RecentKeys(Mutex<VecDeque<(Token, UnixMillis)>>);
 
-impl Recent {
+impl RecentKeys {
     fn push(&self, key: &Key, now: UnixMillis) {
         let mut recent = self.0.lock();
         recent.truncate(KEPT_MAX - 1);

@@ -110,7 +110,7 @@ pub struct Shared {
     /// evicted entry is dropped.
     pub(crate) repairs: Mutex<Hints>,
     /// Partitions in which a home has missed a write whose hint found no room.
-    pub(crate) suspects: Mutex<BTreeSet<(Slot, Partition)>>,
+    pub(crate) hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
     /// Up to which stamp other homes agree with this one.
     pub(crate) agreements: Mutex<Agreements>,
     /// Partitions that wait for a comparison with a reason, or that differ.
@@ -119,7 +119,7 @@ pub struct Shared {
     pub(crate) namespace_reads: NamespaceSets,
     topology: Arc<ArcSwap<Topology>>,
     /// The mark of the topology, to check an older view against.
-    mark: AtomicU64,
+    topology_version: AtomicU64,
     /// What each namespace is entitled to, as it was last read.
     shares: Mutex<Vec<ShareConfig>>,
     addresses: Arc<PeerAddresses>,
@@ -193,13 +193,13 @@ impl Shared {
                 disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
             }),
             repairs: Mutex::new(Hints::new(REPAIR_QUEUE_BYTES_MAX)),
-            suspects: Mutex::default(),
+            hint_gaps: Mutex::default(),
             agreements: Mutex::default(),
             repairs_pending: AtomicUsize::new(0),
             counters: CounterSets::default(),
             namespace_reads: NamespaceSets::new(settings.namespaces.len()),
             topology: Arc::default(),
-            mark: AtomicU64::new(0),
+            topology_version: AtomicU64::new(0),
             addresses: Arc::default(),
             running_until: AtomicU64::new(ALWAYS),
             peers: PeerHealth::default(),
@@ -254,7 +254,7 @@ impl Shared {
 
     pub(crate) fn set_topology(&self, topology: Topology) {
         // Store the mark first: writers with an older view must see it before any node copies from here by the new one.
-        self.mark.store(topology.mark(), Ordering::Release);
+        self.topology_version.store(topology.version(), Ordering::Release);
         self.topology.store(Arc::new(topology));
     }
 
@@ -268,12 +268,12 @@ impl Shared {
     /// lock orders the two.
     #[inline]
     pub(crate) fn is_current(&self, topology: &Topology) -> bool {
-        self.mark.load(Ordering::Acquire) == topology.mark()
+        self.topology_version.load(Ordering::Acquire) == topology.version()
     }
 
     /// The number of the ring config.
     pub(crate) fn epoch(&self) -> Epoch {
-        Topology::epoch_of(self.mark.load(Ordering::Acquire))
+        Topology::epoch_of(self.topology_version.load(Ordering::Acquire))
     }
 
     /// Takes in the server's figures of the process, for `stats`.
@@ -318,7 +318,7 @@ impl Shared {
     pub(crate) fn keep_hint(&self, target: Slot, key: &Key, version: Version) {
         let kept = self.hints.lock().keep(target, key, version);
         if !kept {
-            self.suspects.lock().insert((target, key.partition()));
+            self.hint_gaps.lock().insert((target, key.partition()));
         }
     }
 

@@ -161,12 +161,12 @@ impl Topology {
 
     /// Differs between two views if one home may lack what another holds: if the epoch or a process behind a name
     /// differs.
-    pub(crate) fn mark(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.epoch().0 << u16::BITS | u64::from(self.moves)
     }
 
-    pub(crate) fn epoch_of(mark: u64) -> Epoch {
-        Epoch(mark >> u16::BITS)
+    pub(crate) fn epoch_of(version: u64) -> Epoch {
+        Epoch(version >> u16::BITS)
     }
 
     /// The peer with this slot, if gossip knows it.

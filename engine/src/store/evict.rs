@@ -98,7 +98,7 @@ impl Shard {
         }
         if self.evicts {
             let step = if self.has_one_pool() {
-                self.take_next(ctx, work, 0)
+                self.evict_next(ctx, work, 0)
             } else {
                 self.evict_from_pool(ctx, work, self.victim_pool())
             };
@@ -117,13 +117,13 @@ impl Shard {
     /// Does one piece of work towards dropping something live of one of several pools.
     #[cold]
     pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
-        let step = self.take_next(ctx, work, pool);
+        let step = self.evict_next(ctx, work, pool);
         self.report_pool_usage(pool);
         step
     }
 
     #[inline(always)] // With one pool, which is every write's way, all of it is known.
-    fn take_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+    fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         // When all that may be moved was hot, something on probation goes, and nothing hot.
         let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };

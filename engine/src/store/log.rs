@@ -330,7 +330,7 @@ impl Log {
 
     fn free_oldest(&mut self, segments: &mut Segments) {
         let next = segments.get(self.oldest).newer;
-        segments.give_back(self.oldest);
+        segments.release(self.oldest);
         self.segments -= 1;
         self.oldest = next;
         self.has_wrapped = true;

@@ -13,7 +13,7 @@ const REPORT_STEP_BYTES: usize = 4 << 10;
 
 impl Shard {
     /// Tells items of these namespaces apart from now on.
-    pub(super) fn name(&mut self, namespaces: ShardNamespaces) {
+    pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
         self.fixed_bytes += namespaces.bytes();
         self.namespaces = Some(Box::new(namespaces));
     }

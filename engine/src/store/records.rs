@@ -250,7 +250,7 @@ impl Shard {
     /// A record is about to leave the term that it was written in.
     fn leave_term(&mut self, addr: u32) {
         if let TermRef::Number(number) = self.record(addr).term() {
-            self.terms.leave(number);
+            self.terms.release(number);
         }
     }
 }

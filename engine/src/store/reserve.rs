@@ -102,7 +102,7 @@ impl Shard {
         // A tail that goes round for less than a segment gives nothing back, and would for ever.
         let needed = self.segments.size();
         let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
-        let mut may_go_on = true;
+        let mut can_continue = true;
         for _ in 0..records_max {
             if self.used() <= budget {
                 break;
@@ -113,14 +113,14 @@ impl Shard {
                 continue;
             }
             work.moves = 0;
-            may_go_on = self.evict_step(ctx, &mut work) || self.segments.unmap();
-            if !may_go_on {
+            can_continue = self.evict_step(ctx, &mut work) || self.segments.unmap();
+            if !can_continue {
                 break;
             }
         }
         // Writes meanwhile keep to what is used now.
         self.lower_budget(budget);
-        self.budget <= budget || !may_go_on
+        self.budget <= budget || !can_continue
     }
 
     /// Pays for what has grown a little without room being made for it, a list or a table, out of the free segments.

@@ -143,11 +143,11 @@ impl Shard {
     pub(super) fn newest_of_class(&self, ctx: AccessContext, class: u32, items_max: usize) -> Vec<ItemMetadata> {
         let mut listed = Vec::new();
         for queue in self.item_queues() {
-            let mut looks = 0;
+            let mut examined = 0;
             let mut number = self.log(queue).newest_segment();
-            while number != NONE && looks < LIST_EXAMINED_MAX {
+            while number != NONE && examined < LIST_EXAMINED_MAX {
                 let mut of_segment = self.addrs_in(number);
-                looks += of_segment.len();
+                examined += of_segment.len();
                 of_segment.retain(|&addr| {
                     let record = self.record(addr);
                     let is_live = !record.is_removed() && !ctx.is_dead(record);

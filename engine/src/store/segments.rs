@@ -213,7 +213,7 @@ impl Segments {
     }
 
     /// Takes one back that nothing is in any more.
-    pub(super) fn give_back(&mut self, number: u32) {
+    pub(super) fn release(&mut self, number: u32) {
         let segment = self.get_mut(number);
         (segment.used, segment.first) = (0, NONE);
         if segment.expiries.take().is_some() {
@@ -343,7 +343,7 @@ mod tests {
         assert_eq!(&segments.get(b).bytes()[4092..], b"abcc");
         assert_eq!(segments.split(segments.addr(b, 4093)), (b, 4093));
         let full = segments.bytes();
-        numbers.into_iter().for_each(|number| segments.give_back(number));
+        numbers.into_iter().for_each(|number| segments.release(number));
         while segments.unmap() {}
         assert_eq!(full - segments.bytes(), 100 * segments.size());
     }

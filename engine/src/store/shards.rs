@@ -79,7 +79,7 @@ impl Store {
         let shard = || {
             let mut shard = Shard::with_initial_budget(&config, &shared_pool, count);
             if let Some(shares) = &shares {
-                shard.name(ShardNamespaces::new(shares));
+                shard.set_namespaces(ShardNamespaces::new(shares));
             }
             PaddedShard(Mutex::new(shard))
         };

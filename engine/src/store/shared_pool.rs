@@ -10,13 +10,13 @@ use super::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 /// See the top of the file. Locked last, and for a few additions.
 pub(super) struct SharedPool {
     limit_bytes: AtomicUsize,
-    balance: Mutex<Ledger>,
+    balance: Mutex<Balance>,
     /// Whether a large value has found too little since all were last asked for what they do not use.
     has_shortage: AtomicBool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Ledger {
+struct Balance {
     /// Bytes that nobody holds.
     free: usize,
     /// Bytes that were taken beyond what there is.
@@ -27,7 +27,7 @@ struct Ledger {
 
 impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
-        let balance = Ledger { free: limit_bytes, debt: 0, excess: 0 };
+        let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
         Self {
             limit_bytes: AtomicUsize::new(limit_bytes),
             balance: Mutex::new(balance),
@@ -95,7 +95,7 @@ impl SharedPool {
     }
 }
 
-impl Ledger {
+impl Balance {
     fn give(&mut self, bytes: usize) {
         let debt = bytes.min(self.debt);
         let excess = (bytes - debt).min(self.excess);

@@ -33,10 +33,10 @@ pub(super) struct NamespaceShares {
     /// Prefixes and the places of their namespaces, the longest first.
     prefixes: Box<[(Box<[u8]>, usize)]>,
     /// The account of each place.
-    accounts: Box<[Account]>,
+    accounts: Box<[ShareAccount]>,
 }
 
-struct Account {
+struct ShareAccount {
     used: AtomicUsize,
     min: AtomicUsize,
     max: AtomicUsize,
@@ -49,7 +49,7 @@ impl NamespaceShares {
             prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
         // Of two that are the same the last one counts.
         sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
-        let account = || Account { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
+        let account = || ShareAccount { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
         Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
 
@@ -67,7 +67,7 @@ impl NamespaceShares {
     }
 
     pub(super) fn of(&self, namespace: usize) -> Share {
-        let Account { min, max, .. } = &self.accounts[namespace];
+        let ShareAccount { min, max, .. } = &self.accounts[namespace];
         Share { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
     }
 

@@ -8,7 +8,7 @@ use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, Item
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
 use memring_protocol::version::Ballot;
 
-use super::disk::{DiskAddr, DiskTier, Extent, Stream, Stub, WriteReason};
+use super::disk::{DiskAddr, DiskTier, Extent, Stub, WriteReason, WriteStream};
 use super::layout::{HeadFields, RecordLayout, ValueStorage};
 use super::log::Tail;
 use super::queue::Queue;
@@ -83,7 +83,8 @@ impl Shard {
         let Body::Item(item) = &entry.body else { return None };
         let (tier, now_s) =
             (self.disks.as_ref().filter(|_| self.evicts)?.tier_for(key.partition()), second_of(ctx.now));
-        let (value_len, stream) = (item.value.len(), Stream { pool: self.pool_of(key.as_bytes()), promoted: false });
+        let (value_len, stream) =
+            (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });
         let is_superseded = match self.find(key) {
             Some(addr) => self.version(addr) >= entry.version,
             None => self.may_have_evicted(key.partition(), entry.version),
@@ -100,9 +101,9 @@ impl Shard {
         tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 
-    pub(super) fn stream_of(&self, addr: u32) -> Stream {
+    pub(super) fn stream_of(&self, addr: u32) -> WriteStream {
         let record = self.record(addr);
-        Stream { pool: self.pool_of(record.key()), promoted: record.was_fetched() || self.queue(addr).is_main() }
+        WriteStream { pool: self.pool_of(record.key()), promoted: record.was_fetched() || self.queue(addr).is_main() }
     }
 
     pub(super) fn stub(&self, addr: u32, at: Extent, value: Bytes) -> Stub {

@@ -67,7 +67,7 @@ impl TermTable {
     /// # Panics
     ///
     /// When the number has no users.
-    pub(super) fn leave(&mut self, number: u16) {
+    pub(super) fn release(&mut self, number: u16) {
         let term = &mut self.terms[usize::from(number)];
         assert!(term.references > 0, "who leaves has entered");
         term.references -= 1;
@@ -160,9 +160,9 @@ mod tests {
         let (one, two) = (terms.acquire(Ballot(1)).expect("room"), terms.acquire(Ballot(2)).expect("room"));
         assert_ne!(one, two);
         assert_eq!((terms.acquire(Ballot(1)), terms.acquire(Ballot(2))), (Some(one), Some(two)));
-        terms.leave(one);
+        terms.release(one);
         assert_eq!(terms.ballot(one), Ballot(1));
-        terms.leave(one);
+        terms.release(one);
         assert_eq!(terms.acquire(Ballot(3)), Some(one));
         assert_eq!((terms.ballot(one), terms.ballot(two)), (Ballot(3), Ballot(2)));
     }
@@ -171,9 +171,9 @@ mod tests {
     fn the_ballot_entered_last_is_not_taken_for_used_when_all_have_left() {
         let mut terms = TermTable::new();
         let number = terms.acquire(Ballot(1)).expect("room");
-        terms.leave(number);
+        terms.release(number);
         let again = terms.acquire(Ballot(1)).expect("room");
-        terms.leave(again);
+        terms.release(again);
         let (two, one) = (terms.acquire(Ballot(2)).expect("room"), terms.acquire(Ballot(1)).expect("room"));
         assert_ne!(one, two);
         assert_eq!((terms.ballot(one), terms.ballot(two)), (Ballot(1), Ballot(2)));
@@ -188,8 +188,8 @@ mod tests {
         let bytes = terms.bytes();
         assert_eq!((terms.acquire(Ballot(u64::MAX)), terms.bytes()), (None, bytes));
         let known = terms.acquire(Ballot(7)).expect("it is known");
-        terms.leave(known);
-        terms.leave(known);
+        terms.release(known);
+        terms.release(known);
         assert_eq!(terms.acquire(Ballot(u64::MAX)), Some(known));
     }
 
@@ -207,7 +207,7 @@ mod tests {
                 references.extend(number.map(|number| (ballot, number)));
             } else if !references.is_empty() {
                 let (_, number) = references.swap_remove(random.random_range(0..references.len()));
-                terms.leave(number);
+                terms.release(number);
             }
             if step % 1_000 == 0 {
                 let mut by_ballot = BTreeMap::new();

@@ -22,7 +22,7 @@ pub(super) struct Watermarks {
 }
 
 /// A partition without another replica.
-const ALONE: Watermarks =
+const UNREPLICATED: Watermarks =
     Watermarks { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
 
 /// Of the partitions of a shard. Takes no memory until there is another replica.
@@ -39,12 +39,12 @@ impl WatermarkTable {
     }
 
     pub(super) fn get(&self, local: usize) -> Watermarks {
-        self.partitions.get(local).copied().unwrap_or(ALONE)
+        self.partitions.get(local).copied().unwrap_or(UNREPLICATED)
     }
 
     /// Starts to track so many partitions, each with this eviction mark.
     pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: EvictionMark) {
-        self.partitions = vec![Watermarks { eviction_mark, ..ALONE }; partitions].into();
+        self.partitions = vec![Watermarks { eviction_mark, ..UNREPLICATED }; partitions].into();
         self.bytes = allocation(size_of_val(&*self.partitions));
     }
 }

@@ -228,7 +228,7 @@ impl Shard {
     #[cold]
     fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
         if let TermRef::Number(number) = draft.term {
-            self.terms.leave(number);
+            self.terms.release(number);
         }
         // What it would have taken is for others.
         self.trim_budget();

@@ -9,7 +9,7 @@ use super::Node;
 use super::command::Requester;
 use super::read::ReplyShape;
 use super::runtime::ops::OpId;
-use super::runtime::purpose::{Attempt, Purpose};
+use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::write::order::WriteOrigin;
 use crate::effect::{LinkId, Ticket};
 
@@ -52,7 +52,7 @@ impl Node {
         self.calls.purpose(id).is_some()
     }
 
-    fn cause_of_write(&self, attempt: Attempt) -> Option<Cause> {
+    fn cause_of_write(&self, attempt: WriteAttempt) -> Option<Cause> {
         let who = &self.dispatcher.commands.writes.writes.get(attempt.write)?.parent.requester;
         match who {
             Requester::Gather(read_id) | Requester::Read(read_id) => self.cause_of_gather(read_id.gather),

@@ -18,7 +18,7 @@ use super::runtime::calls::PeerCall;
 use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
-use super::runtime::purpose::{Attempt, Purpose};
+use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
 use super::write::Target;
 use super::write::order::WriteOrigin;
@@ -141,7 +141,7 @@ impl Machine {
 
     fn on_due(&mut self, ctx: &mut Context<'_>, timer: Timer) {
         let Self { commands, replays } = self;
-        commands.woken(timer);
+        commands.on_timer_fired(timer);
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
             Timer::Compare(id) => commands.reads.fall_back(ctx, id),
@@ -220,7 +220,7 @@ impl Machine {
         }
     }
 
-    fn on_write_progress(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot) {
+    fn on_write_progress(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot) {
         if let Some(parent) = self.commands.writes.on_progress(ctx, attempt, from)
             && let Requester::Read(read_id) = parent.requester
         {

@@ -236,7 +236,7 @@ impl Node {
     ///
     /// `known` is the key of the only command, if it has been hashed: by [`Node::look_ahead`]. Declines a reply of several
     /// values above `reply_bytes_max`, and every command once `out` holds more. `told` hears of each answered command.
-    pub fn answer_together<'c>(
+    pub fn answer_batch<'c>(
         &mut self,
         now: Now,
         commands: &[Command<'c>],
@@ -271,7 +271,7 @@ impl Node {
     }
 
     /// Has the processor fetch what is needed to answer these keys soon: all of them are waited for together.
-    pub fn look_ahead(&self, keys: &[KeyRef<'_>]) {
+    pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
         self.shared.store.prefetch(keys);
     }
 

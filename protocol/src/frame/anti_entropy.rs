@@ -10,13 +10,13 @@ use crate::limits::{BUCKET_PARTITIONS_MAX, BUCKETS, DIGEST_PARTITIONS_MAX, LISTE
 use crate::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult};
 
 pub(super) fn put_request(request: &AntiEntropyRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    check_request(&request.what)?;
+    check_request(&request.query)?;
     Ok(codec::encode(request, writer.buffer())?)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<AntiEntropyRequest, FrameError> {
     let request: AntiEntropyRequest = codec::decode(reader.rest())?;
-    check_request(&request.what)?;
+    check_request(&request.query)?;
     Ok(request)
 }
 
@@ -31,8 +31,8 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<AntiEntropyReply, Fr
     Ok(reply)
 }
 
-fn check_request(what: &AntiEntropyQuery) -> Result<(), FrameError> {
-    match what {
+fn check_request(query: &AntiEntropyQuery) -> Result<(), FrameError> {
+    match query {
         AntiEntropyQuery::Digests(partitions) => check_count("digests", partitions.len(), DIGEST_PARTITIONS_MAX),
         AntiEntropyQuery::Buckets(partitions) => check_count("buckets", partitions.len(), BUCKET_PARTITIONS_MAX),
         AntiEntropyQuery::Lists(lists) => {

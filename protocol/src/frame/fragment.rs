@@ -46,7 +46,7 @@ pub enum Leave {
     /// There is room: send the rest.
     Granted,
     /// There never will be; nothing was done.
-    Never,
+    Denied,
 }
 
 /// A message on its way in fragments. Its large values are held, not copied.
@@ -162,30 +162,30 @@ impl FragmentedMessage {
 }
 
 /// Appends a leave for the message of this id: `of_reply` says which way that goes.
-pub fn put_credit(id: RequestId, is_for_reply: bool, leave: Leave, out: &mut BytesMut) {
+pub fn put_credit(id: RequestId, is_for_reply: bool, credit: Leave, out: &mut BytesMut) {
     put_header(WIRE_VERSION, 1, if is_for_reply { REPLY_CREDIT_KIND } else { REQUEST_CREDIT_KIND }, id, out);
-    out.put_u8(match leave {
+    out.put_u8(match credit {
         Leave::Granted => GRANTED,
-        Leave::Never => NEVER,
+        Leave::Denied => NEVER,
     });
 }
 
 pub(super) fn take_credit(body: &[u8]) -> Result<Leave, FrameError> {
     let mut reader = Reader::new(body);
-    let leave = match reader.u8()? {
+    let credit = match reader.u8()? {
         GRANTED => Leave::Granted,
-        NEVER => Leave::Never,
+        NEVER => Leave::Denied,
         other => return Err(invalid_value("leave", other)),
     };
     reader.finish()?;
-    Ok(leave)
+    Ok(credit)
 }
 
 /// A fragment that came.
 pub(super) struct Part<'a> {
     pub(super) kind: FrameKind,
     pub(super) body_len: usize,
-    pub(super) at: usize,
+    pub(super) offset: usize,
     pub(super) bytes: &'a [u8],
 }
 
@@ -198,5 +198,5 @@ pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<
     if bytes.is_empty() {
         return Err(FrameError::Fragment("is empty"));
     }
-    Ok(Part { kind, body_len, at, bytes })
+    Ok(Part { kind, body_len, offset: at, bytes })
 }

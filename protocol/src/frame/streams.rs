@@ -25,7 +25,7 @@ pub enum DecodedFrame {
     /// A whole message. If it came in fragments, its stream is over.
     Message(Message),
     /// A message of so many bytes has begun: it waits for [`Streams::go_on`] or [`Streams::decline`].
-    Begun(RequestId, usize),
+    Started(RequestId, usize),
     /// Some of a message came; there is more to come.
     Part(RequestId),
     /// The peer's word about a message that this side sends.
@@ -37,14 +37,14 @@ pub enum DecodedFrame {
 /// The messages that are half here.
 #[derive(Debug, Default)]
 pub struct FrameDecoder {
-    open: BTreeMap<RequestId, Stream>,
+    open: BTreeMap<RequestId, PartialMessage>,
 }
 
 #[derive(Debug)]
-struct Stream {
+struct PartialMessage {
     kind: FrameKind,
     body_len: usize,
-    may_go_on: bool,
+    has_credit: bool,
     body: Vec<u8>,
 }
 
@@ -73,7 +73,7 @@ impl FrameDecoder {
 
     /// Makes room for a message that has begun. False if there is no such memory: it is dropped then, as if declined.
     pub fn go_on(&mut self, id: RequestId) -> bool {
-        let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.may_go_on) else { return false };
+        let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.has_credit) else { return false };
         let mut body = Vec::new();
         if body.try_reserve_exact(partial.body_len).is_err() {
             self.open.remove(&id);
@@ -81,7 +81,7 @@ impl FrameDecoder {
         }
         body.extend_from_slice(&partial.body);
         partial.body = body;
-        partial.may_go_on = true;
+        partial.has_credit = true;
         true
     }
 
@@ -91,8 +91,8 @@ impl FrameDecoder {
     }
 
     /// Whether more of a message is to come that was given leave.
-    pub fn is_promised_more(&self) -> bool {
-        self.open.values().any(|partial| partial.may_go_on)
+    pub fn expects_fragments(&self) -> bool {
+        self.open.values().any(|partial| partial.has_credit)
     }
 
     /// Bytes held of messages that are not whole.
@@ -108,10 +108,10 @@ impl FrameDecoder {
         if (fragment.kind, fragment.body_len) != (partial.kind, partial.body_len) {
             return Err(FrameError::Fragment("is of another message than those before it"));
         }
-        if fragment.at != partial.body.len() {
+        if fragment.offset != partial.body.len() {
             return Err(FrameError::Fragment("is out of its place"));
         }
-        if !partial.may_go_on {
+        if !partial.has_credit {
             return Err(FrameError::Fragment("came without leave"));
         }
         if fragment.bytes.len() > partial.body_len - partial.body.len() {
@@ -126,7 +126,7 @@ impl FrameDecoder {
     }
 
     fn begin(&mut self, id: RequestId, fragment: &Part<'_>) -> Result<DecodedFrame, FrameError> {
-        if fragment.at != 0 {
+        if fragment.offset != 0 {
             return Err(FrameError::Fragment("has no beginning"));
         }
         if fragment.bytes.len() >= fragment.body_len || fragment.bytes.len() > FIRST_FRAGMENT_BYTES_MAX {
@@ -136,8 +136,8 @@ impl FrameDecoder {
             return Err(FrameError::Fragment("begins one message too many"));
         }
         let (kind, body_len, body) = (fragment.kind, fragment.body_len, fragment.bytes.to_vec());
-        self.open.insert(id, Stream { kind, body_len, may_go_on: false, body });
-        Ok(DecodedFrame::Begun(id, body_len))
+        self.open.insert(id, PartialMessage { kind, body_len, has_credit: false, body });
+        Ok(DecodedFrame::Started(id, body_len))
     }
 }
 

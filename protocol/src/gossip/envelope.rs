@@ -67,8 +67,8 @@ impl PacketFlags {
 
     /// These, and one more if it `holds`.
     #[must_use]
-    pub fn with(self, flag: Self, holds: bool) -> Self {
-        if holds { Self(self.0 | flag.0) } else { self }
+    pub fn with(self, flag: Self, is_set: bool) -> Self {
+        if is_set { Self(self.0 | flag.0) } else { self }
     }
 
     /// Whether one of them is there.

@@ -22,7 +22,7 @@ pub struct AntiEntropyRequest {
     /// that afterwards.
     pub latest: Stamp,
     /// What is to be compared.
-    pub what: AntiEntropyQuery,
+    pub query: AntiEntropyQuery,
 }
 
 /// How closely copies are to be compared.

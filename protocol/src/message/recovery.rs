@@ -70,7 +70,7 @@ pub struct HeldEntries {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Delta {
     /// One for each partition of the page.
-    pub findings: Vec<DeltaResult>,
+    pub results: Vec<DeltaResult>,
     /// Whether the answering node is, or was, configured to acknowledge writes that only one replica holds.
     pub acknowledges_single_copies: bool,
 }

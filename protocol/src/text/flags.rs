@@ -42,14 +42,14 @@ const fn letters(letters: &[u8]) -> u64 {
 }
 
 /// What is wrong with a meta command's flags.
-pub(super) enum Wrong {
+pub(super) enum FlagError {
     /// A word is none: the line is taken for no meta command at all.
     NotFlags,
     /// The flags, or the key, are wrong.
     Flags(ErrorReply),
 }
 
-impl Wrong {
+impl FlagError {
     /// What most commands say.
     pub(super) fn reply(self) -> ErrorReply {
         match self {
@@ -62,7 +62,7 @@ impl Wrong {
 /// Reads the words behind `mg <key>`, `ms <key> <len>` and so on. `words_before` counts those before `line`.
 ///
 /// One pass over a line that is in order, as most are; what is wrong with another is then looked for step by step.
-pub(super) fn read<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, Wrong> {
+pub(super) fn read<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, FlagError> {
     let mut sent = 0;
     if key.len() > KEY_BYTES_MAX {
         return Err(diagnose(key, line, words_before));
@@ -109,15 +109,15 @@ pub(super) fn is_flags(line: &[u8], words_before: usize) -> bool {
 
 /// The first thing that memcached finds wrong with a line that is not in order.
 #[cold]
-fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> Wrong {
+fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
     if !is_flags(line, words_before) {
-        return Wrong::NotFlags;
+        return FlagError::NotFlags;
     }
     if key.len() > KEY_BYTES_MAX {
-        return Wrong::Flags(ErrorReply::BadLineFormat);
+        return FlagError::Flags(ErrorReply::BadLineFormat);
     }
     if tokens(line).count() + words_before > WORDS_MAX {
-        return Wrong::Flags(ErrorReply::OptionsTooLong);
+        return FlagError::Flags(ErrorReply::OptionsTooLong);
     }
     let mut sent = 0;
     // A wrong number is told only if no flag behind it is unknown or sent twice; the last one gives its name.
@@ -125,10 +125,10 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> Wrong {
     for word in tokens(line) {
         let letter = bit(word[0]);
         if sent & letter != 0 {
-            return Wrong::Flags(ErrorReply::DuplicateFlag);
+            return FlagError::Flags(ErrorReply::DuplicateFlag);
         }
         if KNOWN & letter == 0 {
-            return Wrong::Flags(ErrorReply::InvalidFlag);
+            return FlagError::Flags(ErrorReply::InvalidFlag);
         }
         sent |= letter;
         let is_invalid = match word[0] {
@@ -145,5 +145,5 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> Wrong {
             _ => wrong = Some(ErrorReply::BadToken),
         }
     }
-    Wrong::Flags(wrong.expect("a line that is not in order has something wrong with it"))
+    FlagError::Flags(wrong.expect("a line that is not in order has something wrong with it"))
 }

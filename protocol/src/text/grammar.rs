@@ -6,7 +6,7 @@
 
 use super::command::{Command, Direction, StoreVerb};
 use super::error_reply::ErrorReply;
-use super::flags::{self, Wrong};
+use super::flags::{self, FlagError};
 use super::keys::{Keys, Tokens, tokens};
 use super::meta::{MetaKey, MetaRequest};
 use super::{admin, names, number};
@@ -27,7 +27,7 @@ pub(super) enum ParsedLine<'a> {
 
 /// A well-formed storage line.
 pub(super) struct StoreLine<'a> {
-    pub(super) what: StoreArgs<'a>,
+    pub(super) args: StoreArgs<'a>,
     /// Bytes of the value, without the CR LF that follows it.
     pub(super) value_len: usize,
 }
@@ -199,8 +199,8 @@ fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
         },
         plain => plain,
     };
-    let what = StoreArgs::Classic { verb, key, flags, exptime, quiet };
-    ParsedLine::Block(StoreLine { what, value_len })
+    let args = StoreArgs::Classic { verb, key, flags, exptime, quiet };
+    ParsedLine::Block(StoreLine { args, value_len })
 }
 
 /// A command of two letters, the first of which is `m`; `None` if there is no such one.
@@ -229,35 +229,35 @@ fn meta_set(mut arguments: Tokens<'_>) -> ParsedLine<'_> {
     let swallow = value_len + names::CRLF.len();
     match flags::read(key, arguments.rest(), 3) {
         Ok(request) => match request.store_mode() {
-            Ok(mode) => ParsedLine::Block(StoreLine { what: StoreArgs::Meta { request, mode }, value_len }),
+            Ok(mode) => ParsedLine::Block(StoreLine { args: StoreArgs::Meta { request, mode }, value_len }),
             Err(error) => fault(error, swallow),
         },
-        Err(Wrong::NotFlags) => fault(ErrorReply::BadLineFormat, 0),
-        Err(Wrong::Flags(error)) => fault(error, swallow),
+        Err(FlagError::NotFlags) => fault(ErrorReply::BadLineFormat, 0),
+        Err(FlagError::Flags(error)) => fault(error, swallow),
     }
 }
 
 /// `mg|md|ma <key> <flags>*`
-fn meta_request(mut arguments: Tokens<'_>) -> Result<MetaRequest<'_>, Wrong> {
-    let key = arguments.next().ok_or(Wrong::NotFlags)?;
+fn meta_request(mut arguments: Tokens<'_>) -> Result<MetaRequest<'_>, FlagError> {
+    let key = arguments.next().ok_or(FlagError::NotFlags)?;
     flags::read(key, arguments.rest(), 2)
 }
 
 fn meta_get(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
-    let request = meta_request(arguments).map_err(Wrong::reply)?;
+    let request = meta_request(arguments).map_err(FlagError::reply)?;
     request.check_opaque().map(|()| Command::MetaGet(request))
 }
 
 fn meta_delete(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
-    let request = meta_request(arguments).map_err(Wrong::reply)?;
+    let request = meta_request(arguments).map_err(FlagError::reply)?;
     request.check_opaque().map(|()| Command::MetaDelete(request))
 }
 
 fn meta_arithmetic(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
     let request = meta_request(arguments).map_err(|wrong| match wrong {
-        Wrong::NotFlags => ErrorReply::BadLineFormat,
+        FlagError::NotFlags => ErrorReply::BadLineFormat,
         // It has one error for all that can be wrong with a flag.
-        Wrong::Flags(_) => ErrorReply::InvalidOrDuplicateFlag,
+        FlagError::Flags(_) => ErrorReply::InvalidOrDuplicateFlag,
     })?;
     let direction = request.direction()?;
     request.check_opaque().map(|()| Command::MetaArithmetic { request, direction })

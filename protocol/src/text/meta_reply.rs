@@ -111,8 +111,8 @@ fn encode<'a>(
             }
         }
     }
-    for (letter, holds) in [(b'Z', fields.lost), (b'X', fields.stale), (b'W', fields.won)] {
-        if holds {
+    for (letter, is_set) in [(b'Z', fields.lost), (b'X', fields.stale), (b'W', fields.won)] {
+        if is_set {
             line(&[b' ', letter]);
         }
     }

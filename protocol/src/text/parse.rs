@@ -114,8 +114,8 @@ pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     let consumed = memchr::memchr(b'\n', buffer)? + 1;
     let line = &buffer[..consumed - 1];
     match grammar::parse_line(line.strip_suffix(b"\r").unwrap_or(line)) {
-        ParsedLine::Block(StoreLine { what, value_len }) => {
-            let (key, removes, quiet) = what.refusal_info();
+        ParsedLine::Block(StoreLine { args, value_len }) => {
+            let (key, removes, quiet) = args.refusal_info();
             Some(AwaitedBlock { consumed, swallow: value_len + names::CRLF.len(), value_len, key, removes, quiet })
         }
         ParsedLine::Complete(_) | ParsedLine::Fault(_) | ParsedLine::Http => None,
@@ -212,13 +212,13 @@ fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> Parse
 
 /// The data block after a storage line. Only its length says where it ends, and its end must be CR LF.
 fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &TextLimits) -> ParseStep<'a> {
-    let StoreLine { what, value_len } = line;
-    let (key, removes, quiet) = what.refusal_info();
+    let StoreLine { args, value_len } = line;
+    let (key, removes, quiet) = args.refusal_info();
     let swallow = value_len + names::CRLF.len();
     if key.sent_len() + value_len > limits.item_bytes_max {
         return ParseStep::TooLarge { consumed: line_end, swallow, key, removes, quiet };
     }
-    if let StoreArgs::Meta { request, .. } = &what
+    if let StoreArgs::Meta { request, .. } = &args
         && let Err(error) = request.check_opaque()
     {
         return ParseStep::Reject { consumed: line_end, swallow, error, quiet };
@@ -230,7 +230,7 @@ fn block<'a>(buffer: &'a [u8], line_end: usize, line: StoreLine<'a>, limits: &Te
     let Some(value) = block.strip_suffix(names::CRLF) else {
         return ParseStep::Reject { consumed, swallow: 0, error: ErrorReply::BadDataChunk, quiet };
     };
-    let command = match what {
+    let command = match args {
         StoreArgs::Classic { verb, key, flags, exptime, quiet } => {
             Command::Store { verb, key, flags, exptime, value, quiet }
         }

@@ -20,17 +20,17 @@ impl<'a> ParseStep<'a> {
     /// The same as if the client had written `prefix` before each key. The keys are put into `longer`, which is empty. One that
     /// gets too long is told as every such one.
     #[must_use]
-    pub fn within(self, prefix: &[u8], longer: &'a mut Vec<u8>) -> Self {
+    pub fn within(self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Self {
         let error = ErrorReply::BadLineFormat;
         match self {
             Self::Command { consumed, command } => {
                 let quiet = command.is_quiet();
-                match command.within(prefix, longer) {
+                match command.within(prefix, buffer) {
                     Some(command) => Self::Command { consumed, command },
                     None => Self::Reject { consumed, swallow: 0, error, quiet },
                 }
             }
-            Self::TooLarge { consumed, swallow, key, removes, quiet } => match key.within(prefix, longer) {
+            Self::TooLarge { consumed, swallow, key, removes, quiet } => match key.within(prefix, buffer) {
                 Some(key) => Self::TooLarge { consumed, swallow, key, removes, quiet },
                 None => Self::Reject { consumed, swallow, error, quiet },
             },
@@ -44,9 +44,9 @@ impl<'a> ParseStep<'a> {
         exptime: Option<i64>,
         quiet: bool,
         prefix: &[u8],
-        longer: &'a mut Vec<u8>,
+        buffer: &'a mut Vec<u8>,
     ) -> Self {
-        match prefixed(prefix, b"", longer) {
+        match prefixed(prefix, b"", buffer) {
             Some(prefix) => Self::Command { consumed, command: Command::FlushPrefix { prefix, exptime, quiet } },
             None => Self::Reject { consumed, swallow: 0, error: ErrorReply::BadLineFormat, quiet },
         }
@@ -55,21 +55,21 @@ impl<'a> ParseStep<'a> {
 
 impl<'a> Command<'a> {
     /// See [`Step::within`]; `None` if a key gets too long.
-    fn within(mut self, prefix: &[u8], longer: &'a mut Vec<u8>) -> Option<Self> {
+    fn within(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         match &mut self {
-            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.within(prefix, longer)?,
+            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.within(prefix, buffer)?,
             Self::Store { key, .. }
             | Self::Arithmetic { key, .. }
             | Self::Touch { key, .. }
             | Self::Delete { key, .. }
-            | Self::FlushPrefix { prefix: key, .. } => *key = prefixed(prefix, key, longer)?,
+            | Self::FlushPrefix { prefix: key, .. } => *key = prefixed(prefix, key, buffer)?,
             Self::MetaGet(request)
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
             | Self::MetaArithmetic { request, .. } => {
-                *request = request.with_key(request.key().within(prefix, longer)?)
+                *request = request.with_key(request.key().within(prefix, buffer)?)
             }
-            Self::MetaDebug { key } | Self::Explain { key } => *key = key.within(prefix, longer)?,
+            Self::MetaDebug { key } | Self::Explain { key } => *key = key.within(prefix, buffer)?,
             Self::FlushAll { .. }
             | Self::FlushOver { .. }
             | Self::Version
@@ -92,35 +92,35 @@ impl<'a> Command<'a> {
 }
 
 impl<'a> Keys<'a> {
-    fn within(&self, prefix: &[u8], longer: &'a mut Vec<u8>) -> Option<Self> {
+    fn within(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut first_len = None;
         for key in self.iter() {
             if !fits(prefix, key) {
                 return None;
             }
             if first_len.is_some() {
-                longer.push(b' ');
+                buffer.push(b' ');
             }
-            longer.extend_from_slice(prefix);
-            longer.extend_from_slice(key);
-            first_len.get_or_insert(longer.len());
+            buffer.extend_from_slice(prefix);
+            buffer.extend_from_slice(key);
+            first_len.get_or_insert(buffer.len());
         }
-        let (first, line) = longer.split_at(first_len?);
+        let (first, line) = buffer.split_at(first_len?);
         Some(Self::of_checked_line(first, line, self.count()))
     }
 }
 
 impl<'a> MetaKey<'a> {
     /// See [`Step::within`]; `None` if the key gets too long.
-    pub fn within(&self, prefix: &[u8], longer: &'a mut Vec<u8>) -> Option<Self> {
+    pub fn within(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut scratch = [0; KEY_BYTES_MAX];
-        let key = prefixed(prefix, self.bytes(&mut scratch), longer)?;
+        let key = prefixed(prefix, self.bytes(&mut scratch), buffer)?;
         if self.is_base64() {
             let mut letters = Vec::new();
             put_key_as_sent(key, true, &mut letters);
-            *longer = letters;
+            *buffer = letters;
         }
-        Some(self.sent_as(longer))
+        Some(self.sent_as(buffer))
     }
 }
 
@@ -128,13 +128,13 @@ fn fits(prefix: &[u8], key: &[u8]) -> bool {
     prefix.len() + key.len() <= KEY_BYTES_MAX
 }
 
-fn prefixed<'a>(prefix: &[u8], key: &[u8], longer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+fn prefixed<'a>(prefix: &[u8], key: &[u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if !fits(prefix, key) {
         return None;
     }
-    longer.extend_from_slice(prefix);
-    longer.extend_from_slice(key);
-    Some(longer)
+    buffer.extend_from_slice(prefix);
+    buffer.extend_from_slice(key);
+    Some(buffer)
 }
 
 impl Response {
@@ -236,8 +236,8 @@ mod tests {
             ("me YQ== b\r\n", "me cDph b\r\n"),
             ("version\r\n", "version\r\n"),
         ] {
-            let mut longer = Vec::new();
-            let ParseStep::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer) else {
+            let mut buffer = Vec::new();
+            let ParseStep::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut buffer) else {
                 panic!("{sent:?}")
             };
             let ParseStep::Command { command: expected, .. } = parse(meant.as_bytes(), &LIMITS) else {
@@ -246,8 +246,8 @@ mod tests {
             // How the flags stand in the line is the client's.
             assert_eq!(format!("{command:?}"), format!("{expected:?}"), "{sent:?}");
         }
-        let mut longer = Vec::new();
-        let large = parse(b"set a 0 0 2000\r\n", &LIMITS).within(b"p:", &mut longer);
+        let mut buffer = Vec::new();
+        let large = parse(b"set a 0 0 2000\r\n", &LIMITS).within(b"p:", &mut buffer);
         assert!(matches!(large, ParseStep::TooLarge { key, .. } if key.plain_bytes() == Some(b"p:a")));
     }
 
@@ -263,8 +263,8 @@ mod tests {
             ("me ", "\r\n", false),
         ] {
             for (key, is_refused) in [(&fits, false), (&too_long, true)] {
-                let (sent, mut longer) = (format!("{start}{key}{end}"), Vec::new());
-                let step = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut longer);
+                let (sent, mut buffer) = (format!("{start}{key}{end}"), Vec::new());
+                let step = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut buffer);
                 let refused = matches!(
                     step, ParseStep::Reject { error: ErrorReply::BadLineFormat, quiet: is_quiet, .. } if is_quiet == quiet
                 );

@@ -354,7 +354,7 @@ fn anti_entropy_request() -> BoxedStrategy<AntiEntropyRequest> {
         vec(partition(), 0..LIST_MAX).prop_map(AntiEntropyQuery::Start),
     ];
     (epoch(), slot(), stamp(), what)
-        .prop_map(|(epoch, sender, latest, what)| AntiEntropyRequest { epoch, sender, latest, what })
+        .prop_map(|(epoch, sender, latest, what)| AntiEntropyRequest { epoch, sender, latest, query: what })
         .boxed()
 }
 

@@ -11,7 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::Serialize;
 
 use super::{Admin, others};
-use crate::admin_door::Visitor;
+use crate::admin_door::AdminClient;
 use crate::readable::readable;
 
 pub(super) const NODE_PATH: &str = "/api/node/key";
@@ -25,7 +25,7 @@ struct ExplainView {
 
 pub(super) async fn cluster(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
@@ -49,7 +49,7 @@ pub(super) async fn cluster(
 
 pub(super) async fn node(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
@@ -61,7 +61,7 @@ pub(super) async fn node(
 /// The key in a query, if the visitor may ask about keys. The query is raw because a key may have any bytes.
 fn permitted_key(
     admin: &Admin,
-    visitor: Visitor,
+    visitor: AdminClient,
     query: Option<String>,
     headers: &HeaderMap,
 ) -> Result<Key, (StatusCode, String)> {

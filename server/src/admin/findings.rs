@@ -60,7 +60,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
     let status = RingStatus {
         node: cluster.node.clone(),
         ring_id: cluster.ring_id.clone(),
-        waiting: admin.findings.waiting(shared),
+        waiting: admin.join_problems.waiting(shared),
         other_rings: cluster.other_rings.clone(),
         members: cluster.members.iter().map(member).collect(),
         recent: Some(context.recent.growth(&stats)),

@@ -16,7 +16,7 @@ use memring_protocol::text::uri_decoded;
 use serde::{Deserialize, Serialize};
 
 use super::{Admin, others};
-use crate::admin_door::Visitor;
+use crate::admin_door::AdminClient;
 use crate::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
 use crate::log;
 use crate::readable::readable;
@@ -124,7 +124,7 @@ struct LiveView {
 
 pub(super) async fn node(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     Query(query): Query<NodeQuery>,
     headers: HeaderMap,
 ) -> Response {
@@ -134,14 +134,14 @@ pub(super) async fn node(
 
 pub(super) async fn live(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     Query(query): Query<NodeQuery>,
     headers: HeaderMap,
 ) -> Response {
     let links_profile = admin.profiler.is_some() && admin.may_see_keys(visitor.clone(), &HeaderMap::new());
     let shows_keys = query.keys && admin.may_see_keys(visitor, &headers);
     let query = NodeQuery { keys: shows_keys, ..query };
-    let cluster = ClusterView { waiting: admin.findings.waiting(&admin.shared), ..cluster_view(&admin.shared) };
+    let cluster = ClusterView { waiting: admin.join_problems.waiting(&admin.shared), ..cluster_view(&admin.shared) };
     let (mut nodes, silent) = others::node_views(&admin, &cluster, query, &headers).await;
     match serde_json::to_value(node_view(&admin, query)) {
         Ok(own) => nodes.insert(0, own),

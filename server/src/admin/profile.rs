@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
 use super::{Admin, page};
-use crate::admin_door::Visitor;
+use crate::admin_door::AdminClient;
 use crate::profile::{Profile, SECONDS, flame, pprof};
 
 /// What a person waits for.
@@ -26,7 +26,7 @@ pub(super) struct ProfileQuery {
 
 pub(super) async fn flame_graph(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     Query(query): Query<ProfileQuery>,
     headers: HeaderMap,
 ) -> Response {
@@ -40,7 +40,7 @@ pub(super) async fn flame_graph(
 
 pub(super) async fn pprof_profile(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     Query(query): Query<ProfileQuery>,
     headers: HeaderMap,
 ) -> Response {
@@ -56,7 +56,7 @@ pub(super) async fn pprof_profile(
 
 async fn record<T: Send + 'static>(
     admin: &Admin,
-    visitor: Visitor,
+    visitor: AdminClient,
     headers: &HeaderMap,
     query: &ProfileQuery,
     default_seconds: u32,

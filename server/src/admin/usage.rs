@@ -9,7 +9,7 @@ use memring_engine::report::cluster_view;
 use serde::Serialize;
 
 use super::{Admin, others};
-use crate::admin_door::Visitor;
+use crate::admin_door::AdminClient;
 use crate::usage::UsageReport;
 
 pub(super) const NODE_PATH: &str = "/api/node/usage";
@@ -24,7 +24,7 @@ struct UsageView {
 
 pub(super) async fn cluster(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     headers: HeaderMap,
 ) -> Response {
     let own = match own_report(&admin, visitor, &headers) {
@@ -43,13 +43,13 @@ pub(super) async fn cluster(
 
 pub(super) async fn node(
     State(admin): State<Arc<Admin>>,
-    ConnectInfo(visitor): ConnectInfo<Visitor>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
     headers: HeaderMap,
 ) -> Response {
     own_report(&admin, visitor, &headers).map(Json).into_response()
 }
 
-fn own_report(admin: &Admin, visitor: Visitor, headers: &HeaderMap) -> Result<UsageReport, (StatusCode, String)> {
+fn own_report(admin: &Admin, visitor: AdminClient, headers: &HeaderMap) -> Result<UsageReport, (StatusCode, String)> {
     if !admin.may_see_keys(visitor, headers) {
         return Err((StatusCode::FORBIDDEN, format!("{}\n", admin.key_access_error())));
     }

@@ -6,14 +6,14 @@
 use memring_engine::now::Now;
 use memring_protocol::text::Command;
 
-use super::front::part_of;
+use super::server_commands::reply_part;
 use super::{Connection, Stall, WorkerRequest};
 
 impl Connection {
     /// Starts a command and logs it. A command that has to wait is logged when it starts.
     #[cold]
     pub(super) fn start_logged(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
-        self.start(now, part_of(command), &WorkerRequest::Command(command))?;
+        self.start(now, reply_part(command), &WorkerRequest::Command(command))?;
         let action = match command {
             Command::FlushAll { exptime: Some(exptime @ 1..), .. } => {
                 format!("flush all items later (flush_all {exptime})")

@@ -7,10 +7,10 @@ use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, ParseStep, Response};
 
-use super::demand::Demand;
-use super::due::Part;
+use super::demand::RequiredAccess;
 use super::input::Input;
-use super::large_block::is_awaited;
+use super::large_block::needs_large_block;
+use super::pending::Part;
 use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::watch::CloseReason;
 
@@ -20,9 +20,9 @@ impl Connection {
     }
 
     /// Runs the request at the front.
-    pub(super) fn advance_request(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
+    pub(super) fn advance_binary(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
-        if bytes.len() < self.needed && self.queueing.is_none() {
+        if bytes.len() < self.needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
         if self.thread.handler.context.auth.is_some() && is_login(bytes) {
@@ -34,15 +34,15 @@ impl Connection {
         let done = match parse(bytes, &self.thread.handler.limits, &mut words) {
             BinaryStep::Incomplete { needed } => {
                 self.needed = needed;
-                if is_awaited(needed, bytes.len()) { self.expect_block(now, input) } else { Err(Stall::Input) }
+                if needs_large_block(needed, bytes.len()) { self.start_block(now, input) } else { Err(Stall::Input) }
             }
             BinaryStep::Command { consumed, command } => {
                 ends_batch = command == Command::MetaNoop;
-                self.start_request(now, &command, consumed).map(|()| (consumed, 0))
+                self.start_binary(now, &command, consumed).map(|()| (consumed, 0))
             }
             BinaryStep::TooLarge { consumed, swallow, key, removes } => {
                 let step = ParseStep::TooLarge { consumed, swallow, key, removes, quiet: false };
-                self.start_judged(now, step).map(|()| (consumed, swallow))
+                self.start_checked(now, step).map(|()| (consumed, swallow))
             }
             BinaryStep::Refused { consumed, swallow, error, closes } => {
                 if !closes {
@@ -54,7 +54,7 @@ impl Connection {
             }
             BinaryStep::Close => {
                 self.ending = true;
-                self.reason = CloseReason::Error;
+                self.close_reason = CloseReason::Error;
                 Err(Stall::Input)
             }
         };
@@ -77,23 +77,25 @@ impl Connection {
         }
     }
 
-    fn start_request(&mut self, now: Now, command: &Command<'_>, bytes: usize) -> Result<(), Stall> {
+    fn start_binary(&mut self, now: Now, command: &Command<'_>, bytes: usize) -> Result<(), Stall> {
         if self.guard.is_some() {
-            return self.start_judged(now, ParseStep::Command { consumed: bytes, command: command.clone() });
+            return self.start_checked(now, ParseStep::Command { consumed: bytes, command: command.clone() });
         }
         self.start_allowed(now, command)
     }
 
     /// Starts a request, unless the client may not ask this, or not now.
     #[inline(never)]
-    fn start_judged(&mut self, now: Now, step: ParseStep<'_>) -> Result<(), Stall> {
-        let mut longer = Vec::new();
-        match self.whole_keys(step, &mut longer) {
-            ParseStep::Command { consumed, command } if !self.denied(now, &Demand::of(&command), consumed) => {
+    fn start_checked(&mut self, now: Now, step: ParseStep<'_>) -> Result<(), Stall> {
+        let mut prefixed = Vec::new();
+        match self.prefix_keys(step, &mut prefixed) {
+            ParseStep::Command { consumed, command }
+                if !self.reject_if_denied(now, &RequiredAccess::of(&command), consumed) =>
+            {
                 self.start_allowed(now, &command)
             }
             ParseStep::TooLarge { consumed, swallow, key, removes, .. }
-                if !self.denied(now, &Demand::store(key), consumed + swallow) =>
+                if !self.reject_if_denied(now, &RequiredAccess::store(key), consumed + swallow) =>
             {
                 self.start(now, Part::Whole, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
             }
@@ -115,7 +117,7 @@ impl Connection {
     }
 
     /// Whether the client may not ask this, or not now: then it is told.
-    fn denied(&self, now: Now, demand: &Demand<'_>, bytes: usize) -> bool {
+    fn reject_if_denied(&self, now: Now, demand: &RequiredAccess<'_>, bytes: usize) -> bool {
         let Some(guard) = &self.guard else { return false };
         let refusal = self.refusal(now.mono, guard, demand, bytes);
         if let Some(error) = refusal {
@@ -125,7 +127,7 @@ impl Connection {
     }
 
     /// The request with a large value that has come, in the terms of the text protocol.
-    pub(super) fn whole_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
+    pub(super) fn parse_large_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
         match parse(frame, &self.thread.handler.limits, words) {
             BinaryStep::Command { consumed, command } => ParseStep::Command { consumed, command },

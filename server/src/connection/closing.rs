@@ -20,8 +20,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 impl Connection {
     #[cold]
     pub(super) fn break_off(&mut self, error: &io::Error) -> Next {
-        if self.reason == CloseReason::Normal {
-            self.reason = CloseReason::Error;
+        if self.close_reason == CloseReason::Normal {
+            self.close_reason = CloseReason::Error;
         }
         if TlsError::of(error).is_some() {
             self.thread.handler.context.security.protocol_errors.increment();
@@ -32,11 +32,11 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self, now: Now) -> io::Result<Next> {
-        let deadline = match self.closes_by {
+        let deadline = match self.close_deadline {
             Some(deadline) => deadline,
             None => {
                 self.socket.conclude()?;
-                *self.closes_by.insert(now.mono.after(CLOSE_TIMEOUT))
+                *self.close_deadline.insert(now.mono.after(CLOSE_TIMEOUT))
             }
         };
         if !self.socket.is_flushed() && now.mono < deadline {
@@ -46,7 +46,7 @@ impl Connection {
             // A full queue holds reasons enough.
             let _ = self.thread.handler.context.stops.try_send(stop);
         }
-        self.socket.end_writing()?;
+        self.socket.shutdown_write()?;
         self.socket.drain(DRAIN_BYTES_MAX);
         Ok(Next::Done)
     }

@@ -13,18 +13,18 @@ use memring_engine::worker::{Node, RejectReason};
 use memring_protocol::text::{Command, Keys, MetaKey, ParseStep, parse};
 use smallvec::SmallVec;
 
-use super::demand::Demand;
-use super::due::{Part, PendingReply};
-use super::front::is_http;
+use super::demand::RequiredAccess;
 use super::input::Input;
-use super::large_block::is_awaited;
+use super::large_block::needs_large_block;
 use super::long_get::{LongGet, SLICE_KEYS_MAX};
+use super::pending::{Part, PendingReply};
 use super::pipeline::Footprint;
+use super::server_commands::is_http;
 use super::{Connection, Mode, Stall, footprint};
 use crate::stopwatch::{CommandLabel, CommandOutcome};
 
 /// Commands that are read ahead.
-type Ahead<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
+type Batch<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
 
 /// What a node is asked.
 pub(super) enum WorkerRequest<'a> {
@@ -45,12 +45,12 @@ impl Connection {
     /// Runs commands from the front of the input until one stalls, or something else than commands is next.
     pub(super) fn advance_commands(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         // A single command holds nothing back that its own turn does not send together.
-        let mut holds = false;
+        let mut is_batching = false;
         let stalled = loop {
             let stalled = if input.has_block() {
                 self.advance_block(now, input)
             } else if self.is_binary() {
-                self.advance_request(now, input)
+                self.advance_binary(now, input)
             } else {
                 self.advance_command::<false>(now, input)
             };
@@ -66,14 +66,14 @@ impl Connection {
                 break Some(Stall::Output);
             }
             if !input.has_block() && self.guard.is_none() && !self.is_binary() {
-                self.answer_ahead(now, input);
+                self.answer_pipelined(now, input);
             }
-            if !holds && !input.bytes().is_empty() {
+            if !is_batching && !input.bytes().is_empty() {
                 self.thread.start_batch();
-                holds = true;
+                is_batching = true;
             }
         };
-        if holds {
+        if is_batching {
             self.thread.flush_batch(now);
         }
         stalled
@@ -81,19 +81,19 @@ impl Connection {
 
     /// Has the node answer the commands at the front together, as far as it can alone: where one command has come with
     /// others behind it, it can look for all their keys at once.
-    fn answer_ahead(&mut self, now: Now, input: &mut Input) {
+    fn answer_pipelined(&mut self, now: Now, input: &mut Input) {
         if input.bytes().len() < self.needed || !self.thread.answers_alone() {
             return;
         }
-        if let Some((end, ends_batch)) = self.answer_together(now, input.bytes()) {
+        if let Some((end, ends_batch)) = self.answer_batch(now, input.bytes()) {
             input.consume(end, 0);
             self.note_command(now, ends_batch);
         }
     }
 
     /// Where the last of the commands ends that were answered, and whether it was an mn; `None` if none was.
-    fn answer_together(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
-        let (mut commands, mut ends) = (Ahead::<Command<'_>>::new(), Ahead::<usize>::new());
+    fn answer_batch(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
+        let (mut commands, mut ends) = (Batch::<Command<'_>>::new(), Batch::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
             && let ParseStep::Command { consumed, command } = parse(&bytes[end..], &self.thread.handler.limits)
@@ -105,9 +105,9 @@ impl Connection {
         if commands.len() < 2 {
             return None;
         }
-        let allowance = self.mailbox.replies.borrow().allowance();
+        let allowance = self.mailbox.replies.borrow().output_limit();
         let answer = |out: &mut _| self.answer_locally(now, &commands, None, allowance, out);
-        let answered = self.mailbox.replies.borrow_mut().pass_together(answer);
+        let answered = self.mailbox.replies.borrow_mut().write_direct(answer);
         let last = answered.checked_sub(1)?;
         Some((ends[last], commands[last] == Command::MetaNoop))
     }
@@ -115,17 +115,17 @@ impl Connection {
     /// Runs the command at the front. `PREFIXED` is for ports and users with a key prefix: others pay nothing for it.
     fn advance_command<const PREFIXED: bool>(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
-        if bytes.len() < self.needed && self.queueing.is_none() {
+        if bytes.len() < self.needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
         let limits = &self.thread.handler.limits;
         // memcached sends what it owes at an mn.
         let mut ends_batch = false;
-        let mut longer = Vec::new();
+        let mut prefixed = Vec::new();
         let mut step = self.scanner.parse(bytes, limits);
         if let Some(guard) = &self.guard {
             if PREFIXED {
-                step = self.whole_keys(step, &mut longer);
+                step = self.prefix_keys(step, &mut prefixed);
             } else if guard.flush_scope().is_some() {
                 return self.advance_command::<true>(now, input);
             }
@@ -134,8 +134,8 @@ impl Connection {
         let done = match step {
             ParseStep::Incomplete { needed } => {
                 self.needed = needed;
-                match is_awaited(needed, bytes.len()) {
-                    true => self.expect_block(now, input),
+                match needs_large_block(needed, bytes.len()) {
+                    true => self.start_block(now, input),
                     false if self.begins_long_line(input) => return None,
                     false => Err(Stall::Input),
                 }
@@ -148,10 +148,10 @@ impl Connection {
             ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
                 if self.is_long(keys) =>
             {
-                match self.start_whole(now, command, keys.count()) {
+                match self.start_unsplit(now, command, keys.count()) {
                     Ok(None) => Ok((consumed, 0)),
-                    Ok(Some(at_once)) => {
-                        self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, at_once)));
+                    Ok(Some(batch_keys)) => {
+                        self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, batch_keys)));
                         return self.note_command(now, false);
                     }
                     Err(stall) => Err(stall),
@@ -159,8 +159,8 @@ impl Connection {
             }
             // The command and its exptime.
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
-                let at_once = self.thread.handler.get_keys_max;
-                self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, at_once)));
+                let batch_keys = self.thread.handler.get_keys_max;
+                self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, batch_keys)));
                 return self.note_command(now, false);
             }
             ParseStep::Command { consumed, command } => {
@@ -177,7 +177,7 @@ impl Connection {
                 Ok((consumed, swallow))
             }
             ParseStep::Close => {
-                self.hang_up(is_http(bytes));
+                self.close_unparsable(is_http(bytes));
                 Err(Stall::Input)
             }
         };
@@ -204,8 +204,8 @@ impl Connection {
 
     /// Notes that the command at the front was taken; nothing stalls.
     pub(super) fn note_command(&mut self, now: Now, ends_batch: bool) -> Option<Stall> {
-        self.hear_command(now);
-        self.batched = !ends_batch;
+        self.record_command(now);
+        self.pipelined = !ends_batch;
         self.needed = 1;
         None
     }
@@ -216,16 +216,16 @@ impl Connection {
     }
 
     /// How many keys to ask for at once where so many have too large values.
-    fn fewer_than(&self, keys: usize) -> usize {
+    fn reduced_batch_keys(&self, keys: usize) -> usize {
         (keys / 4).max(self.thread.handler.get_keys_max)
     }
 
     /// Has the node answer here and now, if it can alone.
-    fn answer_alone(&self, now: Now, part: Part, command: &Command<'_>) -> bool {
+    fn try_answer_locally(&self, now: Now, part: Part, command: &Command<'_>) -> bool {
         let command = slice::from_ref(command);
-        let allowance = self.mailbox.replies.borrow().allowance();
+        let allowance = self.mailbox.replies.borrow().output_limit();
         let answer = |out: &mut _| self.answer_locally(now, command, None, allowance, out);
-        self.mailbox.replies.borrow_mut().pass_alone(part, answer)
+        self.mailbox.replies.borrow_mut().write_direct_one(part, answer)
     }
 
     /// Runs a long get as far as it may go in a turn: what its parts ask of peers goes out together.
@@ -234,7 +234,7 @@ impl Connection {
         let mut keys = 0;
         let stalled = loop {
             match self.advance_long_get(now, &mut long_get) {
-                Ok(Part::Some) => keys += long_get.at_once,
+                Ok(Part::Some) => keys += long_get.batch_keys,
                 Ok(_) => break None,
                 Err(stall) => break Some(stall),
             }
@@ -256,15 +256,16 @@ impl Connection {
     fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<Part, Stall> {
         let clients = &self.thread.handler;
         loop {
-            let (batch, mut longer) = (long_get.next_batch(), Vec::new());
-            let ParseStep::Command { command, .. } = self.whole_keys(batch.step(&clients.limits), &mut longer) else {
+            let (batch, mut prefixed) = (long_get.next_batch(), Vec::new());
+            let ParseStep::Command { command, .. } = self.prefix_keys(batch.step(&clients.limits), &mut prefixed)
+            else {
                 // Not to be reached: the keys were part of a good line.
                 self.ending = true;
                 return Ok(Part::Last);
             };
-            if long_get.at_once > clients.get_keys_max {
+            if long_get.batch_keys > clients.get_keys_max {
                 if !self.start_long(now, batch.part(), &command)? {
-                    long_get.at_once = self.fewer_than(long_get.at_once);
+                    long_get.batch_keys = self.reduced_batch_keys(long_get.batch_keys);
                     continue;
                 }
             } else {
@@ -279,7 +280,7 @@ impl Connection {
     pub(super) fn start(&self, now: Now, part: Part, request: &WorkerRequest<'_>) -> Result<(), Stall> {
         if let WorkerRequest::Command(command) = request
             && !self.is_binary()
-            && self.answer_alone(now, part, command)
+            && self.try_answer_locally(now, part, command)
         {
             return Ok(());
         }
@@ -305,30 +306,30 @@ impl Connection {
             WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => Some(*command),
             WorkerRequest::Unkept { .. } => None,
         };
-        self.start_by(now, (part, command), footprint, submit).map(|_begun| ())
+        self.start_with(now, (part, command), footprint, submit).map(|_begun| ())
     }
 
     /// Asks the node for all keys of a long get, if they are not too many; else says how many to ask for at once.
-    fn start_whole(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
+    fn start_unsplit(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
         if keys > SLICE_KEYS_MAX {
             return Ok(Some(SLICE_KEYS_MAX));
         }
         let is_started = self.start_long(now, Part::Whole, command)?;
-        Ok((!is_started).then(|| self.fewer_than(keys)))
+        Ok((!is_started).then(|| self.reduced_batch_keys(keys)))
     }
 
     /// Asks the node for many keys at once, if it can do that; whether it could.
     fn start_long(&self, now: Now, part: Part, command: &Command<'_>) -> Result<bool, Stall> {
-        if self.answer_alone(now, part, command) {
+        if self.try_answer_locally(now, part, command) {
             return Ok(true);
         }
         let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| node.on_long_get(now, ticket, command, fx);
-        self.start_by(now, (part, Some(command)), || footprint::of(command), submit)
+        self.start_with(now, (part, Some(command)), || footprint::of(command), submit)
     }
 
     /// Asks the node by `ask`, which says whether it has taken the request, unless an earlier one must be answered first. The
     /// command is timed, if one is given.
-    fn start_by(
+    fn start_with(
         &self,
         now: Now,
         (part, command): (Part, Option<&Command<'_>>),
@@ -344,12 +345,12 @@ impl Connection {
         }
         drop(replies);
         let clients = &self.thread.handler;
-        let timed = command.filter(|_| clients.stopwatch.is_on());
+        let timed_command = command.filter(|_| clients.stopwatch.is_on());
         let (started, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
             now,
             |node, now, fx| {
-                label.set(timed.and_then(|command| self.timed(command, node)));
+                label.set(timed_command.and_then(|command| self.latency_label(command, node)));
                 let is_observed = self.observe_start(now, ticket, command, node);
                 started.set(submit(ticket, node, now, fx));
                 if is_observed && !started.get() {
@@ -368,10 +369,12 @@ impl Connection {
                         replies.pass(part, &response);
                     }
                 } else {
-                    clients.traffic.count_begun();
+                    clients.traffic.count_started();
                     let due = PendingReply { part, label: label.get(), started: now.mono };
                     replies.start(due, known.unwrap_or_else(footprint));
-                    clients.suspects.on_start(now.mono, ticket, || Demand::of(timed?).first_key());
+                    clients
+                        .slow_candidates
+                        .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());
                 }
             },
         );
@@ -379,7 +382,7 @@ impl Connection {
     }
 
     /// A command as the histograms tell it.
-    pub(super) fn timed(&self, command: &Command<'_>, node: &mut Node) -> Option<CommandLabel> {
+    pub(super) fn latency_label(&self, command: &Command<'_>, node: &mut Node) -> Option<CommandLabel> {
         let level = node.level_of(command);
         if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }
     }

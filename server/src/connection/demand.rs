@@ -26,13 +26,13 @@ pub(super) enum Access {
 }
 
 /// See the top of the file.
-pub(super) struct Demand<'a> {
+pub(super) struct RequiredAccess<'a> {
     pub(super) access: Access,
-    keys: Named<'a>,
+    keys: CommandKeys<'a>,
 }
 
 /// The keys that a command names.
-enum Named<'a> {
+enum CommandKeys<'a> {
     None,
     Several(&'a Keys<'a>),
     One(&'a [u8]),
@@ -40,53 +40,53 @@ enum Named<'a> {
     Meta(MetaKey<'a>),
 }
 
-impl<'a> Demand<'a> {
+impl<'a> RequiredAccess<'a> {
     /// What a command asks for.
     pub(super) fn of(command: &'a Command<'a>) -> Self {
         let (access, keys) = match command {
-            Command::Get { keys, .. } => (Access::Read, Named::Several(keys)),
-            Command::GetAndTouch { keys, .. } => (Access::Write, Named::Several(keys)),
+            Command::Get { keys, .. } => (Access::Read, CommandKeys::Several(keys)),
+            Command::GetAndTouch { keys, .. } => (Access::Write, CommandKeys::Several(keys)),
             Command::Store { key, .. }
             | Command::Arithmetic { key, .. }
             | Command::Touch { key, .. }
-            | Command::Delete { key, .. } => (Access::Write, Named::One(key)),
-            Command::MetaGet(request) => (access_of_get(request), Named::Meta(request.key())),
+            | Command::Delete { key, .. } => (Access::Write, CommandKeys::One(key)),
+            Command::MetaGet(request) => (access_of_get(request), CommandKeys::Meta(request.key())),
             Command::MetaSet { request, .. }
             | Command::MetaDelete(request)
-            | Command::MetaArithmetic { request, .. } => (Access::Write, Named::Meta(request.key())),
-            Command::MetaDebug { key } | Command::Explain { key } => (Access::Read, Named::Meta(*key)),
-            Command::FlushPrefix { prefix, .. } => (Access::FlushPrefix, Named::One(prefix)),
-            Command::Stats { arguments } => (access_of_stats(arguments), Named::None),
+            | Command::MetaArithmetic { request, .. } => (Access::Write, CommandKeys::Meta(request.key())),
+            Command::MetaDebug { key } | Command::Explain { key } => (Access::Read, CommandKeys::Meta(*key)),
+            Command::FlushPrefix { prefix, .. } => (Access::FlushPrefix, CommandKeys::One(prefix)),
+            Command::Stats { arguments } => (access_of_stats(arguments), CommandKeys::None),
             Command::Version | Command::MetaNoop | Command::ConfigGetStatus | Command::Quit => {
-                (Access::Any, Named::None)
+                (Access::Any, CommandKeys::None)
             }
-            Command::ConfigGetCluster | Command::ConfigGetRing => (Access::ListNodes, Named::None),
+            Command::ConfigGetCluster | Command::ConfigGetRing => (Access::ListNodes, CommandKeys::None),
             Command::Accepted { .. }
             | Command::MemoryLimit { .. }
             | Command::Crawler(Crawler::Enable | Crawler::Disable | Crawler::Crawl)
             | Command::Shutdown { .. }
             | Command::RefreshCerts
-            | Command::ConfigDrain => (Access::Administer, Named::None),
+            | Command::ConfigDrain => (Access::Administer, CommandKeys::None),
             Command::FlushAll { .. }
             | Command::FlushOver { .. }
             | Command::Crawler(Crawler::Metadump(_) | Crawler::Mgdump(_))
-            | Command::Watch(_) => (Access::AllKeys, Named::None),
+            | Command::Watch(_) => (Access::AllKeys, CommandKeys::None),
         };
         Self { access, keys }
     }
 
     /// What a storage command asks for, of which no more is known than its key.
     pub(super) fn store(key: MetaKey<'a>) -> Self {
-        Self { access: Access::Write, keys: Named::Meta(key) }
+        Self { access: Access::Write, keys: CommandKeys::Meta(key) }
     }
 
     /// The first key, as it is stored.
     pub(super) fn first_key(&self) -> Option<Bytes> {
         match &self.keys {
-            Named::None => None,
-            Named::Several(keys) => keys.iter().next().map(Bytes::copy_from_slice),
-            Named::One(key) => Some(Bytes::copy_from_slice(key)),
-            Named::Meta(key) => Some(Bytes::copy_from_slice(key.bytes(&mut [0; KEY_BYTES_MAX]))),
+            CommandKeys::None => None,
+            CommandKeys::Several(keys) => keys.iter().next().map(Bytes::copy_from_slice),
+            CommandKeys::One(key) => Some(Bytes::copy_from_slice(key)),
+            CommandKeys::Meta(key) => Some(Bytes::copy_from_slice(key.bytes(&mut [0; KEY_BYTES_MAX]))),
         }
     }
 
@@ -94,11 +94,11 @@ impl<'a> Demand<'a> {
     pub(super) fn keys_with(&self, prefix: &[u8]) -> usize {
         let begins = |key: &[u8]| key.starts_with(prefix);
         match &self.keys {
-            Named::None => 0,
-            Named::Several(keys) if prefix.is_empty() => keys.count(),
-            Named::Several(keys) => keys.iter().filter(|key| begins(key)).count(),
-            Named::One(key) => usize::from(begins(key)),
-            Named::Meta(key) => usize::from(begins(key.bytes(&mut [0; KEY_BYTES_MAX]))),
+            CommandKeys::None => 0,
+            CommandKeys::Several(keys) if prefix.is_empty() => keys.count(),
+            CommandKeys::Several(keys) => keys.iter().filter(|key| begins(key)).count(),
+            CommandKeys::One(key) => usize::from(begins(key)),
+            CommandKeys::Meta(key) => usize::from(begins(key.bytes(&mut [0; KEY_BYTES_MAX]))),
         }
     }
 }
@@ -200,7 +200,7 @@ mod tests {
             for line in lines {
                 let bytes = format!("{line}\r\n");
                 let ParseStep::Command { command, .. } = parse(bytes.as_bytes(), &LIMITS) else { panic!("{line}") };
-                let demand = Demand::of(&command);
+                let demand = RequiredAccess::of(&command);
                 assert_eq!(demand.access, access, "{line}");
                 let has_keys = matches!(access, Access::Read | Access::Write);
                 assert_eq!(demand.keys_with(b"") > 0, has_keys, "{line}");

@@ -13,8 +13,8 @@ use memring_protocol::binary::plain;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::{Command, ParseStep, parse, peek_key};
 
-use super::ahead::PrefetchIndex;
 use super::input::Input;
+use super::prefetch::PrefetchIndex;
 use super::replies::OUTPUT_BYTES_MAX;
 use super::timeouts::Timeout;
 use super::{Connection, Mode, Stall};
@@ -23,7 +23,7 @@ use crate::reactor::Next;
 impl Connection {
     /// Whether nothing is under way, and the next thing that happens is a command that the node may answer alone. To be asked
     /// when the connection waits.
-    pub(super) fn is_at_rest(&self, stall: Stall, unsent: usize, input: &Input) -> bool {
+    pub(super) fn may_take_fast_path(&self, stall: Stall, unsent: usize, input: &Input) -> bool {
         stall == Stall::Input
             && unsent == 0
             && input.is_empty()
@@ -36,24 +36,24 @@ impl Connection {
 
     /// Whether what has come is answered at the end of the turn, with what other clients have sent: their keys are looked for
     /// together.
-    pub(super) fn looks_ahead(&mut self, input: &mut Input) -> bool {
-        if !self.thread.reactor.is_crowded() {
+    pub(super) fn defer_for_prefetch(&mut self, input: &mut Input) -> bool {
+        if !self.thread.reactor.is_busy() {
             return false;
         }
-        self.ahead = peek_key(input.bytes()).map(|key| self.thread.handler.ahead.add(key));
-        self.is_resting = self.ahead.is_some();
-        self.is_resting
+        self.prefetch = peek_key(input.bytes()).map(|key| self.thread.handler.prefetch.add(key));
+        self.is_idle = self.prefetch.is_some();
+        self.is_idle
     }
 
     /// Answers what has come, if it is one command that the node answers alone. `None` if the rest is to be done the long way.
-    pub(super) fn answer_at_once(
+    pub(super) fn answer_fast(
         &mut self,
         now: Now,
         input: &mut Input,
-        ahead: Option<PrefetchIndex>,
+        prefetch: Option<PrefetchIndex>,
     ) -> io::Result<Option<Next>> {
         if self.is_binary() {
-            return self.answer_binary_at_once(now, input);
+            return self.answer_binary_fast(now, input);
         }
         let clients = &self.thread.handler;
         let bytes = input.bytes();
@@ -61,38 +61,38 @@ impl Connection {
         if consumed < bytes.len() {
             return Ok(None);
         }
-        let token = ahead.and_then(|index| clients.ahead.token(index, |keys| self.thread.look_ahead(keys)));
+        let token = prefetch.and_then(|index| clients.prefetch.token(index, |keys| self.thread.prefetch(keys)));
         let known = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
-        let mut reply = clients.spare_output.take();
+        let mut reply = clients.output_pool.take();
         if !self.answer_now(now, &command, known, &mut reply) {
-            clients.spare_output.put(reply);
+            clients.output_pool.put(reply);
             return Ok(None);
         }
-        self.send_at_once(now, input, consumed, reply)
+        self.send_fast(now, input, consumed, reply)
     }
 
     /// The same by the binary protocol.
-    fn answer_binary_at_once(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Next>> {
+    fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Next>> {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = plain(bytes) else { return Ok(None) };
-        let mut reply = clients.spare_output.take();
+        let mut reply = clients.output_pool.take();
         clients.stopwatch.begin_slice(now.mono);
         let answered = self.answer_binary_locally(now, &request, &mut reply);
         if let Some(answered) = answered {
-            clients.stopwatch.answered_alone(&request.command(), answered);
+            clients.stopwatch.answered_locally(&request.command(), answered);
         }
         clients.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         if answered.is_none() {
-            clients.spare_output.put(reply);
+            clients.output_pool.put(reply);
             return Ok(None);
         }
         let consumed = bytes.len();
-        self.send_at_once(now, input, consumed, reply)
+        self.send_fast(now, input, consumed, reply)
     }
 
     /// Sends the answer to what has come, and waits for more.
     #[inline(always)]
-    fn send_at_once(
+    fn send_fast(
         &mut self,
         now: Now,
         input: &mut Input,
@@ -100,19 +100,19 @@ impl Connection {
         mut reply: BytesMut,
     ) -> io::Result<Option<Next>> {
         input.consume(consumed, 0);
-        self.hear_command(now);
+        self.record_command(now);
         let sent = if reply.is_empty() { 0 } else { self.socket.write(&reply)?.unwrap_or(0) };
         let clients = &self.thread.handler;
         if sent < reply.len() {
             clients.traffic.count_written(sent);
             reply.advance(sent);
-            self.mailbox.replies.borrow_mut().owe(reply);
+            self.mailbox.replies.borrow_mut().set_unsent(reply);
             return Ok(None);
         }
         clients.traffic.count_written(sent);
-        clients.spare_output.put(reply);
-        input.rest(&clients.spare);
-        self.is_resting = true;
+        clients.output_pool.put(reply);
+        input.release_buffer(&clients.input_pool);
+        self.is_idle = true;
         if self.socket.is_readable() {
             // More has come since, or the client has ended its side.
             return Ok(Some(Next::Yield));

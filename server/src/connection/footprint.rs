@@ -7,14 +7,16 @@ use std::hash::{DefaultHasher, Hasher};
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Command, MetaKey};
 
-use super::pipeline::{Footprint, KeyMark};
+use super::pipeline::{Footprint, KeyHash};
 
 /// The footprint of a command.
 pub(super) fn of(command: &Command<'_>) -> Footprint {
-    let one = |key: &[u8], writes| Footprint::Keys { marks: [mark(key)].into_iter().collect(), writes };
+    let one = |key: &[u8], writes| Footprint::Keys { marks: [hash_key(key)].into_iter().collect(), writes };
     match command {
-        Command::Get { keys, .. } => Footprint::Keys { marks: keys.iter().map(mark).collect(), writes: false },
-        Command::GetAndTouch { keys, .. } => Footprint::Keys { marks: keys.iter().map(mark).collect(), writes: true },
+        Command::Get { keys, .. } => Footprint::Keys { marks: keys.iter().map(hash_key).collect(), writes: false },
+        Command::GetAndTouch { keys, .. } => {
+            Footprint::Keys { marks: keys.iter().map(hash_key).collect(), writes: true }
+        }
         Command::Store { key, .. }
         | Command::Arithmetic { key, .. }
         | Command::Touch { key, .. }
@@ -49,13 +51,13 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
 /// The footprint of a meta command.
 pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
     let mut scratch = [0; KEY_BYTES_MAX];
-    Footprint::Keys { marks: [mark(key.bytes(&mut scratch))].into_iter().collect(), writes }
+    Footprint::Keys { marks: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }
 }
 
 /// Not the ring's token, whose SHA-1 costs more: only this connection's commands are compared. The hash has no secret,
 /// so whoever makes two keys collide makes their own commands wait for each other.
-fn mark(key: &[u8]) -> KeyMark {
+fn hash_key(key: &[u8]) -> KeyHash {
     let mut hasher = DefaultHasher::new();
     hasher.write(key);
-    KeyMark(hasher.finish())
+    KeyHash(hasher.finish())
 }

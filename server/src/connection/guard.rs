@@ -10,7 +10,7 @@ use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;
-use super::demand::{Access, Demand};
+use super::demand::{Access, RequiredAccess};
 use super::meter::Payers;
 use crate::budget::Priority;
 use crate::client_socket::KeyPrefix;
@@ -18,21 +18,21 @@ use crate::config::{Rights, Role};
 use crate::rates::Share;
 
 /// See the top of the file.
-pub(super) struct Guard {
+pub(super) struct AccessGuard {
     rights: Rights,
     /// The rate limits that the client is under.
     limits: Vec<Share>,
     /// What goes before each key that the client names.
     port_prefix: Option<KeyPrefix>,
     /// The number of the last request that was let in: it is looked at again if it had to wait.
-    let_in: Cell<Option<u64>>,
+    admitted: Cell<Option<u64>>,
 }
 
-impl Guard {
+impl AccessGuard {
     /// For a client with these rights and limits, at a port with this prefix; `None` if there is nothing to look at.
     pub(super) fn new(rights: Rights, limits: Vec<Share>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
-        let is_free = rights == Rights::default() && limits.is_empty() && port_prefix.is_none();
-        (!is_free).then(|| Box::new(Self { rights, limits, port_prefix, let_in: Cell::new(None) }))
+        let is_unrestricted = rights == Rights::default() && limits.is_empty() && port_prefix.is_none();
+        (!is_unrestricted).then(|| Box::new(Self { rights, limits, port_prefix, admitted: Cell::new(None) }))
     }
 
     /// What goes before each key that the client names. All that is looked at here has it already.
@@ -48,17 +48,17 @@ impl Guard {
     }
 
     /// More comes of a request: that a part of it was let in says nothing of the rest.
-    pub(super) fn look_anew(&self) {
-        self.let_in.set(None);
+    pub(super) fn reset_admission(&self) {
+        self.admitted.set(None);
     }
 
     /// Whether bytes are limited, and so replies are to be counted.
     pub(super) fn counts_bytes(&self) -> bool {
-        self.limits.iter().any(|limit| limit.purse_of_bytes().is_some())
+        self.limits.iter().any(|limit| limit.byte_quota().is_some())
     }
 
     /// Why the user may not do this, if so.
-    fn denial(&self, demand: &Demand<'_>) -> Option<ErrorReply> {
+    fn denial(&self, demand: &RequiredAccess<'_>) -> Option<ErrorReply> {
         let Rights { role, prefix } = &self.rights;
         match demand.access {
             // The ports in the list show other keys. Clients that are told of no list stay with this port.
@@ -85,16 +85,16 @@ impl Guard {
 
     /// Takes a request of so many bytes out of all budgets that it is for, and returns who pays for its reply; `None` if one of
     /// them has too little left.
-    fn charge(&self, now: Mono, demand: &Demand<'_>, bytes: usize) -> Option<Payers> {
-        let priority = if demand.access == Access::Read { Priority::First } else { Priority::Second };
+    fn charge(&self, now: Mono, demand: &RequiredAccess<'_>, bytes: usize) -> Option<Payers> {
+        let priority = if demand.access == Access::Read { Priority::High } else { Priority::Low };
         let limited =
             || self.limits.iter().map(|limit| (limit, demand.keys_with(limit.prefix()))).filter(|(_, keys)| *keys > 0);
         if !limited().all(|(limit, _)| limit.admits(now, priority)) {
             return None;
         }
         limited().for_each(|(limit, keys)| limit.count_keys(now, keys));
-        let payers: Payers = limited().filter_map(|(limit, _)| limit.purse_of_bytes().cloned()).collect();
-        payers.iter().for_each(|purse| purse.count_bytes(now, bytes));
+        let payers: Payers = limited().filter_map(|(limit, _)| limit.byte_quota().cloned()).collect();
+        payers.iter().for_each(|quota| quota.count_bytes(now, bytes));
         Some(payers)
     }
 }
@@ -106,20 +106,21 @@ impl Connection {
         if !self.logged_in {
             return;
         }
-        let (rights, let_in) = self.guard.take().map(|guard| (guard.rights, guard.let_in.get())).unwrap_or_default();
+        let (rights, admitted) =
+            self.guard.take().map(|guard| (guard.rights, guard.admitted.get())).unwrap_or_default();
         let user = self.user.take();
-        self.take_rights(user.as_deref(), rights);
+        self.set_rights(user.as_deref(), rights);
         if let Some(guard) = &self.guard {
-            guard.let_in.set(let_in);
+            guard.admitted.set(admitted);
         }
     }
 
     /// Turns the command at the front into a malformed one if the client may not send it, or not now.
     #[inline(never)]
-    pub(super) fn check_access(&self, now: Now, guard: &Guard, step: &mut ParseStep<'_>) {
+    pub(super) fn check_access(&self, now: Now, guard: &AccessGuard, step: &mut ParseStep<'_>) {
         let refused = match step {
             ParseStep::Command { consumed, command } => {
-                let refusal = self.refusal(now.mono, guard, &Demand::of(command), *consumed);
+                let refusal = self.refusal(now.mono, guard, &RequiredAccess::of(command), *consumed);
                 refusal.map(|error| ParseStep::Reject {
                     consumed: *consumed,
                     swallow: 0,
@@ -128,7 +129,7 @@ impl Connection {
                 })
             }
             ParseStep::TooLarge { consumed, swallow, key, quiet, .. } => {
-                let refusal = self.refusal(now.mono, guard, &Demand::store(*key), *consumed + *swallow);
+                let refusal = self.refusal(now.mono, guard, &RequiredAccess::store(*key), *consumed + *swallow);
                 refusal.map(|error| ParseStep::Reject { consumed: *consumed, swallow: *swallow, error, quiet: *quiet })
             }
             _ => None,
@@ -143,10 +144,10 @@ impl Connection {
     }
 
     /// Whether a large data block may come; if not, its command is answered.
-    pub(super) fn lets_in(&self, now: Now, block: &AwaitedBlock<'_>) -> bool {
+    pub(super) fn admits_block(&self, now: Now, block: &AwaitedBlock<'_>) -> bool {
         let Some(guard) = &self.guard else { return true };
-        let refusal = match self.whole_key(block.key, &mut Vec::new()) {
-            Some(key) => self.refusal(now.mono, guard, &Demand::store(key), block.consumed + block.swallow),
+        let refusal = match self.prefixed_key(block.key, &mut Vec::new()) {
+            Some(key) => self.refusal(now.mono, guard, &RequiredAccess::store(key), block.consumed + block.swallow),
             None => Some(ErrorReply::BadLineFormat),
         };
         if let Some(error) = refusal.filter(|_| !block.quiet) {
@@ -156,32 +157,38 @@ impl Connection {
     }
 
     /// A key with what the port puts before it, which `longer` then holds; `None` if it gets too long.
-    pub(super) fn whole_key<'a>(&self, key: MetaKey<'a>, longer: &'a mut Vec<u8>) -> Option<MetaKey<'a>> {
+    pub(super) fn prefixed_key<'a>(&self, key: MetaKey<'a>, prefixed: &'a mut Vec<u8>) -> Option<MetaKey<'a>> {
         match self.guard.as_ref().and_then(|guard| guard.port_prefix()) {
-            Some(prefix) => key.within(prefix, longer),
+            Some(prefix) => key.within(prefix, prefixed),
             None => Some(key),
         }
     }
 
     /// The same of a step's keys. The `flush_all` of a client with a prefix becomes a flush of that prefix.
-    pub(super) fn whole_keys<'a>(&self, step: ParseStep<'a>, longer: &'a mut Vec<u8>) -> ParseStep<'a> {
+    pub(super) fn prefix_keys<'a>(&self, step: ParseStep<'a>, prefixed: &'a mut Vec<u8>) -> ParseStep<'a> {
         let Some(guard) = &self.guard else { return step };
         if let ParseStep::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
             && let Some(scope) = guard.flush_scope()
         {
-            return ParseStep::flush_prefix(consumed, exptime, quiet, scope, longer);
+            return ParseStep::flush_prefix(consumed, exptime, quiet, scope, prefixed);
         }
         match guard.port_prefix() {
-            Some(prefix) => step.within(prefix, longer),
+            Some(prefix) => step.within(prefix, prefixed),
             None => step,
         }
     }
 
     /// Why a request of so many bytes is not let in, if so.
-    pub(super) fn refusal(&self, now: Mono, guard: &Guard, demand: &Demand<'_>, bytes: usize) -> Option<ErrorReply> {
+    pub(super) fn refusal(
+        &self,
+        now: Mono,
+        guard: &AccessGuard,
+        demand: &RequiredAccess<'_>,
+        bytes: usize,
+    ) -> Option<ErrorReply> {
         let mut replies = self.mailbox.replies.borrow_mut();
         let sequence = replies.next_sequence();
-        if guard.let_in.get() == Some(sequence) {
+        if guard.admitted.get() == Some(sequence) {
             return None;
         }
         let (refusal, payers) = match guard.denial(demand) {
@@ -198,7 +205,7 @@ impl Connection {
             },
         };
         replies.charge(now, payers);
-        guard.let_in.set(refusal.is_none().then_some(sequence));
+        guard.admitted.set(refusal.is_none().then_some(sequence));
         refusal
     }
 }

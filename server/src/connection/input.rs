@@ -10,10 +10,10 @@ use bytes::Bytes;
 use memring_engine::buffer_pool;
 use memring_engine::now::Mono;
 
-use super::received::Received;
-use super::spare::{Buffer, SpareBuffers};
-use crate::large::Receiving;
-use crate::reactor::{Arrived, Socket};
+use super::buffer_pool::{BufferPool, PooledBuffer};
+use super::read_buffer::ReadBuffer;
+use crate::large::ReceivePermit;
+use crate::reactor::{ReadResult, Socket};
 
 /// What one read may take at least: several pipelined requests, and an item of the default `-I` at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -31,21 +31,21 @@ const BLOCK_READ_BYTES: usize = 128 * 1024;
 /// The read side of one connection.
 #[derive(Default)]
 pub(super) struct Input {
-    received: Received,
+    received: ReadBuffer,
     /// Bytes of the stream to throw away: the data of a refused command.
     swallow: usize,
-    block: Option<Box<Block>>,
+    block: Option<Box<LargeBlock>>,
 }
 
 /// A large data block on its way, with the command line before it.
-struct Block {
+struct LargeBlock {
     /// Their bytes; no more are ever put there than it has room for.
-    coming: Vec<u8>,
+    partial_frame: Vec<u8>,
     /// The same, when they are all there.
     complete: Option<Bytes>,
     needed: usize,
     started: Mono,
-    permit: Receiving,
+    permit: ReceivePermit,
 }
 
 impl Input {
@@ -54,19 +54,19 @@ impl Input {
         &mut self,
         socket: &mut Socket,
         needed: usize,
-        spare: &SpareBuffers<Received>,
-    ) -> io::Result<Arrived> {
+        pool: &BufferPool<ReadBuffer>,
+    ) -> io::Result<ReadResult> {
         if let Some(block) = &mut self.block {
-            let missing = block.needed - block.coming.len();
-            return socket.read_behind(&mut block.coming, missing.min(BLOCK_READ_BYTES));
+            let missing = block.needed - block.partial_frame.len();
+            return socket.read_append(&mut block.partial_frame, missing.min(BLOCK_READ_BYTES));
         }
         let len = self.received.len();
         if len == 0 {
-            self.received = spare.take();
+            self.received = pool.take();
         }
         let space = needed.saturating_sub(len).clamp(READ_BYTES, READ_BYTES.max(len));
         let arrived = socket.read(self.received.spare_mut(space))?;
-        if let Arrived::Bytes(count) = arrived {
+        if let ReadResult::Bytes(count) = arrived {
             self.received.add(count);
         }
         Ok(arrived)
@@ -104,24 +104,24 @@ impl Input {
 
     /// The command at the front has a large data block, and `needed` bytes in all: takes memory for them, and what is there
     /// of them. False if the system has no memory.
-    pub(super) fn expect(
+    pub(super) fn start_block(
         &mut self,
         now: Mono,
         needed: usize,
-        permit: Receiving,
-        spare: &SpareBuffers<Received>,
+        permit: ReceivePermit,
+        pool: &BufferPool<ReadBuffer>,
     ) -> bool {
         debug_assert!(self.swallow == 0 && self.block.is_none() && self.received.len() < needed);
-        let Some(mut coming) = buffer_pool::buffer(needed) else { return false };
-        coming.extend_from_slice(self.received.bytes());
+        let Some(mut partial_frame) = buffer_pool::buffer(needed) else { return false };
+        partial_frame.extend_from_slice(self.received.bytes());
         self.received.clear();
-        self.rest(spare);
-        self.block = Some(Box::new(Block { coming, complete: None, needed, started: now, permit }));
+        self.release_buffer(pool);
+        self.block = Some(Box::new(LargeBlock { partial_frame, complete: None, needed, started: now, permit }));
         true
     }
 
     /// Since when a large data block comes that is not whole yet, and its bytes.
-    pub(super) fn block_begun(&self) -> Option<(Mono, usize)> {
+    pub(super) fn block_progress(&self) -> Option<(Mono, usize)> {
         self.block.as_ref().filter(|block| block.complete.is_none()).map(|block| (block.started, block.needed))
     }
 
@@ -131,16 +131,17 @@ impl Input {
     }
 
     /// Takes that command out, if it is whole.
-    pub(super) fn take_block(&mut self) -> Option<(Bytes, Receiving)> {
-        let is_whole = |block: &mut Box<Block>| block.complete.is_some() || block.coming.len() == block.needed;
-        let Block { coming, complete, permit, .. } = *self.block.take_if(is_whole)?;
-        Some((complete.unwrap_or_else(|| buffer_pool::share(coming)), permit))
+    pub(super) fn take_block(&mut self) -> Option<(Bytes, ReceivePermit)> {
+        let is_whole =
+            |block: &mut Box<LargeBlock>| block.complete.is_some() || block.partial_frame.len() == block.needed;
+        let LargeBlock { partial_frame, complete, permit, .. } = *self.block.take_if(is_whole)?;
+        Some((complete.unwrap_or_else(|| buffer_pool::share(partial_frame)), permit))
     }
 
     /// Puts it back: its turn has not come.
-    pub(super) fn put_back(&mut self, frame: Bytes, permit: Receiving) {
+    pub(super) fn put_back(&mut self, frame: Bytes, permit: ReceivePermit) {
         let needed = frame.len();
-        let block = Block { coming: Vec::new(), complete: Some(frame), needed, started: Mono(0), permit };
+        let block = LargeBlock { partial_frame: Vec::new(), complete: Some(frame), needed, started: Mono(0), permit };
         self.block = Some(Box::new(block));
     }
 
@@ -164,12 +165,12 @@ impl Input {
 
     /// Gives the large buffer back before a wait.
     #[inline(always)]
-    pub(super) fn rest(&mut self, spare: &SpareBuffers<Received>) {
+    pub(super) fn release_buffer(&mut self, pool: &BufferPool<ReadBuffer>) {
         if self.received.len() > PARTIAL_BYTES_MAX || self.received.capacity() <= PARTIAL_BYTES_MAX {
             return;
         }
-        let partial = if self.received.len() == 0 { Received::default() } else { self.received.fitted() };
-        spare.put(std::mem::replace(&mut self.received, partial));
+        let partial = if self.received.len() == 0 { ReadBuffer::default() } else { self.received.fitted() };
+        pool.put(std::mem::replace(&mut self.received, partial));
     }
 }
 
@@ -179,32 +180,32 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::large::LargeValues;
-    use crate::reactor::Stream;
+    use crate::large::LargeValueBudget;
+    use crate::reactor::RawStream;
 
     /// A socket, and the other end of it.
     fn sockets() -> (Socket, UnixStream) {
         let (ours, theirs) = UnixStream::pair().expect("two sockets");
         ours.set_nonblocking(true).expect("a socket that does not wait");
-        (Socket::new(Stream::Unix(ours)), theirs)
+        (Socket::new(RawStream::Unix(ours)), theirs)
     }
 
     #[test]
     fn a_large_block_is_received_where_it_stays() {
-        let (large, spare) = (LargeValues::new(1 << 20, 0), SpareBuffers::new(SPARE_INPUT_BYTES_MAX));
+        let (large, pool) = (LargeValueBudget::new(1 << 20, 0), BufferPool::new(SPARE_INPUT_BYTES_MAX));
         let frame = [&b"set k 0 0 99991\r\n"[..], &[b'x'; 99_991], b"\r\n"].concat();
         let bytes = [&frame[..], b"get k\r\n"].concat();
         let (mut socket, mut client) = sockets();
         let mut input = Input::default();
         client.write_all(&bytes[..5000]).expect("sent");
-        assert_eq!(input.read(&mut socket, 1, &spare).expect("read"), Arrived::Bytes(5000));
-        let permit = large.receive(99_991).expect("there is room");
-        assert!(input.expect(Mono(0), frame.len(), permit, &spare));
-        let at = input.block.as_ref().expect("a block").coming.as_ptr();
+        assert_eq!(input.read(&mut socket, 1, &pool).expect("read"), ReadResult::Bytes(5000));
+        let permit = large.try_reserve_receive(99_991).expect("there is room");
+        assert!(input.start_block(Mono(0), frame.len(), permit, &pool));
+        let at = input.block.as_ref().expect("a block").partial_frame.as_ptr();
         client.write_all(&bytes[5000..]).expect("sent");
-        while input.block.as_ref().is_some_and(|block| block.coming.len() < block.needed) {
+        while input.block.as_ref().is_some_and(|block| block.partial_frame.len() < block.needed) {
             assert!(input.take_block().is_none());
-            input.read(&mut socket, frame.len(), &spare).expect("read");
+            input.read(&mut socket, frame.len(), &pool).expect("read");
         }
         let (complete, permit) = input.take_block().expect("it is whole");
         assert!(complete == frame && complete.as_ptr() == at && large.received_bytes() == 99_991);
@@ -214,15 +215,15 @@ mod tests {
         drop(permit);
         assert_eq!(large.received_bytes(), 0);
         // What comes behind it is not part of it.
-        input.read(&mut socket, 1, &spare).expect("read");
+        input.read(&mut socket, 1, &pool).expect("read");
         assert_eq!(input.bytes(), b"get k\r\n");
     }
 
     #[test]
     fn the_budget_of_an_aborted_block_is_released() {
-        let (large, spare) = (LargeValues::new(1 << 20, 0), SpareBuffers::new(SPARE_INPUT_BYTES_MAX));
+        let (large, pool) = (LargeValueBudget::new(1 << 20, 0), BufferPool::new(SPARE_INPUT_BYTES_MAX));
         let mut input = Input::default();
-        assert!(input.expect(Mono(0), 100_000, large.receive(99_980).expect("there is room"), &spare));
+        assert!(input.start_block(Mono(0), 100_000, large.try_reserve_receive(99_980).expect("there is room"), &pool));
         input.drop_block();
         assert_eq!(large.received_bytes(), 0);
     }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 use memring_protocol::text::{ParseStep, TextLimits, parse};
 
-use super::due::Part;
+use super::pending::Part;
 
 /// How many keys one client may ask for before others have their turn.
 pub(super) const SLICE_KEYS_MAX: usize = 256;
@@ -24,7 +24,7 @@ pub(super) struct LongGet {
     /// Keys with spaces between them, never none.
     pieces: VecDeque<Bytes>,
     /// How many are asked for together.
-    pub(super) at_once: usize,
+    pub(super) batch_keys: usize,
     /// How many in one turn.
     pub(super) slice_keys: usize,
 }
@@ -41,13 +41,18 @@ pub(super) struct GetBatch {
 
 impl LongGet {
     /// Takes a command line that has been parsed, and of which the first `words_before` words are no keys.
-    pub(super) fn new(line: &Bytes, words_before: usize, at_once: usize) -> Self {
+    pub(super) fn new(line: &Bytes, words_before: usize, batch_keys: usize) -> Self {
         let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r' | b' ')).map_or(0, |last| last + 1);
         let mut start = 0;
         for _ in 0..words_before {
             start += word_len(&line[start..end]);
         }
-        Self { name: line.slice(..start), pieces: [line.slice(start..end)].into(), at_once, slice_keys: SLICE_KEYS_MAX }
+        Self {
+            name: line.slice(..start),
+            pieces: [line.slice(start..end)].into(),
+            batch_keys,
+            slice_keys: SLICE_KEYS_MAX,
+        }
     }
 
     /// The same in pieces, with a command that ends in a space.
@@ -55,7 +60,7 @@ impl LongGet {
         Self {
             name: Bytes::from_static(name),
             pieces,
-            at_once: PIECES_SLICE_KEYS_MAX,
+            batch_keys: PIECES_SLICE_KEYS_MAX,
             slice_keys: PIECES_SLICE_KEYS_MAX,
         }
     }
@@ -64,7 +69,7 @@ impl LongGet {
     pub(super) fn next_batch(&self) -> GetBatch {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
         let mut covers = 0;
-        for _ in 0..self.at_once.max(1) {
+        for _ in 0..self.batch_keys.max(1) {
             covers += word_len(&keys[covers..]);
         }
         let line = [&self.name, &keys[..covers], b"\r\n"].concat();
@@ -138,7 +143,7 @@ mod tests {
     #[test]
     fn pieces_are_requested_one_after_the_other() {
         let pieces = ["a b c", " d  e", "f"].map(|piece| Bytes::from_static(piece.as_bytes()));
-        let mut long = LongGet { at_once: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
+        let mut long = LongGet { batch_keys: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
         for (expected, is_last) in [("get a b", false), ("get  c", false), ("get  d  e", false), ("get f", true)] {
             let batch = long.next_batch();
             assert_eq!((String::from_utf8_lossy(&batch.line).trim_end(), batch.is_last), (expected, is_last));

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use memring_engine::now::Now;
 use memring_protocol::text::{ErrorReply, LineScanner, ParseStep, parse};
 
+use super::clients::GET_LINE_BYTES_MAX;
 use super::input::Input;
 use super::long_get::LongGet;
-use super::table::GET_LINE_BYTES_MAX;
 use super::{Connection, Mode, Stall};
 use crate::watch::CloseReason;
 
@@ -56,15 +56,15 @@ impl Connection {
     /// Reads the next piece of the line, if it has come.
     pub(super) fn advance_long_line(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Mode::LongLine(mut line) = std::mem::replace(&mut self.mode, Mode::Commands) else { return None };
-        let come = input.bytes();
-        let bytes = &come[..come.len().min(PIECE_BYTES)];
+        let buffered = input.bytes();
+        let bytes = &buffered[..buffered.len().min(PIECE_BYTES)];
         let end = memchr::memchr(b'\n', bytes);
         if line.bytes + end.unwrap_or(bytes.len()) >= GET_LINE_BYTES_MAX {
-            (self.ending, self.reason) = (true, CloseReason::Error);
+            (self.ending, self.close_reason) = (true, CloseReason::Error);
             return Some(Stall::Input);
         }
         if let Some(end) = end {
-            self.read_piece(now, &mut line, &bytes[..end]);
+            self.parse_piece(now, &mut line, &bytes[..end]);
             input.consume(end + 1, 0);
             match line.refused {
                 Some(error) => self.reject(now, error, false),
@@ -77,7 +77,7 @@ impl Connection {
         if is_full {
             // The last word may go on.
             let end = memchr::memrchr(b' ', bytes).map_or(bytes.len(), |space| space + 1);
-            self.read_piece(now, &mut line, &bytes[..end]);
+            self.parse_piece(now, &mut line, &bytes[..end]);
             line.bytes += end;
             input.consume(end, 0);
         }
@@ -86,16 +86,16 @@ impl Connection {
     }
 
     /// Takes the words of the next piece.
-    fn read_piece(&self, now: Now, line: &mut LongLine, words: &[u8]) {
+    fn parse_piece(&self, now: Now, line: &mut LongLine, words: &[u8]) {
         let words = words.trim_ascii_end();
         if line.refused.is_some() || words.iter().all(|&byte| byte == b' ') {
             return;
         }
         let command = Bytes::from([line.name, words, b"\r\n"].concat());
-        let mut longer = Vec::new();
-        let mut step = self.whole_keys(parse(&command, &self.thread.handler.limits), &mut longer);
+        let mut prefixed = Vec::new();
+        let mut step = self.prefix_keys(parse(&command, &self.thread.handler.limits), &mut prefixed);
         if let Some(guard) = &self.guard {
-            guard.look_anew();
+            guard.reset_admission();
             self.check_access(now, guard, &mut step);
         }
         match step {

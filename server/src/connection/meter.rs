@@ -8,10 +8,10 @@ use std::sync::Arc;
 use memring_engine::now::Mono;
 use smallvec::SmallVec;
 
-use crate::rates::Purse;
+use crate::rates::Quota;
 
 /// Who pays for a reply.
-pub(super) type Payers = SmallVec<[Arc<Purse>; 2]>;
+pub(super) type Payers = SmallVec<[Arc<Quota>; 2]>;
 
 /// See the top of the file.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Meter {
         if let Some((from, now, payers)) = self.paid.front()
             && *from <= self.next
         {
-            payers.iter().for_each(|purse| purse.count_bytes(*now, bytes));
+            payers.iter().for_each(|quota| quota.count_bytes(*now, bytes));
         }
         self.next += 1;
     }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
     use crate::budget::Priority;
     use crate::config::{LimitScope, RateLimit};
-    use crate::rates::Rates;
+    use crate::rates::RateLimits;
 
     #[test]
     fn each_reply_is_paid_by_those_that_its_request_is_for() {
@@ -64,15 +64,15 @@ mod tests {
             RateLimit { users, addresses, prefix, operations: None, bytes: Some(1000) }
         };
         let now = Mono(5);
-        let shares = Rates::new(&[limit("a"), limit("b")]).limits_for(now, None, None);
-        let payers = |index: usize| shares[index].purse_of_bytes().cloned().into_iter().collect::<Payers>();
+        let shares = RateLimits::new(&[limit("a"), limit("b")]).limits_for(now, None, None);
+        let payers = |index: usize| shares[index].byte_quota().cloned().into_iter().collect::<Payers>();
         let mut meter = Meter::new(7);
         meter.charge(now, 7, payers(0));
         meter.charge(now, 8, payers(1));
         // The request of that number had no reply, and this one has two.
         meter.charge(now, 8, Payers::new());
         meter.charge(now, 10, payers(1));
-        let left = |index: usize| [Priority::Second, Priority::First].map(|claim| shares[index].admits(now, claim));
+        let left = |index: usize| [Priority::Low, Priority::High].map(|claim| shares[index].admits(now, claim));
         for (bytes, a, b) in [
             (600, [false, true], [true, true]),
             (5000, [false, true], [true, true]),

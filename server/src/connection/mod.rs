@@ -9,38 +9,38 @@
 //! socket <─ replies: encode in order <─ pipeline <─────── answers
 //! ```
 
-mod ahead;
-mod aside;
 mod audit;
 mod binary;
+mod block_wait;
+mod buffer_pool;
+mod clients;
 mod closing;
 mod commands;
 mod demand;
-mod due;
-mod dumping;
+mod dump;
 mod fast_path;
 mod footprint;
-mod front;
 mod guard;
 mod input;
 mod large_block;
 mod long_get;
 mod long_line;
 mod meter;
-mod observing;
 mod output;
+mod partial;
+mod pending;
 mod pipeline;
-mod queueing;
-mod received;
-mod records;
+mod prefetch;
+mod read_buffer;
 mod replies;
+mod reply_filter;
+mod sampling;
 mod sasl;
+mod server_commands;
 mod sizes;
-mod spare;
-mod table;
 mod timeouts;
-mod unfinished;
-mod watching;
+mod tls_records;
+mod watch;
 
 use std::io;
 use std::rc::Rc;
@@ -51,26 +51,26 @@ use memring_engine::worker::Node;
 use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::Session;
 
-use self::ahead::PrefetchIndex;
+use self::block_wait::BlockWait;
+pub(crate) use self::clients::Clients;
+use self::clients::Mailbox;
 use self::commands::WorkerRequest;
-use self::dumping::{DUMP_AHEAD_BYTES, Dump};
-use self::guard::Guard;
+use self::dump::{DUMP_AHEAD_BYTES, Dump};
+use self::guard::AccessGuard;
 use self::input::Input;
 use self::long_get::LongGet;
 use self::long_line::LongLine;
-use self::queueing::Queueing;
-pub(crate) use self::table::Clients;
-use self::table::Mailbox;
+use self::partial::Unfinished;
+use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeout;
-use self::unfinished::Unfinished;
-use self::watching::Listener;
+use self::watch::WatchStream;
 use crate::backlog::BacklogShare;
 use crate::config::Rights;
 use crate::event_loop::EventLoop;
-use crate::gauges::Admission;
-use crate::reactor::{Arrived, LocalWaker, Next, Readiness, Socket, Stream, Task};
+use crate::gauges::ConnectionPermit;
+use crate::reactor::{LocalWaker, Next, RawStream, ReadResult, Readiness, Socket, Task};
 use crate::registry::Entry;
-use crate::signals::Stop;
+use crate::signals::StopReason;
 use crate::watch::CloseReason;
 
 /// A worker's event loop.
@@ -91,31 +91,31 @@ struct Connection {
     socket: Socket,
     id: u64,
     /// Counts the connection, and has its place in the registry.
-    admission: Admission,
+    admission: ConnectionPermit,
     mailbox: Rc<Mailbox>,
     scanner: LineScanner,
     /// How many bytes the command at the front needs at least.
     needed: usize,
     long_get: Option<Box<LongGet>>,
     /// The command at the front waits for room for its large data block.
-    queueing: Option<Queueing>,
+    block_wait: Option<BlockWait>,
     /// No more commands are taken; what is owed is sent, then the connection is closed.
     ending: bool,
     /// Why it ends, if it does.
-    reason: CloseReason,
+    close_reason: CloseReason,
     mode: Mode,
     /// The client has sent the command at the front without waiting for the answer to the one before.
-    batched: bool,
+    pipelined: bool,
     /// Whether commands are taken; until then only logins are.
     logged_in: bool,
     /// The name that the client has logged in with.
     user: Option<Arc<[u8]>>,
     /// Looks at commands first, if the client may not do everything at any rate.
-    guard: Option<Box<Guard>>,
+    guard: Option<Box<AccessGuard>>,
     /// When the login at the front is looked at, if it has to wait.
     login_at: Option<Mono>,
     /// The SASL login that waits for the client's response, if one does.
-    sasl: Option<Box<sasl::Exchange>>,
+    sasl: Option<Box<sasl::SaslExchange>>,
     /// When the client last sent a command, or data of one.
     heard: Mono,
     /// When it last took bytes that were waiting for it, if some are.
@@ -123,21 +123,21 @@ struct Connection {
     /// What waits for it, as a part of what waits for all clients.
     unsent_share: BacklogShare,
     /// What the process is told once the connection is closed.
-    shutdown: Option<Stop>,
+    shutdown: Option<StopReason>,
     /// The last turn ended for want of input.
-    takes_input: bool,
+    wants_input: bool,
     /// And with nothing else under way: see `short`.
-    is_resting: bool,
+    is_idle: bool,
     /// The key of what has come, which is answered with others' at the end of the turn.
-    ahead: Option<PrefetchIndex>,
+    prefetch: Option<PrefetchIndex>,
     /// What has come of a request that is not whole.
-    unfinished: Option<Box<Unfinished>>,
+    partial: Option<Box<Unfinished>>,
     /// What the client will have let pass next, and when.
     timeout: Option<(Mono, Timeout)>,
     /// Once it is over: how long its last bytes may take to leave.
-    closes_by: Option<Mono>,
+    close_deadline: Option<Mono>,
     /// What it watches, from when it does.
-    listener: Option<Box<Listener>>,
+    watch: Option<Box<WatchStream>>,
 }
 
 /// What the connection is for.
@@ -175,19 +175,19 @@ enum Stall {
 }
 
 /// Serves a client until either side ends it.
-pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: Stream, session: Option<Session>, admission: Admission) {
-    let entered = thread.reactor.register(stream, |socket, waker| {
+pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<Session>, admission: ConnectionPermit) {
+    let registered = thread.reactor.register(stream, |socket, waker| {
         let socket = match session {
-            Some(session) => socket.secured(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
             None => socket,
         };
         let mut connection = Connection::new(Rc::clone(thread), socket, waker, admission);
         if connection.logged_in {
-            connection.take_rights(None, Rights::default());
+            connection.set_rights(None, Rights::default());
         }
         Box::new(Client { input: Input::default(), connection })
     });
-    if let Err(error) = entered {
+    if let Err(error) = registered {
         tracing::warn!(%error, "cannot use the socket of a client connection");
     }
 }
@@ -198,14 +198,14 @@ impl Task for Client {
         connection.socket.add_readiness(ready);
         let next = connection.poll(now, input).unwrap_or_else(|error| connection.break_off(&error));
         if next == Next::Done {
-            connection.leave();
+            connection.deregister();
         }
         next
     }
 }
 
 impl Connection {
-    fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, admission: Admission) -> Self {
+    fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, admission: ConnectionPermit) -> Self {
         socket.begin();
         let (clients, id) = (&thread.handler, admission.entry().number());
         clients.context.watchers.publish_opened(id, admission.entry().from());
@@ -216,11 +216,11 @@ impl Connection {
             scanner: LineScanner::default(),
             needed: 1,
             long_get: None,
-            queueing: None,
+            block_wait: None,
             ending: false,
-            reason: CloseReason::Normal,
+            close_reason: CloseReason::Normal,
             mode: Mode::Opening,
-            batched: false,
+            pipelined: false,
             logged_in: clients.context.auth.is_none(),
             user: None,
             guard: None,
@@ -228,15 +228,15 @@ impl Connection {
             sasl: None,
             heard: thread.reactor.now().mono,
             last_write: None,
-            unsent_share: BacklogShare::none(&clients.context.resources.backlog),
+            unsent_share: BacklogShare::new(&clients.context.resources.backlog),
             shutdown: None,
-            takes_input: true,
-            is_resting: false,
-            ahead: None,
-            unfinished: None,
+            wants_input: true,
+            is_idle: false,
+            prefetch: None,
+            partial: None,
             timeout: None,
-            closes_by: None,
-            listener: None,
+            close_deadline: None,
+            watch: None,
             admission,
             thread,
         }
@@ -247,31 +247,31 @@ impl Connection {
         self.admission.entry()
     }
 
-    fn leave(&self) {
+    fn deregister(&self) {
         let clients = &self.thread.handler;
         clients.context.watchers.publish_closed(self.id, self.entry().from(), self.close_reason());
-        clients.leave(self.id);
+        clients.deregister(self.id);
     }
 
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Next> {
-        let was_resting = std::mem::replace(&mut self.is_resting, false);
-        let ahead = self.ahead.take();
-        if ahead.is_some() || self.takes_input && self.socket.is_readable() {
-            if ahead.is_none() {
+        let was_idle = std::mem::replace(&mut self.is_idle, false);
+        let prefetch = self.prefetch.take();
+        if prefetch.is_some() || self.wants_input && self.socket.is_readable() {
+            if prefetch.is_none() {
                 self.read(input)?;
             }
-            if was_resting && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
-                if ahead.is_none() && self.looks_ahead(input) {
-                    return Ok(Next::Together);
+            if was_idle && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
+                if prefetch.is_none() && self.defer_for_prefetch(input) {
+                    return Ok(Next::Defer);
                 }
-                if let Some(next) = self.answer_at_once(now, input, ahead)? {
+                if let Some(next) = self.answer_fast(now, input, prefetch)? {
                     return Ok(next);
                 }
             }
-        } else if self.listener.is_some() {
-            return self.listen(now);
+        } else if self.watch.is_some() {
+            return self.poll_watch(now);
         } else if let Some((_, timeout)) = self.timeout.filter(|(at, _)| *at <= now.mono) {
-            self.end_for(now, timeout, input)?;
+            self.on_timeout(now, timeout, input)?;
         }
         let mut stall = self.advance_received(now, input)?;
         if self.mailbox.has_notice() {
@@ -290,24 +290,24 @@ impl Connection {
     }
 
     fn read(&mut self, input: &mut Input) -> io::Result<()> {
-        match input.read(&mut self.socket, self.needed, &self.thread.handler.spare)? {
-            Arrived::Bytes(count) => {
+        match input.read(&mut self.socket, self.needed, &self.thread.handler.input_pool)? {
+            ReadResult::Bytes(count) => {
                 self.thread.handler.traffic.count_read(count);
-                self.hear_data(input);
+                self.record_data(input);
             }
-            Arrived::WouldBlock => {}
-            Arrived::Eof => self.ending = true,
+            ReadResult::WouldBlock => {}
+            ReadResult::Eof => self.ending = true,
         }
         Ok(())
     }
 
     /// What the connection waits for after a turn, if it does.
     fn next_wakeup(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Next> {
-        self.takes_input = false;
+        self.wants_input = false;
         if let Mode::Watching(kinds) = self.mode
             && unsent == 0
         {
-            self.mailbox.replies.borrow_mut().rest();
+            self.mailbox.replies.borrow_mut().release_buffer();
             return self.subscribe(now, kinds);
         }
         if self.ending && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
@@ -319,16 +319,16 @@ impl Connection {
         if continues {
             return Ok(Next::Yield);
         }
-        self.takes_input = stall == Stall::Input && !self.ending;
-        if self.takes_input && self.socket.is_readable() {
+        self.wants_input = stall == Stall::Input && !self.ending;
+        if self.wants_input && self.socket.is_readable() {
             // One client with much to say must not starve this thread's others.
             return Ok(Next::Yield);
         }
-        input.rest(&self.thread.handler.spare);
-        self.mailbox.replies.borrow_mut().rest();
-        self.note_unfinished(now, stall, input);
-        self.entry().is_now(self.state(stall, unsent, input));
-        self.is_resting = self.is_at_rest(stall, unsent, input);
+        input.release_buffer(&self.thread.handler.input_pool);
+        self.mailbox.replies.borrow_mut().release_buffer();
+        self.track_partial(now, stall, input);
+        self.entry().set_state(self.state(stall, unsent, input));
+        self.is_idle = self.may_take_fast_path(stall, unsent, input);
         self.timeout = self.next_timeout(now, unsent, input);
         Ok(Next::Wait(self.timeout.map(|(at, _)| at)))
     }
@@ -342,8 +342,8 @@ impl Connection {
     }
 
     fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
-        let allowance = self.thread.handler.context.resources.backlog.allowance(SLICE_OUTPUT_BYTES);
-        self.mailbox.replies.borrow_mut().allow(allowance);
+        let allowance = self.thread.handler.context.resources.backlog.connection_limit(SLICE_OUTPUT_BYTES);
+        self.mailbox.replies.borrow_mut().set_output_limit(allowance);
         loop {
             if self.mailbox.replies.borrow().is_full() {
                 return Stall::Output;
@@ -364,7 +364,7 @@ impl Connection {
             };
             if let Some(stall) = stalled {
                 // All that had come is dealt with: what comes next was sent later.
-                self.batched &= stall != Stall::Input;
+                self.pipelined &= stall != Stall::Input;
                 return stall;
             }
         }

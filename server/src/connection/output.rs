@@ -20,13 +20,13 @@ impl Connection {
     #[inline(always)]
     pub(super) fn advance_received(&mut self, now: Now, input: &mut Input) -> io::Result<Stall> {
         let stall = self.advance(now, input);
-        if self.socket.is_secure() { self.advance_records(now, input, stall) } else { Ok(stall) }
+        if self.socket.is_tls() { self.advance_records(now, input, stall) } else { Ok(stall) }
     }
 
     /// Ends the replies to one TLS record, and goes on with the other records of the same read, so that all replies leave in one write.
     #[inline(never)]
     fn advance_records(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
-        let mut holds = false;
+        let mut is_batching = false;
         let mut read = Ok(());
         while stall == Stall::Input && read.is_ok() {
             self.mailbox.replies.borrow_mut().end_record();
@@ -35,11 +35,11 @@ impl Connection {
                 break;
             }
             self.thread.start_batch();
-            holds = true;
+            is_batching = true;
             read = self.read(input);
             stall = self.advance(now, input);
         }
-        if holds {
+        if is_batching {
             self.thread.flush_batch(now);
         }
         read.map(|()| stall)
@@ -50,7 +50,7 @@ impl Connection {
         let mut replies = self.mailbox.replies.borrow_mut();
         let mut sent = 0;
         while replies.unsent() > 0 && sent < SLICE_BYTES {
-            if self.socket.is_secure() {
+            if self.socket.is_tls() {
                 let Some(count) = send_records(&mut self.socket, &mut replies)? else { break };
                 sent += count;
                 continue;
@@ -66,15 +66,15 @@ impl Connection {
         }
         let unsent = replies.unsent();
         drop(replies);
-        self.note_taken(now, sent, unsent);
+        self.record_written(now, sent, unsent);
         Ok(unsent)
     }
 
     /// Whether the socket takes more after all: it is said to be writable only when much of its buffer is free, which a
     /// slow client can take long to bring about.
-    pub(super) fn is_taken(&mut self, now: Now) -> io::Result<bool> {
+    pub(super) fn try_write(&mut self, now: Now) -> io::Result<bool> {
         let mut replies = self.mailbox.replies.borrow_mut();
-        let sent = if self.socket.is_secure() {
+        let sent = if self.socket.is_tls() {
             send_records(&mut self.socket, &mut replies)?
         } else {
             self.socket.write(replies.next_piece())?.inspect(|count| replies.sent(*count))
@@ -82,14 +82,14 @@ impl Connection {
         let sent = sent.unwrap_or(0);
         let unsent = replies.unsent();
         drop(replies);
-        self.note_taken(now, sent, unsent);
+        self.record_written(now, sent, unsent);
         Ok(sent > 0)
     }
 
     /// Notes that the client has taken bytes, or that it is to take some from now on.
-    fn note_taken(&mut self, now: Now, sent: usize, unsent: usize) {
+    fn record_written(&mut self, now: Now, sent: usize, unsent: usize) {
         self.thread.handler.traffic.count_written(sent);
-        self.unsent_share.is_now(unsent);
+        self.unsent_share.set(unsent);
         if unsent == 0 {
             self.last_write = None;
         } else if sent > 0 || self.last_write.is_none() {

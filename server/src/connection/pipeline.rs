@@ -16,7 +16,7 @@ pub(crate) const PIPELINE_KEYS_MAX: usize = 1024;
 
 /// A key, hashed. Two keys that share a mark only wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct KeyMark(pub(crate) u64);
+pub(crate) struct KeyHash(pub(crate) u64);
 
 /// What a command touches.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,7 +26,7 @@ pub(crate) enum Footprint {
     /// These keys.
     Keys {
         /// Each, duplicates allowed.
-        marks: SmallVec<[KeyMark; 2]>,
+        marks: SmallVec<[KeyHash; 2]>,
         /// Whether it may change them.
         writes: bool,
     },
@@ -45,7 +45,7 @@ impl Footprint {
 
 /// Requests in flight that touch one key.
 #[derive(Clone, Copy, Default, Debug)]
-struct Touched {
+struct KeyUsers {
     readers: u32,
     writers: u32,
 }
@@ -68,7 +68,7 @@ pub(crate) struct Pipeline<T, R> {
     in_flight: usize,
     barriers: usize,
     keys_in_flight: usize,
-    touched: BTreeMap<KeyMark, Touched>,
+    touched: BTreeMap<KeyHash, KeyUsers>,
     waiting_bytes: usize,
 }
 
@@ -123,9 +123,9 @@ impl<T: Copy, R> Pipeline<T, R> {
             Footprint::Barrier => self.in_flight == 0,
             Footprint::Keys { marks, writes } => {
                 let fits = self.in_flight == 0 || self.keys_in_flight + marks.len() <= PIPELINE_KEYS_MAX;
-                let free = |mark: &KeyMark| {
+                let free = |hash: &KeyHash| {
                     self.touched
-                        .get(mark)
+                        .get(hash)
                         .is_none_or(|touched| touched.writers == 0 && !(*writes && touched.readers > 0))
                 };
                 fits && marks.iter().all(free)
@@ -154,8 +154,8 @@ impl<T: Copy, R> Pipeline<T, R> {
             Footprint::Nothing => {}
             Footprint::Barrier => self.barriers += 1,
             Footprint::Keys { marks, writes } => {
-                for &mark in marks {
-                    let touched = self.touched.entry(mark).or_default();
+                for &hash in marks {
+                    let touched = self.touched.entry(hash).or_default();
                     if *writes { touched.writers += 1 } else { touched.readers += 1 }
                 }
             }
@@ -209,15 +209,15 @@ impl<T: Copy, R> Pipeline<T, R> {
             Footprint::Nothing => {}
             Footprint::Barrier => self.barriers -= 1,
             Footprint::Keys { marks, writes } => {
-                for mark in marks {
-                    let Some(touched) = self.touched.get_mut(mark) else { continue };
+                for hash in marks {
+                    let Some(touched) = self.touched.get_mut(hash) else { continue };
                     if *writes {
                         touched.writers -= 1
                     } else {
                         touched.readers -= 1
                     }
                     if touched.readers == 0 && touched.writers == 0 {
-                        self.touched.remove(mark);
+                        self.touched.remove(hash);
                     }
                 }
             }
@@ -231,7 +231,7 @@ mod tests {
 
     /// `r:1,2` reads keys 1 and 2, `w:1` writes key 1, `n` touches nothing, `b` is a barrier.
     fn footprint(text: &str) -> Footprint {
-        let keys = |list: &str| list.split(',').map(|key| KeyMark(key.parse().expect("a number"))).collect();
+        let keys = |list: &str| list.split(',').map(|key| KeyHash(key.parse().expect("a number"))).collect();
         match text.split_once(':') {
             Some((kind, list)) => Footprint::Keys { marks: keys(list), writes: kind == "w" },
             None if text == "n" => Footprint::Nothing,
@@ -323,7 +323,7 @@ mod tests {
         }
         assert!(!pipeline.may_start(&Footprint::Nothing));
 
-        let many = |count: usize| Footprint::Keys { marks: (0..count as u64).map(KeyMark).collect(), writes: false };
+        let many = |count: usize| Footprint::Keys { marks: (0..count as u64).map(KeyHash).collect(), writes: false };
         let mut pipeline = Pipeline::<(), ()>::new();
         // A single request may be larger: whoever starts it bounds it.
         assert!(pipeline.may_start(&many(PIPELINE_KEYS_MAX + 1)));

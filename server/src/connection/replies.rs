@@ -14,15 +14,15 @@ use memring_engine::now::Mono;
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response};
 
-use super::aside::ReplyFilter;
-use super::due::{Part, PendingReply, Requests};
+use super::buffer_pool::BufferPool;
 use super::meter::{Meter, Payers};
+use super::pending::{BinaryRequests, Part, PendingReply};
 use super::pipeline::{Footprint, Pipeline};
-use super::records::Records;
+use super::reply_filter::ReplyFilter;
 use super::sizes::{is_pinned, pinned_values, response_bytes, with_misses};
-use super::spare::SpareBuffers;
+use super::tls_records::RecordBoundaries;
 use crate::client_socket::KeyPrefix;
-use crate::large::{LARGE_VALUE_BYTES, LargeValues, Receiving, Sending};
+use crate::large::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit, SendPermit};
 
 /// Bytes of replies that are made together: room for two hundred of the largest items at the default `-I`. Large values count
 /// although they are not copied; one reply may pass the limit.
@@ -43,21 +43,21 @@ pub(super) struct Replies {
     pieces: VecDeque<Piece>,
     pieces_bytes: usize,
     output: BytesMut,
-    spare: Rc<SpareBuffers<BytesMut>>,
-    large: Arc<LargeValues>,
+    pool: Rc<BufferPool<BytesMut>>,
+    large: Arc<LargeValueBudget>,
     /// Room of large values that were received, until the requests of these numbers are answered.
-    permits: Vec<(u64, Receiving)>,
+    permits: Vec<(u64, ReceivePermit)>,
     /// How many bytes the client may owe us before no more requests are taken.
-    allowance: usize,
+    output_limit: usize,
     /// A part of a long get failed: its error was the whole answer, and the parts behind it are dropped.
     skipping: bool,
     /// Whether requests may be answered straight into the output: neither is a part skipped, nor does a key get shorter.
-    is_straight: bool,
-    aside: Option<Box<ReplyFilter>>,
+    is_direct: bool,
+    filter: Option<Box<ReplyFilter>>,
     /// What is asked by the binary protocol, if the client speaks that.
-    binary: Option<Box<Requests>>,
+    binary: Option<Box<BinaryRequests>>,
     /// Only with TLS.
-    records: Option<Box<Records>>,
+    records: Option<Box<RecordBoundaries>>,
 }
 
 /// Bytes that are sent from where they lie.
@@ -65,30 +65,30 @@ pub(super) struct Replies {
 struct Piece {
     bytes: Bytes,
     /// Given back with it.
-    permit: Option<Sending>,
+    permit: Option<SendPermit>,
 }
 
 impl Replies {
-    pub(super) fn new(large: Arc<LargeValues>, spare: Rc<SpareBuffers<BytesMut>>) -> Self {
+    pub(super) fn new(large: Arc<LargeValueBudget>, pool: Rc<BufferPool<BytesMut>>) -> Self {
         Self {
             pipeline: Pipeline::new(),
             pieces: VecDeque::new(),
             pieces_bytes: 0,
             output: BytesMut::new(),
-            spare,
+            pool,
             large,
             permits: Vec::new(),
-            allowance: OUTPUT_BYTES_MAX,
+            output_limit: OUTPUT_BYTES_MAX,
             skipping: false,
-            is_straight: true,
-            aside: None,
+            is_direct: true,
+            filter: None,
             binary: None,
             records: None,
         }
     }
 
     /// From now on the client speaks the binary protocol.
-    pub(super) fn speak_binary(&mut self) {
+    pub(super) fn set_binary(&mut self) {
         self.binary = Some(Box::default());
     }
 
@@ -98,20 +98,20 @@ impl Replies {
     }
 
     /// Counts the bytes of all replies from now on, if those are limited, and cuts this prefix from their keys.
-    pub(super) fn treat(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
-        self.aside = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
-        self.skip(self.skipping);
+    pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
+        self.filter = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
+        self.set_skipping(self.skipping);
     }
 
-    fn skip(&mut self, skipping: bool) {
+    fn set_skipping(&mut self, skipping: bool) {
         self.skipping = skipping;
-        self.is_straight = !skipping && !self.aside.as_ref().is_some_and(|aside| aside.cuts_keys());
+        self.is_direct = !skipping && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
     }
 
     /// Says who pays for the replies from the next request on.
     pub(super) fn charge(&mut self, now: Mono, payers: Payers) {
-        if let Some(aside) = &mut self.aside {
-            aside.charge(now, self.pipeline.next_sequence(), payers);
+        if let Some(filter) = &mut self.filter {
+            filter.charge(now, self.pipeline.next_sequence(), payers);
         }
     }
 
@@ -132,17 +132,17 @@ impl Replies {
 
     /// Whether the client owes us reading.
     pub(super) fn is_full(&self) -> bool {
-        self.unsent() + self.pipeline.waiting_bytes() >= self.allowance
+        self.unsent() + self.pipeline.waiting_bytes() >= self.output_limit
     }
 
     /// From how many bytes on it does.
-    pub(super) fn allowance(&self) -> usize {
-        self.allowance
+    pub(super) fn output_limit(&self) -> usize {
+        self.output_limit
     }
 
     /// Says from how many bytes on it does.
-    pub(super) fn allow(&mut self, bytes: usize) {
-        self.allowance = bytes;
+    pub(super) fn set_output_limit(&mut self, bytes: usize) {
+        self.output_limit = bytes;
     }
 
     pub(super) fn may_start(&self, footprint: &Footprint) -> bool {
@@ -150,15 +150,15 @@ impl Replies {
     }
 
     /// The client is owed the rest of a reply, and nothing else.
-    pub(super) fn owe(&mut self, rest: BytesMut) {
+    pub(super) fn set_unsent(&mut self, release_buffer: BytesMut) {
         debug_assert!(self.unsent() == 0);
-        self.output = rest;
+        self.output = release_buffer;
     }
 
     /// Has the replies to requests written straight into the output, those that are due, if nothing is in flight: returns
     /// how many were answered, as `answer` does, which leaves no more than their replies in the output.
-    pub(super) fn pass_together(&mut self, answer: impl FnOnce(&mut BytesMut) -> usize) -> usize {
-        if !self.is_straight || !self.pipeline.is_idle() {
+    pub(super) fn write_direct(&mut self, answer: impl FnOnce(&mut BytesMut) -> usize) -> usize {
+        if !self.is_direct || !self.pipeline.is_idle() {
             return 0;
         }
         self.acquire_buffer();
@@ -168,11 +168,11 @@ impl Replies {
     }
 
     /// As [`Replies::pass_together`], of one request, which may be a part of a get; whether it was answered.
-    pub(super) fn pass_alone(&mut self, part: Part, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
+    pub(super) fn write_direct_one(&mut self, part: Part, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
         let before = self.output.len();
-        let answered = self.pass_together(answer) == 1;
-        if let Some(aside) = self.aside.as_mut().filter(|_| answered) {
-            aside.count(self.output.len() - before);
+        let answered = self.write_direct(answer) == 1;
+        if let Some(filter) = self.filter.as_mut().filter(|_| answered) {
+            filter.count(self.output.len() - before);
         }
         if answered && part == Part::Some {
             self.cut_end();
@@ -181,9 +181,9 @@ impl Replies {
     }
 
     /// Gives memory that holds nothing back before a wait: what was to be said may have been said to nobody.
-    pub(super) fn rest(&mut self) {
+    pub(super) fn release_buffer(&mut self) {
         if self.output.is_empty() && self.output.capacity() > 0 {
-            self.spare.put(std::mem::take(&mut self.output));
+            self.pool.put(std::mem::take(&mut self.output));
         }
     }
 
@@ -195,9 +195,9 @@ impl Replies {
     }
 
     /// Notes a request whose answer will come.
-    pub(super) fn start(&mut self, due: PendingReply, footprint: Footprint) {
+    pub(super) fn start(&mut self, pending: PendingReply, footprint: Footprint) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
-        self.pipeline.start(due, footprint);
+        self.pipeline.start(pending, footprint);
     }
 
     /// Puts an error of ours in its place.
@@ -209,8 +209,8 @@ impl Replies {
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         let bytes = response_bytes(&response);
-        let due = PendingReply { part: Part::Whole, label: None, started: Mono(0) };
-        self.pipeline.push_answered(due, response, bytes);
+        let pending = PendingReply { part: Part::Whole, label: None, started: Mono(0) };
+        self.pipeline.push_answered(pending, response, bytes);
         self.encode_ready();
     }
 
@@ -226,7 +226,7 @@ impl Replies {
     }
 
     /// Keeps the room of a request's value until that is answered: until then it may not be the store's yet.
-    pub(super) fn hold_permit(&mut self, sequence: u64, permit: Receiving) {
+    pub(super) fn hold_permit(&mut self, sequence: u64, permit: ReceivePermit) {
         if self.pipeline.awaits(sequence) {
             self.permits.push((sequence, permit));
         }
@@ -238,28 +238,28 @@ impl Replies {
     }
 
     fn encode_ready(&mut self) {
-        while let Some((due, response)) = self.pipeline.take_next() {
-            self.encode(due.part, &response);
+        while let Some((pending, response)) = self.pipeline.take_next() {
+            self.encode(pending.part, &response);
             self.note_encoded();
         }
     }
 
     fn encode(&mut self, part: Part, response: &Response) {
-        if self.aside.is_some() {
-            self.encode_aside(part, response);
+        if self.filter.is_some() {
+            self.encode_filtered(part, response);
         } else {
             self.encode_part(part, response);
         }
     }
 
     #[inline(never)]
-    fn encode_aside(&mut self, part: Part, response: &Response) {
+    fn encode_filtered(&mut self, part: Part, response: &Response) {
         let before = self.unsent();
-        let stripped = self.aside.as_ref().and_then(|aside| aside.strip_prefix(response));
+        let stripped = self.filter.as_ref().and_then(|filter| filter.strip_prefix(response));
         self.encode_part(part, stripped.as_ref().unwrap_or(response));
         let bytes = self.unsent() - before;
-        if let Some(aside) = &mut self.aside {
-            aside.count(bytes);
+        if let Some(filter) = &mut self.filter {
+            filter.count(bytes);
         }
     }
 
@@ -268,11 +268,11 @@ impl Replies {
         if part == Part::Quiet {
             return;
         }
-        let skip = self.skipping;
+        let was_skipping = self.skipping;
         if part == Part::Last {
-            self.skip(false);
+            self.set_skipping(false);
         }
-        if skip {
+        if was_skipping {
             return;
         }
         if pinned_values(response) == 0 {
@@ -284,7 +284,7 @@ impl Replies {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
             } else {
-                self.skip(true);
+                self.set_skipping(true);
             }
         }
     }
@@ -299,12 +299,12 @@ impl Replies {
     /// Memory for what is put into the output.
     fn acquire_buffer(&mut self) {
         if self.output.capacity() == 0 {
-            self.output = self.spare.take();
+            self.output = self.pool.take();
         }
     }
 
     /// Puts a reply behind all that is to be sent. `rooms` are those of its values that need some, the first one last.
-    fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<Sending>) {
+    fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<SendPermit>) {
         self.acquire_buffer();
         let Self { pieces, pieces_bytes, .. } = self;
         let push_large = |output: &mut BytesMut, value: &Bytes| {
@@ -327,7 +327,7 @@ impl Replies {
         let large = Arc::clone(&self.large);
         let mut permits = Vec::new();
         let reserve = |value: &Bytes| {
-            let permit = if is_pinned(value) { large.send(value) } else { return true };
+            let permit = if is_pinned(value) { large.try_reserve_send(value) } else { return true };
             let found = permit.is_some();
             permits.extend(permit);
             if !found {
@@ -359,12 +359,12 @@ mod tests {
         Response::Values { with_cas: false, values: vec![(Bytes::from_static(key.as_bytes()), item)] }
     }
 
-    fn due(part: Part) -> PendingReply {
+    fn pending(part: Part) -> PendingReply {
         PendingReply { part, label: None, started: Mono(0) }
     }
 
     fn replies(permit: usize) -> Replies {
-        Replies::new(LargeValues::new(permit, 0), Rc::new(SpareBuffers::new(SPARE_OUTPUT_BYTES_MAX)))
+        Replies::new(LargeValueBudget::new(permit, 0), Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)))
     }
 
     /// Takes all there is to send, `most` bytes a write.
@@ -385,7 +385,7 @@ mod tests {
     fn check(requests: Vec<(Part, Response)>, expected: &str) {
         let mut replies = replies(0);
         for (part, _) in &requests {
-            replies.start(due(*part), Footprint::Nothing);
+            replies.start(pending(*part), Footprint::Nothing);
         }
         for (sequence, (_, response)) in requests.into_iter().enumerate().rev() {
             assert!(replies.answer(sequence as u64, response).is_some());
@@ -410,7 +410,7 @@ mod tests {
         replies.end_record();
         // Two requests, one without a reply, half a request, and one more.
         for record in [&[Part::Whole, Part::Whole][..], &[Part::Quiet], &[], &[Part::Whole]] {
-            record.iter().for_each(|part| replies.start(due(*part), Footprint::Nothing));
+            record.iter().for_each(|part| replies.start(pending(*part), Footprint::Nothing));
             replies.end_record();
         }
         for sequence in [4, 3, 1] {
@@ -441,13 +441,13 @@ mod tests {
                 out.clear();
                 answered
             };
-            assert_eq!(replies.pass_alone(Part::Whole, answer), answered == 1);
+            assert_eq!(replies.write_direct_one(Part::Whole, answer), answered == 1);
             assert!(replies.output.capacity() >= 100_000);
-            replies.rest();
+            replies.release_buffer();
             assert_eq!(replies.output.capacity(), 0);
         }
         replies.pass(Part::Whole, &Response::Stored);
-        replies.rest();
+        replies.release_buffer();
         assert_eq!(replies.output(), b"STORED\r\n", "what is to be sent stays");
     }
 
@@ -483,7 +483,7 @@ mod tests {
             (Part::HidesMiss, hit(), ""),
         ] {
             let mut replies = replies(PINNED_VALUE_BYTES_MIN);
-            let other = replies.large.send(&Bytes::from(vec![b'y'; PINNED_VALUE_BYTES_MIN]));
+            let other = replies.large.try_reserve_send(&Bytes::from(vec![b'y'; PINNED_VALUE_BYTES_MIN]));
             assert!(other.is_some());
             replies.pass(part, &response);
             assert_eq!((replies.output(), replies.large.missed.value()), (expected.as_bytes(), 1), "{part:?}");
@@ -500,10 +500,10 @@ mod tests {
         let mut replies = replies(100);
         let large = Arc::clone(&replies.large);
         replies.pass(Part::Whole, &Response::Stored);
-        replies.hold_permit(0, large.receive(60).expect("there is room"));
+        replies.hold_permit(0, large.try_reserve_receive(60).expect("there is room"));
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);
-        replies.start(due(Part::Whole), Footprint::Nothing);
-        replies.hold_permit(1, large.receive(60).expect("there is room"));
+        replies.start(pending(Part::Whole), Footprint::Nothing);
+        replies.hold_permit(1, large.try_reserve_receive(60).expect("there is room"));
         assert!(!replies.permits.is_empty() && large.received_bytes() == 60);
         replies.answer(1, Response::Stored);
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);

@@ -21,7 +21,7 @@ use crate::process;
 pub(super) static REALM: LazyLock<Option<String>> = LazyLock::new(process::host_name);
 
 /// A login that waits for the client's response.
-pub(super) enum Exchange {
+pub(super) enum SaslExchange {
     Plain,
     CramMd5 { challenge: String },
 }
@@ -40,7 +40,7 @@ impl Connection {
             return Some(Stall::Input);
         };
         let step = parse_sasl(bytes);
-        if self.checks_password(&step) && self.is_slowed_down(now) {
+        if self.checks_password(&step) && self.must_delay_login(now) {
             return Some(Stall::Login);
         }
         let (consumed, (status, text)) = match step {
@@ -61,7 +61,7 @@ impl Connection {
         self.reply_to_sasl(&request, status, &text);
         input.consume(consumed, 0);
         self.needed = 1;
-        self.hear_command(now);
+        self.record_command(now);
         None
     }
 
@@ -77,10 +77,10 @@ impl Connection {
         // A new login ends the old one, whatever comes of it.
         (self.logged_in, self.sasl) = (false, None);
         let (exchange, challenge) = match (mechanism, message) {
-            (Some(Mechanism::Plain), []) => (Exchange::Plain, String::new()),
-            (Some(Mechanism::Plain), _) => return self.finish_sasl(now, &Exchange::Plain, message),
+            (Some(Mechanism::Plain), []) => (SaslExchange::Plain, String::new()),
+            (Some(Mechanism::Plain), _) => return self.finish_sasl(now, &SaslExchange::Plain, message),
             (Some(Mechanism::CramMd5), []) => match new_challenge() {
-                Some(challenge) => (Exchange::CramMd5 { challenge: challenge.clone() }, challenge),
+                Some(challenge) => (SaslExchange::CramMd5 { challenge: challenge.clone() }, challenge),
                 None => return self.refuse_sasl(),
             },
             (Some(Mechanism::CramMd5) | None, _) => return self.refuse_sasl(),
@@ -98,10 +98,10 @@ impl Connection {
         }
     }
 
-    fn finish_sasl(&mut self, now: Now, exchange: &Exchange, message: &[u8]) -> Reply {
+    fn finish_sasl(&mut self, now: Now, exchange: &SaslExchange, message: &[u8]) -> Reply {
         let attempt = match exchange {
-            Exchange::Plain => parse_plain(message).map(|(user, password)| (user, Credential::Password(password))),
-            Exchange::CramMd5 { challenge } => parse_cram_md5(message)
+            SaslExchange::Plain => parse_plain(message).map(|(user, password)| (user, Credential::Password(password))),
+            SaslExchange::CramMd5 { challenge } => parse_cram_md5(message)
                 .map(|(user, digest)| (user, Credential::CramMd5 { challenge: challenge.as_bytes(), digest })),
         };
         let Some((user, proof)) = attempt else { return self.refuse_sasl() };
@@ -122,8 +122,8 @@ impl Connection {
     /// Writes straight to the output, as nothing else is in flight. That works only while replies are not filtered.
     fn reply_to_sasl(&self, request: &BinaryResponder, status: Status, text: &str) {
         let mut replies = self.mailbox.replies.borrow_mut();
-        replies.treat(false, None);
-        replies.pass_together(|out| {
+        replies.set_filter(false, None);
+        replies.write_direct(|out| {
             request.put_text(status, text, out);
             1
         });

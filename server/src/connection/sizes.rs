@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use memring_protocol::text::{Response, miss_line};
 
-use super::due::Part;
+use super::pending::Part;
 use crate::large::PINNED_VALUE_BYTES_MIN;
 
 /// How many values of a response need room.

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::gauges::SharedCounter;
 
 /// What a message has beside the largest item: the fields of it, and a page of smaller ones.
-const BESIDE_ITEM_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
+const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 
 /// Room is given in pieces of this size.
 const UNIT_BYTES: usize = 64 * 1024;
@@ -42,7 +42,7 @@ pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
 impl LinkBudget {
     /// For a node with these `-I` and `-m`.
     pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
-        let largest = item_bytes_max.saturating_add(BESIDE_ITEM_BYTES);
+        let largest = item_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
         let incoming_bytes_max = largest.max(memory_limit_bytes / 8);
         Self {
             incoming: Arc::new(Semaphore::new(units(incoming_bytes_max) as usize)),
@@ -78,7 +78,7 @@ impl LinkBudget {
     }
 
     /// Room for a message that comes in, if there is some now and nobody waits for it.
-    pub(super) fn take_now(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()
     }
 
@@ -91,7 +91,7 @@ impl LinkBudget {
         self.replies_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn end_reply(&self, bytes: usize) {
+    pub(super) fn remove_reply(&self, bytes: usize) {
         self.replies_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
@@ -120,12 +120,12 @@ mod tests {
     fn the_largest_item_always_fits_alone() {
         for (item, memory) in [(10 * 1024, 64 * MIB), (128 * MIB, 256 * MIB), (ITEM_BYTES_MAX, 2 * ITEM_BYTES_MAX)] {
             let budget = LinkBudget::new(item, memory);
-            let largest = item + BESIDE_ITEM_BYTES;
+            let largest = item + MESSAGE_OVERHEAD_BYTES;
             assert!(!budget.never_fits(largest) && budget.never_fits(largest.max(memory / 8) + 1));
-            let taken = budget.take_now(largest).expect("nothing is taken");
-            assert!(budget.take_now(memory / 8 + 1).is_none());
+            let taken = budget.try_acquire(largest).expect("nothing is taken");
+            assert!(budget.try_acquire(memory / 8 + 1).is_none());
             drop(taken);
-            assert!(budget.take_now(largest).is_some());
+            assert!(budget.try_acquire(largest).is_some());
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
         assert!(!budget.is_full_of_replies());
         budget.add_reply(1);
         assert!(budget.is_full_of_replies());
-        budget.end_reply(2 * MIB);
+        budget.remove_reply(2 * MIB);
         assert!(!budget.is_full_of_replies());
     }
 }

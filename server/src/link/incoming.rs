@@ -13,12 +13,12 @@ use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, 
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::exchange::{Exchange, Incoming, LinkEnd, Side};
+use super::channel::{Channel, LinkError, LinkEvent, Side};
 use super::outbox::Outbox;
-use super::tune;
+use super::set_socket_options;
 use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
-use crate::reactor::{Next, Readiness, Stream, Task};
+use crate::reactor::{Next, RawStream, Readiness, Task};
 
 /// Who dialled.
 pub(crate) struct Caller {
@@ -36,7 +36,7 @@ struct IncomingLink<M, S> {
     link: LinkId,
     pass: LinkPermit,
     outbox: Rc<Outbox>,
-    exchange: Exchange,
+    channel: Channel,
     /// Counts the link.
     _permit: OwnedSemaphorePermit,
 }
@@ -49,36 +49,36 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
     input: BytesMut,
     permit: OwnedSemaphorePermit,
 ) {
-    let entered = thread.reactor.register(Stream::Tcp(stream), |socket, waker| {
+    let registered = thread.reactor.register(RawStream::Tcp(stream), |socket, waker| {
         let socket = match session {
-            Some(session) => socket.secured(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
             None => socket,
         };
-        tune(&socket);
+        set_socket_options(&socket);
         socket.begin();
         let links = &thread.links;
         // An older peer would not know what a preamble means here.
         let first = if features & FRAGMENTS != 0 { &links.preamble[..] } else { &[] };
         let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
-        let exchange = Exchange::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
+        let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
         let link = links.add_incoming(&outbox);
-        Box::new(IncomingLink { thread: Rc::clone(thread), link, pass, outbox, exchange, _permit: permit })
+        Box::new(IncomingLink { thread: Rc::clone(thread), link, pass, outbox, channel, _permit: permit })
     });
-    if let Err(error) = entered {
+    if let Err(error) = registered {
         tracing::warn!(%error, "cannot use the socket of a peer connection");
     }
 }
 
 impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
-        let Self { thread, link, pass, outbox, exchange, .. } = self;
-        let mut deliver = |incoming: Incoming<'_>| {
-            let incoming = if pass.holds() { incoming } else { restricted(pass, incoming)? };
-            deliver(thread, *link, outbox, now, incoming)
+        let Self { thread, link, pass, outbox, channel, .. } = self;
+        let mut deliver = |event: LinkEvent<'_>| {
+            let event = if pass.is_valid() { event } else { restricted(pass, event)? };
+            deliver(thread, *link, outbox, now, event)
         };
-        exchange.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|error| {
+        channel.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|error| {
             error.log(link.0, "incoming");
-            thread.links.leave(*link);
+            thread.links.remove_incoming(*link);
             Next::Done
         })
     }
@@ -86,15 +86,15 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
 
 /// What a link may deliver although its pass does not hold.
 #[cold]
-fn restricted<'a>(pass: &LinkPermit, incoming: Incoming<'a>) -> Result<Incoming<'a>, LinkEnd> {
-    match incoming {
-        _ if pass.admission() == Admission::Refused => Err(LinkEnd::Replaced),
-        Incoming::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(incoming),
-        Incoming::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::AntiEntropy(_))) => {
+fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'a>, LinkError> {
+    match event {
+        _ if pass.admission() == Admission::Refused => Err(LinkError::Replaced),
+        LinkEvent::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(event),
+        LinkEvent::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::AntiEntropy(_))) => {
             // Ring messages may follow on the same link.
-            Ok(Incoming::Refusable(id))
+            Ok(LinkEvent::Refusable(id))
         }
-        _ => Err(LinkEnd::Replaced),
+        _ => Err(LinkError::Replaced),
     }
 }
 
@@ -103,33 +103,33 @@ fn deliver<M: Machine, S: EffectHandler>(
     link: LinkId,
     outbox: &Outbox,
     now: Now,
-    incoming: Incoming<'_>,
-) -> Result<(), LinkEnd> {
-    match incoming {
-        Incoming::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
+    event: LinkEvent<'_>,
+) -> Result<(), LinkError> {
+    match event {
+        LinkEvent::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, &replicate, fx);
             thread.call_at(now, replicate, |_effects| {});
         }
-        Incoming::InPlace(BorrowedMessage::Compare(id, compare)) => {
+        LinkEvent::InPlace(BorrowedMessage::Compare(id, compare)) => {
             let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, &compare, fx);
             thread.call_at(now, compare, |_effects| {});
         }
-        Incoming::Message(Message::Request(id, request)) => {
+        LinkEvent::Message(Message::Request(id, request)) => {
             thread.call_at(now, |machine, now, fx| machine.on_peer_request(now, link, id, request, fx), |_effects| {});
         }
-        Incoming::Refusable(id) => {
+        LinkEvent::Refusable(id) => {
             // It will ask in an older way, or someone else.
             let refusal = Reply::Control(ControlReply::Refused(Refusal::Busy));
             outbox.push(&Message::Reply(id, refusal));
         }
-        Incoming::Context(id, context) => {
+        LinkEvent::Trace(id, context) => {
             if let Some(tracer) = &thread.tracer {
                 tracer.begin_peer(thread.clock.mono(), link, id, &context);
             }
         }
-        Incoming::Moved(_) => {}
-        Incoming::Message(Message::Reply(..)) | Incoming::InPlace(BorrowedMessage::Acknowledgements(_)) => {
-            return Err(LinkEnd::WrongSide);
+        LinkEvent::Progress(_) => {}
+        LinkEvent::Message(Message::Reply(..)) | LinkEvent::InPlace(BorrowedMessage::Acknowledgements(_)) => {
+            return Err(LinkError::WrongSide);
         }
     }
     Ok(())

@@ -20,9 +20,9 @@ const REFUSED_MAX: usize = 1024;
 
 /// A message of which something was sent.
 #[derive(Debug)]
-struct Begun {
+struct StartedMessage {
     message: FragmentedMessage,
-    may_go_on: bool,
+    has_credit: bool,
 }
 
 /// The queue.
@@ -31,7 +31,7 @@ pub(super) struct LongQueue {
     of_replies: bool,
     /// The frame that is being sent.
     frame: VecDeque<Bytes>,
-    started: VecDeque<Begun>,
+    started: VecDeque<StartedMessage>,
     waiting: VecDeque<FragmentedMessage>,
     /// Messages to be sent as one frame.
     unfragmented: VecDeque<FragmentedMessage>,
@@ -94,18 +94,18 @@ impl LongQueue {
     }
 
     /// The peer does not know fragments: what fits goes as one frame.
-    pub(super) fn send_whole(&mut self) {
+    pub(super) fn disable_fragments(&mut self) {
         self.unfragmented.append(&mut self.waiting);
     }
 
     /// See `Outbox::hear_leave`. A leave for a message that is not there says nothing.
-    pub(super) fn hear_leave(&mut self, id: RequestId, leave: Leave) -> Option<Message> {
-        let at = self.started.iter().position(|started| started.message.id() == id && !started.may_go_on)?;
-        if leave == Leave::Granted {
-            self.started[at].may_go_on = true;
+    pub(super) fn on_credit(&mut self, id: RequestId, credit: Leave) -> Option<Message> {
+        let at = self.started.iter().position(|started| started.message.id() == id && !started.has_credit)?;
+        if credit == Leave::Granted {
+            self.started[at].has_credit = true;
             return None;
         }
-        let Begun { message, .. } = self.started.remove(at)?;
+        let StartedMessage { message, .. } = self.started.remove(at)?;
         self.release(message.unsent_bytes());
         tracing::warn!(bytes = message.body_len(), "a peer refused a message of this size; is its -I smaller?");
         Some(message.refusal())
@@ -115,7 +115,7 @@ impl LongQueue {
         std::mem::take(&mut self.refused)
     }
 
-    pub(super) fn take_moved(&mut self) -> Vec<RequestId> {
+    pub(super) fn take_progressed(&mut self) -> Vec<RequestId> {
         std::mem::take(&mut self.progressed)
     }
 
@@ -126,7 +126,7 @@ impl LongQueue {
     pub(super) fn has_sendable(&self, in_fragments: bool) -> bool {
         self.is_inside_frame()
             || !self.unfragmented.is_empty()
-            || self.started.iter().any(|started| started.may_go_on)
+            || self.started.iter().any(|started| started.has_credit)
             || (in_fragments && self.may_begin())
     }
 
@@ -137,14 +137,14 @@ impl LongQueue {
     /// Begins the next frame, if anything may be sent.
     pub(super) fn begin_frame(&mut self, in_fragments: bool) -> bool {
         if let Some(message) = self.unfragmented.pop_front() {
-            self.begin_whole(message);
+            self.begin_unfragmented(message);
             return true;
         }
         // Openings first: the peer makes room while others go on.
         let next = if in_fragments && self.may_begin() {
-            self.waiting.pop_front().map(|message| Begun { message, may_go_on: false })
+            self.waiting.pop_front().map(|message| StartedMessage { message, has_credit: false })
         } else {
-            let at = self.started.iter().position(|started| started.may_go_on);
+            let at = self.started.iter().position(|started| started.has_credit);
             at.and_then(|at| self.started.remove(at))
         };
         let Some(mut started) = next else { return false };
@@ -160,7 +160,7 @@ impl LongQueue {
         true
     }
 
-    fn begin_whole(&mut self, message: FragmentedMessage) {
+    fn begin_unfragmented(&mut self, message: FragmentedMessage) {
         self.release(message.unsent_bytes());
         let refused = message.refusal();
         match message.into_frame() {
@@ -210,7 +210,7 @@ impl LongQueue {
         self.frames += 1;
         self.bytes -= bytes;
         if self.of_replies {
-            self.budget.end_reply(bytes);
+            self.budget.remove_reply(bytes);
         }
     }
 }

@@ -11,10 +11,10 @@
 //! exchange   the turns that both take                         room        for large messages, the process's
 //! ```
 
-mod arrivals;
 mod budget;
-mod exchange;
+mod channel;
 pub(crate) mod handshake;
+mod inbox;
 mod incoming;
 mod long_queue;
 mod outbox;
@@ -40,8 +40,8 @@ use self::budget::PeerQueues;
 pub(crate) use self::incoming::{Caller, serve};
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::outgoing::send;
-use crate::chance::Chance;
-use crate::reactor::{Arrived, Socket};
+use crate::chance::Rng;
+use crate::reactor::{ReadResult, Socket};
 use crate::security::Security;
 
 /// Set in a preamble's features by a control thread: the link is for the other side's control thread.
@@ -73,7 +73,7 @@ const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(400);
 const STABLE_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// How long after its last failed dial a peer's pause is remembered: addresses that are gone must not pile up.
-const PAUSE_MEMORY: Duration = Duration::from_secs(60);
+const BACKOFF_RETENTION: Duration = Duration::from_secs(60);
 
 /// How long sent bytes may stay unacknowledged: after a cut the kernel would go on for a quarter of an hour, and try
 /// again a minute after it healed. Longer than any stall that is not a failure.
@@ -81,7 +81,7 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
 /// After how long without a word the kernel asks whether the other side is still there: in large clusters most links rest most of
 /// the time. Who is gone is told by gossip; this frees what its links hold, and keeps them alive in firewalls.
-const KEPT_ALIVE_AFTER: Duration = Duration::from_secs(60);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// How much the kernel may hold unsent: enough to keep a fast network busy between two turns, and what a small message
 /// that overtakes a large one waits behind at most, with what is on the way.
@@ -100,20 +100,20 @@ pub(crate) struct Links {
     addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
     /// What is read, until the link has it: one link reads at a time.
-    arriving: RefCell<Vec<u8>>,
+    read_buffer: RefCell<Vec<u8>>,
     budget: Arc<LinkBudget>,
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
-    pauses: RefCell<BTreeMap<SocketAddr, Pause>>,
+    backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
     incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
     next_link: Cell<u64>,
     queues: Arc<PeerQueues>,
     queues_reported: Cell<Option<Mono>>,
-    chance: Chance,
+    chance: Rng,
 }
 
 /// A peer whose last dial failed.
 #[derive(Clone, Copy)]
-struct Pause {
+struct Backoff {
     until: Mono,
     wait: Duration,
 }
@@ -125,31 +125,31 @@ impl Links {
             preamble,
             addresses: Arc::default(),
             security,
-            arriving: RefCell::default(),
+            read_buffer: RefCell::default(),
             queues: budget.add_queues(),
             queues_reported: Cell::new(None),
             budget,
             outgoing: RefCell::default(),
-            pauses: RefCell::default(),
+            backoffs: RefCell::default(),
             incoming: RefCell::default(),
             next_link: Cell::new(1),
-            chance: Chance::new(seed),
+            chance: Rng::new(seed),
         }
     }
 
     /// Makes the links that this thread dials name the node's ring, and end when the node leaves it.
-    pub(crate) fn following(self, addresses: &Arc<PeerAddresses>) -> Self {
+    pub(crate) fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
         Self { addresses: Arc::clone(addresses), ..self }
     }
 
     /// Reads once, behind what is in `input`.
-    fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<Arrived> {
-        let mut arriving = self.arriving.borrow_mut();
+    fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
+        let mut read_buffer = self.read_buffer.borrow_mut();
         // Once a thread, and not on one without links.
-        arriving.resize(READ_BYTES, 0);
-        let arrived = socket.read(&mut arriving)?;
-        if let Arrived::Bytes(count) = arrived {
-            input.extend_from_slice(&arriving[..count]);
+        read_buffer.resize(READ_BYTES, 0);
+        let arrived = socket.read(&mut read_buffer)?;
+        if let ReadResult::Bytes(count) = arrived {
+            input.extend_from_slice(&read_buffer[..count]);
         }
         Ok(arrived)
     }
@@ -184,7 +184,7 @@ impl Links {
         link
     }
 
-    fn leave(&self, link: LinkId) {
+    fn remove_incoming(&self, link: LinkId) {
         self.incoming.borrow_mut().remove(&link);
     }
 
@@ -192,39 +192,39 @@ impl Links {
         self.outgoing.borrow_mut().remove(&peer);
     }
 
-    fn is_paused(&self, peer: SocketAddr, now: Mono) -> bool {
-        self.pauses.borrow().get(&peer).is_some_and(|pause| now < pause.until)
+    fn is_backing_off(&self, peer: SocketAddr, now: Mono) -> bool {
+        self.backoffs.borrow().get(&peer).is_some_and(|backoff| now < backoff.until)
     }
 
     fn dial_failed(&self, peer: SocketAddr, now: Mono) {
-        let mut pauses = self.pauses.borrow_mut();
-        pauses.retain(|_, pause| now.since(pause.until) < PAUSE_MEMORY);
-        let wait = pauses.get(&peer).map_or(REDIAL_PAUSE_MIN, |pause| (pause.wait * 2).min(REDIAL_PAUSE_MAX));
-        let until = now.after(wait / 2).after(self.part_of(wait / 2));
-        pauses.insert(peer, Pause { until, wait });
+        let mut backoffs = self.backoffs.borrow_mut();
+        backoffs.retain(|_, backoff| now.since(backoff.until) < BACKOFF_RETENTION);
+        let wait = backoffs.get(&peer).map_or(REDIAL_PAUSE_MIN, |backoff| (backoff.wait * 2).min(REDIAL_PAUSE_MAX));
+        let until = now.after(wait / 2).after(self.jitter(wait / 2));
+        backoffs.insert(peer, Backoff { until, wait });
     }
 
     /// A link that was up at `since` has ended.
-    fn link_ended(&self, peer: SocketAddr, since: Mono, now: Mono) {
+    fn link_closed(&self, peer: SocketAddr, since: Mono, now: Mono) {
         if now.since(since) >= STABLE_LINK_MIN {
-            self.pauses.borrow_mut().remove(&peer);
+            self.backoffs.borrow_mut().remove(&peer);
         } else {
             self.dial_failed(peer, now);
         }
     }
 
     /// A part of a time, as long as chance has it.
-    fn part_of(&self, time: Duration) -> Duration {
+    fn jitter(&self, time: Duration) -> Duration {
         let chance = self.chance.next_u64() % 1024;
         time * chance as u32 / 1024
     }
 }
 
 /// Sets what every link's socket needs. A socket that refuses still works, only slower to notice a cut.
-fn tune(socket: &Socket) {
+fn set_socket_options(socket: &Socket) {
     let socket = socket.options();
     let _ = socket.set_tcp_nodelay(true);
-    let keepalive = TcpKeepalive::new().with_time(KEPT_ALIVE_AFTER).with_interval(Duration::from_secs(1));
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(Duration::from_secs(1));
     let _ = socket.set_tcp_keepalive(&keepalive);
     #[cfg(target_os = "linux")]
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));

@@ -29,14 +29,14 @@ const FLUSH_BYTES_MAX: usize = 1024 * 1024;
 
 /// What the other side understands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Speech {
+enum PeerFeatures {
     /// It has not said it yet: long messages wait, and so do those that tell a part of a second.
     Unknown,
     /// The features of its preamble.
     Known(u64),
 }
 
-impl Speech {
+impl PeerFeatures {
     fn has_fragments(self) -> bool {
         matches!(self, Self::Known(features) if features & FRAGMENTS != 0)
     }
@@ -73,9 +73,9 @@ pub(crate) struct Outbox {
     acknowledgements: Option<RefCell<AckBatch>>,
     long: RefCell<LongQueue>,
     /// What waits for the peer's first word, with all that is said before: a few milliseconds' worth.
-    unsaid: RefCell<Vec<Message>>,
-    unsaid_bytes: Cell<usize>,
-    speech: Cell<Speech>,
+    held: RefCell<Vec<Message>>,
+    held_bytes: Cell<usize>,
+    peer: Cell<PeerFeatures>,
     waker: Rc<LocalWaker>,
     /// The link's task is about to flush: what is queued until then need not wake it.
     will_flush: Cell<bool>,
@@ -85,23 +85,23 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// For requests, on a link that is being dialled: starts with these bytes.
     pub(super) fn for_requests(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(first, Speech::Unknown, false, LongQueue::of_requests(budget), waker)
+        Self::new(first, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
     }
 
     /// For replies, on a link that a peer with these features has dialled.
     pub(super) fn for_replies(first: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         let batches = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
-        Self::new(first, Speech::Known(features), batches, LongQueue::of_replies(budget), waker)
+        Self::new(first, PeerFeatures::Known(features), batches, LongQueue::of_replies(budget), waker)
     }
 
-    fn new(first: &[u8], speech: Speech, batches: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
+    fn new(first: &[u8], peer: PeerFeatures, batches: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
         Self {
             unsent: RefCell::new(BytesMut::from(first)),
             acknowledgements: batches.then(RefCell::default),
             long: RefCell::new(long),
-            unsaid: RefCell::default(),
-            unsaid_bytes: Cell::new(0),
-            speech: Cell::new(speech),
+            held: RefCell::default(),
+            held_bytes: Cell::new(0),
+            peer: Cell::new(peer),
             waker,
             will_flush: Cell::new(false),
             closed: Cell::new(false),
@@ -110,39 +110,38 @@ impl Outbox {
 
     /// Queues a message; what is queued in one turn is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.speech.get().has_prefix_flushes()
-            && let Some(plain) = self.speech.get().downgrade(message)
+        if !self.peer.get().has_prefix_flushes()
+            && let Some(plain) = self.peer.get().downgrade(message)
         {
             return self.push(&plain);
         }
-        let (speech, unsent) = (self.speech.get(), &mut *self.unsent.borrow_mut());
+        let (peer, unsent) = (self.peer.get(), &mut *self.unsent.borrow_mut());
         let start = unsent.len();
-        let encoded = if speech == Speech::Unknown || speech.has_fragments() {
-            frame::encode_or_fragment(message, speech.expiry_format(), unsent)
+        let encoded = if peer == PeerFeatures::Unknown || peer.has_fragments() {
+            frame::encode_or_fragment(message, peer.expiry_format(), unsent)
         } else {
-            frame::encode_unfragmented(message, speech.expiry_format(), unsent).map(|()| None)
+            frame::encode_unfragmented(message, peer.expiry_format(), unsent).map(|()| None)
         };
         self.queued(unsent, start, encoded, || message.clone());
     }
 
     /// As [`Outbox::push`], for a replicate that others get too.
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
-        let (speech, message) =
-            (self.speech.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
-        if (speech != Speech::Unknown && !speech.has_fragments())
-            || (replicate.resend.is_some() && !speech.has_evictions())
+        let (peer, message) = (self.peer.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
+        if (peer != PeerFeatures::Unknown && !peer.has_fragments())
+            || (replicate.resend.is_some() && !peer.has_evictions())
         {
             return self.push(&message());
         }
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.len();
-        let encoded = frame::encode_replicate(id, replicate, speech.expiry_format(), unsent);
+        let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), unsent);
         self.queued(unsent, start, encoded, message);
     }
 
     /// Says which trace the next request belongs to, if the peer is known to understand that. It goes with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
-        if matches!(self.speech.get(), Speech::Known(features) if features & CONTEXTS != 0) {
+        if matches!(self.peer.get(), PeerFeatures::Known(features) if features & CONTEXTS != 0) {
             put_context(id, context, &mut self.unsent.borrow_mut());
         }
     }
@@ -156,13 +155,13 @@ impl Outbox {
         message: impl FnOnce() -> Message,
     ) {
         match encoded {
-            Ok(None) if self.unsaid_bytes.get() > 0 => {
+            Ok(None) if self.held_bytes.get() > 0 => {
                 // It does not overtake what was asked before it.
                 let bytes = unsent.len() - start;
                 unsent.truncate(start);
-                return self.leave_unsaid(message(), bytes);
+                return self.hold(message(), bytes);
             }
-            Err(FrameError::Fraction(bytes)) => return self.leave_unsaid(message(), bytes),
+            Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
             Ok(None) => {}
             Ok(Some(long)) => self.long.borrow_mut().push(long),
             Err(error) => {
@@ -174,9 +173,9 @@ impl Outbox {
         self.wake_to_send();
     }
 
-    fn leave_unsaid(&self, message: Message, bytes: usize) {
-        self.unsaid.borrow_mut().push(message);
-        self.unsaid_bytes.set(self.unsaid_bytes.get() + bytes);
+    fn hold(&self, message: Message, bytes: usize) {
+        self.held.borrow_mut().push(message);
+        self.held_bytes.set(self.held_bytes.get() + bytes);
     }
 
     /// Queues an acknowledgement; those of one turn go in one frame if the peer takes it.
@@ -191,32 +190,32 @@ impl Outbox {
     }
 
     /// Lets the peer send the rest of a long message, or tells it not to.
-    pub(super) fn push_leave(&self, id: RequestId, of_reply: bool, leave: Leave) {
-        put_credit(id, of_reply, leave, &mut self.unsent.borrow_mut());
+    pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: Leave) {
+        put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut());
         self.wake_to_send();
     }
 
     /// The peer has said what it understands.
-    pub(super) fn hear_features(&self, features: u64) {
-        let speech = Speech::Known(features);
-        self.speech.set(speech);
-        if !speech.has_fragments() {
-            self.long.borrow_mut().send_whole();
+    pub(super) fn set_features(&self, features: u64) {
+        let peer = PeerFeatures::Known(features);
+        self.peer.set(peer);
+        if !peer.has_fragments() {
+            self.long.borrow_mut().disable_fragments();
         }
-        self.unsaid_bytes.set(0);
+        self.held_bytes.set(0);
         // In a statement of its own, so that the borrow is over before they are queued.
-        let unsaid = self.unsaid.take();
-        unsaid.iter().for_each(|message| self.push(message));
+        let held = self.held.take();
+        held.iter().for_each(|message| self.push(message));
     }
 
     /// Whether something waits for the peer to say what it understands.
-    pub(super) fn waits_for_speech(&self) -> bool {
-        self.speech.get() == Speech::Unknown && (self.long.borrow().bytes() > 0 || self.unsaid_bytes.get() > 0)
+    pub(super) fn awaits_features(&self) -> bool {
+        self.peer.get() == PeerFeatures::Unknown && (self.long.borrow().bytes() > 0 || self.held_bytes.get() > 0)
     }
 
     /// The peer has answered the opening of a long message. What stands for the reply to a request that it will not take.
-    pub(super) fn hear_leave(&self, id: RequestId, leave: Leave) -> Option<Message> {
-        self.long.borrow_mut().hear_leave(id, leave)
+    pub(super) fn on_credit(&self, id: RequestId, credit: Leave) -> Option<Message> {
+        self.long.borrow_mut().on_credit(id, credit)
     }
 
     /// What stands for the replies to requests that were not sent: too much was queued, or the peer cannot take them.
@@ -225,8 +224,8 @@ impl Outbox {
     }
 
     /// Long messages of which something was sent since this was asked last.
-    pub(super) fn take_moved(&self) -> Vec<RequestId> {
-        self.long.borrow_mut().take_moved()
+    pub(super) fn take_progressed(&self) -> Vec<RequestId> {
+        self.long.borrow_mut().take_progressed()
     }
 
     /// How many frames of long messages have begun, if some are waiting.
@@ -241,18 +240,18 @@ impl Outbox {
     }
 
     /// The same, and those of what waits for the peer's first word.
-    pub(super) fn whole_bytes(&self) -> usize {
-        self.unsent_bytes() + self.unsaid_bytes.get()
+    pub(super) fn short_bytes(&self) -> usize {
+        self.unsent_bytes() + self.held_bytes.get()
     }
 
     /// Bytes of all that waits to be sent.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.whole_bytes() + self.long.borrow().bytes()
+        self.short_bytes() + self.long.borrow().bytes()
     }
 
     /// Whether there is something that could be sent now.
     pub(super) fn has_sendable(&self) -> bool {
-        self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.speech.get().has_fragments())
+        self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.peer.get().has_fragments())
     }
 
     /// Ends the link, whatever is queued.
@@ -266,7 +265,7 @@ impl Outbox {
     }
 
     /// The link's task runs, and will flush before it waits.
-    pub(super) fn await_flush(&self) {
+    pub(super) fn expect_flush(&self) {
         self.will_flush.set(true);
     }
 
@@ -306,7 +305,7 @@ impl Outbox {
                 let sent = socket.write(&unsent)?;
                 unsent.advance(sent.unwrap_or(0));
                 sent
-            } else if remaining > 0 && long.begin_frame(self.speech.get().has_fragments()) {
+            } else if remaining > 0 && long.begin_frame(self.peer.get().has_fragments()) {
                 continue;
             } else {
                 break;

@@ -12,13 +12,13 @@ use memring_protocol::frame::BorrowedMessage;
 use memring_protocol::message::Message;
 use mio::net::TcpStream;
 
-use super::exchange::{Exchange, Incoming, LinkEnd, Side};
+use super::channel::{Channel, LinkError, LinkEvent, Side};
 use super::handshake::with_ring;
 use super::outbox::Outbox;
-use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, tune};
+use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, set_socket_options};
 use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
-use crate::reactor::{Next, Readiness, Socket, Stream, Task};
+use crate::reactor::{Next, RawStream, Readiness, Socket, Task};
 
 /// Queues a request for a peer by `push`, dialling first if there is no link. False if a dial has just failed. Whatever is queued
 /// on a link that ends is lost, and so is what comes behind [`LINK_QUEUE_BYTES_MAX`] that the peer has let pile up: that
@@ -32,7 +32,7 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
     let known = links.outgoing.borrow().get(&peer).cloned();
     let outbox = match known {
         Some(outbox) => outbox,
-        None if links.is_paused(peer, thread.clock.mono()) => return false,
+        None if links.is_backing_off(peer, thread.clock.mono()) => return false,
         None => match dial(thread, peer) {
             Ok(outbox) => {
                 links.outgoing.borrow_mut().insert(peer, Rc::clone(&outbox));
@@ -40,12 +40,12 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
             }
             Err(error) => {
                 links.dial_failed(peer, thread.clock.mono());
-                LinkEnd::Socket(error).log(peer, "outgoing");
+                LinkError::Socket(error).log(peer, "outgoing");
                 return false;
             }
         },
     };
-    if outbox.whole_bytes() > LINK_QUEUE_BYTES_MAX {
+    if outbox.short_bytes() > LINK_QUEUE_BYTES_MAX {
         // Its task tells of the loss, this message's too, when it next runs.
         if !outbox.is_closed() {
             links.budget.links_given_up.increment();
@@ -75,20 +75,20 @@ enum State {
     },
     Up {
         since: Mono,
-        exchange: Box<Exchange>,
+        channel: Box<Channel>,
     },
 }
 
 fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
-    thread.reactor.register(Stream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
+    thread.reactor.register(RawStream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
         let rings_left = links.addresses.rings_left();
         let preamble = with_ring(&links.preamble, links.addresses.own_ring());
         let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
-            Some(session) => socket.secured(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
             None => socket,
         };
         let state = State::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
@@ -101,14 +101,14 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Next {
         self.poll(now, ready).unwrap_or_else(|error| {
             let links = &self.thread.links;
-            if let LinkEnd::Unauthenticated(why) | LinkEnd::Socket(why) = &error
+            if let LinkError::Unauthenticated(why) | LinkError::Socket(why) = &error
                 && matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
             {
                 links.security.refuse_peer(self.peer, why);
             }
             match self.state {
                 State::Dialling { .. } => links.dial_failed(self.peer, now.mono),
-                State::Up { since, .. } => links.link_ended(self.peer, since, now.mono),
+                State::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
             }
             error.log(self.peer, "outgoing");
             links.forget(self.peer);
@@ -119,17 +119,17 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
 }
 
 impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
-    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkEnd> {
+    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkError> {
         let Self { thread, peer, outbox, state, rings_left } = self;
         if *rings_left != thread.links.addresses.rings_left() {
-            return Err(LinkEnd::Replaced);
+            return Err(LinkError::Replaced);
         }
         if let State::Dialling { socket, until } = state {
-            let Some(mut dialled) = socket.take() else { return Err(LinkEnd::GivenUp) };
+            let Some(mut dialled) = socket.take() else { return Err(LinkError::Overflowed) };
             dialled.add_readiness(ready);
             if !dialled.is_connected()? {
                 if now.mono >= *until {
-                    return Err(LinkEnd::Socket(io::ErrorKind::TimedOut.into()));
+                    return Err(LinkError::Socket(io::ErrorKind::TimedOut.into()));
                 }
                 *socket = Some(dialled);
                 return Ok(Next::Wait(Some(*until)));
@@ -137,20 +137,20 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
             if !dialled.is_established()? {
                 let deadline = until.after(HANDSHAKE_TIMEOUT);
                 if now.mono >= deadline {
-                    return Err(LinkEnd::Socket(io::ErrorKind::TimedOut.into()));
+                    return Err(LinkError::Socket(io::ErrorKind::TimedOut.into()));
                 }
                 let continues = dialled.is_readable();
                 *socket = Some(dialled);
                 return Ok(if continues { Next::Yield } else { Next::Wait(Some(deadline)) });
             }
             tracing::debug!(%peer, "link up");
-            tune(&dialled);
-            let exchange = Exchange::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
-            *state = State::Up { since: now.mono, exchange: Box::new(exchange) };
+            set_socket_options(&dialled);
+            let channel = Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
+            *state = State::Up { since: now.mono, channel: Box::new(channel) };
         }
-        let State::Up { exchange, .. } = state else { return Ok(Next::Yield) };
-        let mut deliver = |incoming: Incoming<'_>| deliver(thread, *peer, now, incoming);
-        exchange.poll(now, ready, &thread.links, &mut deliver)
+        let State::Up { channel, .. } = state else { return Ok(Next::Yield) };
+        let mut deliver = |event: LinkEvent<'_>| deliver(thread, *peer, now, event);
+        channel.poll(now, ready, &thread.links, &mut deliver)
     }
 }
 
@@ -158,25 +158,27 @@ fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
     now: Now,
-    incoming: Incoming<'_>,
-) -> Result<(), LinkEnd> {
-    match incoming {
-        Incoming::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
+    event: LinkEvent<'_>,
+) -> Result<(), LinkError> {
+    match event {
+        LinkEvent::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
             let on_acks = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
             thread.call_at(now, on_acks, |_effects| {});
             Ok(())
         }
-        Incoming::Message(Message::Reply(id, reply)) => {
+        LinkEvent::Message(Message::Reply(id, reply)) => {
             thread.call_at(now, |machine, now, fx| machine.on_peer_reply(now, peer, id, reply, fx), |_effects| {});
             Ok(())
         }
-        Incoming::Moved(id) => {
+        LinkEvent::Progress(id) => {
             thread.call_at(now, |machine, now, fx| machine.on_peer_moved(now, peer, id, fx), |_effects| {});
             Ok(())
         }
-        Incoming::Message(Message::Request(..))
-        | Incoming::Refusable(_)
-        | Incoming::Context(..)
-        | Incoming::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => Err(LinkEnd::WrongSide),
+        LinkEvent::Message(Message::Request(..))
+        | LinkEvent::Refusable(_)
+        | LinkEvent::Trace(..)
+        | LinkEvent::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => {
+            Err(LinkError::WrongSide)
+        }
     }
 }

@@ -25,10 +25,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::handshake::handshake;
-use super::{Caller, LinkBudget, Links, PAUSE_MEMORY, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
+use super::{BACKOFF_RETENTION, Caller, LinkBudget, Links, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::event_loop::{EffectHandler, EventLoop, Wiring};
+use crate::event_loop::{EffectHandler, EventLoop, LoopParts};
 use crate::machine::Machine;
 use crate::reactor::Poller;
 use crate::security::Security;
@@ -132,7 +132,7 @@ fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
 
 fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
     let notes = Rc::<RefCell<Notes>>::default();
-    let wiring = Wiring {
+    let wiring = LoopParts {
         clock: Clock::start(),
         links: Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1),
         poller: Poller::new().expect("a poller"),
@@ -227,7 +227,7 @@ fn requests_are_answered_over_one_link_until_it_ends() {
         serve(&answering, stream.into_std().expect("a socket"), caller(hello.features), rest, permit);
         until(|| notes.borrow().replies.len() == 1000).await;
         assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
-        answering.reactor.end_tasks();
+        answering.reactor.drop_tasks();
         until(|| notes.borrow().lost == 1).await;
     });
 }
@@ -289,22 +289,22 @@ fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
     let mut now = Mono(1_000_000);
     for wait_ms in [100, 200, 400, 400] {
         links.dial_failed(peer, now);
-        assert!(links.is_paused(peer, now.after(Duration::from_millis(wait_ms / 2 - 1))), "half of it at least");
+        assert!(links.is_backing_off(peer, now.after(Duration::from_millis(wait_ms / 2 - 1))), "half of it at least");
         now = now.after(Duration::from_millis(wait_ms));
-        assert!(!links.is_paused(peer, now));
+        assert!(!links.is_backing_off(peer, now));
     }
-    let waits = |links: &Links| links.pauses.borrow().get(&peer).map(|pause| pause.until.0 - now.0);
-    links.link_ended(peer, now, now);
+    let waits = |links: &Links| links.backoffs.borrow().get(&peer).map(|pause| pause.until.0 - now.0);
+    links.link_closed(peer, now, now);
     assert!(waits(&links) >= Some(200_000), "a link that ends at once is a failure like others");
     let chances: BTreeSet<_> = (0..20).map(|_| links.dial_failed(peer, now)).map(|()| waits(&links)).collect();
     assert!(chances.len() > 15, "no two threads come back together: {chances:?}");
-    links.link_ended(peer, now, now.after(STABLE_LINK_MIN));
+    links.link_closed(peer, now, now.after(STABLE_LINK_MIN));
     assert_eq!(waits(&links), None);
     links.dial_failed(peer, now);
-    assert!(!links.is_paused(peer, now.after(REDIAL_PAUSE_MIN)));
+    assert!(!links.is_backing_off(peer, now.after(REDIAL_PAUSE_MIN)));
     let other: SocketAddr = "127.0.0.1:2".parse().expect("an address");
-    links.dial_failed(other, now.after(PAUSE_MEMORY * 2));
-    assert_eq!(links.pauses.borrow().len(), 1);
+    links.dial_failed(other, now.after(BACKOFF_RETENTION * 2));
+    assert_eq!(links.backoffs.borrow().len(), 1);
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
             assert!(value.iter().all(|byte| u64::from(*byte) == id.0), "the bytes of {id:?} are its own");
         }
         assert!(notes.lost == 0 && notes.refused == 0 && notes.moves > 2 * ITEM_MAX / (256 * 1024));
-        assert!(budget.take_now(ITEM_MAX).is_some(), "the room is given back");
+        assert!(budget.try_acquire(ITEM_MAX).is_some(), "the room is given back");
     });
 }
 
@@ -359,10 +359,10 @@ fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
         assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
         let (seen, link) = answer_next(&listener, &budget, None).await;
         until(|| notes.borrow().moves > 8).await;
-        link.reactor.end_tasks();
+        link.reactor.drop_tasks();
         until(|| notes.borrow().lost == 1).await;
         assert!(seen.borrow().values.is_empty() && notes.borrow().replies.is_empty());
-        until(|| budget.take_now(ITEM_MAX).is_some()).await;
+        until(|| budget.try_acquire(ITEM_MAX).is_some()).await;
     });
 }
 
@@ -403,7 +403,7 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
                 assert!(stream.read_buf(&mut heard).await.expect("bytes") > 0);
             }
             assert_eq!(said(&heard), Some(kinds), "features {features}");
-            link.reactor.end_tasks();
+            link.reactor.drop_tasks();
         }
     });
 }

@@ -30,7 +30,7 @@ use self::families::Families;
 use crate::context::ServerContext;
 use crate::inspect::{HistoryTotals, MemoryUse};
 use crate::spans::{BucketKey, Exemplar};
-use crate::stopwatch::{Latencies, Summed};
+use crate::stopwatch::{Latencies, LatencySum};
 use crate::{cgroup, log, process};
 
 /// What OpenMetrics is called. Prometheus asks for it by this name.
@@ -48,7 +48,7 @@ pub(crate) struct Metrics {
 /// All that is told besides statistics.
 struct ScrapeValues {
     stats: NodeStats,
-    latencies: Vec<Summed>,
+    latencies: Vec<LatencySum>,
     /// Requests of clients that wait for other nodes.
     in_flight: u64,
     /// Bytes that wait to be sent to peers.
@@ -108,11 +108,11 @@ impl Metrics {
             in_flight: self.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
             queued: self.context.resources.link_budget.queued(),
             unsent_replies_bytes_max: self.context.resources.backlog.limit_bytes() as u64,
-            unfinished_requests_bytes_max: self.context.resources.inbox.limit_bytes() as u64,
+            unfinished_requests_bytes_max: self.context.resources.partial_requests.limit_bytes() as u64,
             limited: self.context.resources.rates.refused().collect(),
             resident_bytes: process::resident_bytes(),
             cgroup_limit_bytes: cgroup::limit_bytes().unwrap_or(0),
-            log_lines_suppressed: log::left_out(),
+            log_lines_suppressed: log::suppressed_lines(),
             exemplars: self.context.exemplars.all(),
             protocols: (
                 self.context.resources.connections.spoke_text.value(),

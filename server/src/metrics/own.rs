@@ -14,7 +14,7 @@ use super::ScrapeValues;
 use super::families::{Families, Labels, MetricKind, MetricValue};
 use super::{disks, namespaces};
 use crate::spans::{BucketKey, Exemplar};
-use crate::stopwatch::{BOUNDS_US, Summed};
+use crate::stopwatch::{BOUNDS_US, LatencySum};
 
 /// Tells all of them.
 pub(super) fn collect(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
@@ -106,7 +106,7 @@ fn collect_requests(scrape: &ScrapeValues, families: &mut Families) {
     namespaces::collect(&scrape.stats.namespaces, families);
 }
 
-fn histogram(sum: &Summed, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, MetricValue) {
+fn histogram(sum: &LatencySum, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, MetricValue) {
     let labels = vec![
         ("command", Cow::Borrowed(sum.command)),
         ("level", Cow::Borrowed(sum.level)),

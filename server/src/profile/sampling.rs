@@ -5,7 +5,7 @@
 //! Two things are left to this file: a system whose libgcc takes locks is refused, and what the handler has no room for goes
 //! to a folder in memory instead of a disk. Must not know what the samples are for.
 
-mod names;
+mod symbols;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -108,7 +108,7 @@ fn stacks(report: &UnresolvedReport) -> Vec<Stack> {
         (kind_of_thread(&sample.thread_name[..sample.thread_name_length]), calls.collect::<Vec<_>>(), count as u64)
     });
     let sampled: Vec<_> = sampled.collect();
-    let names = names::resolve(&sampled.iter().flat_map(|(_, calls, _)| calls).copied().collect());
+    let names = symbols::resolve(&sampled.iter().flat_map(|(_, calls, _)| calls).copied().collect());
     let named = sampled.into_iter().map(|(thread, calls, samples)| {
         let mut functions = vec![thread];
         for name in calls.iter().rev().filter_map(|call| names.get(call)) {

@@ -10,7 +10,7 @@ mod registration;
 mod socket;
 mod tasks;
 mod tls;
-mod waking;
+mod waker;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
@@ -25,21 +25,21 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::registration::Registration;
-pub(crate) use self::socket::{Arrived, Readiness, Socket, Stream};
+pub(crate) use self::socket::{RawStream, ReadResult, Readiness, Socket};
 use self::tasks::Tasks;
-use self::tls::Scratch;
-use self::waking::Woken;
-pub(crate) use self::waking::{LocalWaker, Remote};
+use self::tls::TlsBuffers;
+use self::waker::RunQueue;
+pub(crate) use self::waker::{LocalWaker, ThreadWaker};
 use crate::clock::Clock;
 
 /// Sockets that one turn serves at most, before it looks at what is due.
 const EVENTS_MAX: usize = 256;
 
 /// More tasks do not run together: what they hold meanwhile is not little.
-const TOGETHER_MAX: usize = 32;
+const DEFERRED_MAX: usize = 32;
 
 /// So many sockets that are ready at once are a crowd.
-const CROWD: usize = 4;
+const BUSY_SOCKETS_MIN: usize = 4;
 
 /// The token of what other threads wake this one by.
 const REMOTE: Token = Token(usize::MAX);
@@ -58,7 +58,7 @@ pub(crate) enum Next {
     /// Once others have had their turn.
     Yield,
     /// At the end of this turn, with all others that say so.
-    Together,
+    Defer,
     /// Never: it is over.
     Done,
 }
@@ -66,18 +66,18 @@ pub(crate) enum Next {
 /// What a reactor waits with. It is made before the thread, so that others can wake that.
 pub(crate) struct Poller {
     poll: Poll,
-    remote: Arc<Remote>,
+    remote: Arc<ThreadWaker>,
 }
 
 impl Poller {
     pub(crate) fn new() -> io::Result<Self> {
         let poll = Poll::new()?;
-        let remote = Arc::new(Remote::new(mio::Waker::new(poll.registry(), REMOTE)?));
+        let remote = Arc::new(ThreadWaker::new(mio::Waker::new(poll.registry(), REMOTE)?));
         Ok(Self { poll, remote })
     }
 
     /// How other threads wake this one.
-    pub(crate) fn remote(&self) -> &Arc<Remote> {
+    pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
         &self.remote
     }
 }
@@ -87,18 +87,18 @@ pub(crate) struct Reactor {
     clock: Clock,
     now: Cell<Now>,
     // Dropped before the descriptor that it watches.
-    ring: OnceCell<Rc<RefCell<Ring>>>,
+    uring: OnceCell<Rc<RefCell<Ring>>>,
     poll: RefCell<Poll>,
     events: RefCell<Events>,
     /// Whether several sockets are ready in this turn.
-    is_crowded: Cell<bool>,
+    is_busy: Cell<bool>,
     /// Tasks that run at its end.
     together: RefCell<Vec<usize>>,
     tasks: RefCell<Tasks>,
-    woken: Rc<Woken>,
-    remote: Arc<Remote>,
+    run_queue: Rc<RunQueue>,
+    remote: Arc<ThreadWaker>,
     /// For secure sockets.
-    scratch: Rc<Scratch>,
+    scratch: Rc<TlsBuffers>,
 }
 
 impl Reactor {
@@ -107,28 +107,28 @@ impl Reactor {
         Self {
             clock,
             now: Cell::new(clock.now()),
-            ring: OnceCell::new(),
+            uring: OnceCell::new(),
             poll: RefCell::new(poll),
             events: RefCell::new(Events::with_capacity(EVENTS_MAX)),
-            is_crowded: Cell::new(false),
+            is_busy: Cell::new(false),
             together: RefCell::default(),
             tasks: RefCell::default(),
-            woken: Rc::default(),
+            run_queue: Rc::default(),
             remote,
-            scratch: Rc::new(Scratch::new()),
+            scratch: Rc::new(TlsBuffers::new()),
         }
     }
 
     /// Has io_uring work for the sockets that are entered from now on, on this thread alone. An error if the system does not allow it.
-    pub(crate) fn add_ring(&self) -> io::Result<()> {
-        let ring = Ring::new(&*self.poll.borrow())?;
-        self.ring.get_or_init(|| Rc::new(RefCell::new(ring)));
+    pub(crate) fn enable_uring(&self) -> io::Result<()> {
+        let uring = Ring::new(&*self.poll.borrow())?;
+        self.uring.get_or_init(|| Rc::new(RefCell::new(uring)));
         Ok(())
     }
 
     /// Whether the kernel reports this reactor's waits as iowait.
     pub(crate) fn counts_as_iowait(&self) -> bool {
-        self.ring.get().is_some_and(|ring| ring.borrow().counts_as_iowait())
+        self.uring.get().is_some_and(|uring| uring.borrow().counts_as_iowait())
     }
 
     /// The time of this turn.
@@ -137,8 +137,8 @@ impl Reactor {
     }
 
     /// Whether [`Next::Together`] is worth saying.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.is_crowded.get()
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy.get()
     }
 
     /// The time, for whoever has done much since the turn began.
@@ -151,13 +151,13 @@ impl Reactor {
     /// Has a task run whenever this socket is ready, and once at the beginning. The task has the socket [begin](Socket::begin).
     pub(crate) fn register(
         &self,
-        stream: Stream,
+        stream: RawStream,
         task: impl FnOnce(Socket, Rc<LocalWaker>) -> Box<dyn Task>,
     ) -> io::Result<()> {
-        let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.woken, &self.remote));
+        let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.run_queue, &self.remote));
         let index = waker.index();
-        let socket = if let Some(ring) = self.ring.get() {
-            Socket::registered(Registration::new(ring, index, &stream), stream)
+        let socket = if let Some(uring) = self.uring.get() {
+            Socket::registered(Registration::new(uring, index, &stream), stream)
         } else {
             let interests = Interest::READABLE | Interest::WRITABLE;
             let source = &mut SourceFd(&stream.as_fd().as_raw_fd());
@@ -175,31 +175,31 @@ impl Reactor {
 
     /// Waits until there is something to do, or for this time, and lets every task run that has something to do.
     pub(crate) fn run_once(&self, until: Mono) -> io::Result<()> {
-        let wait = if self.woken.is_empty() {
+        let wait = if self.run_queue.is_empty() {
             until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
         } else {
             Duration::ZERO
         };
-        match self.ring.get() {
-            Some(ring) => self.run_by_ring(ring, wait)?,
-            None => self.run_by_poll(wait)?,
+        match self.uring.get() {
+            Some(uring) => self.poll_uring(uring, wait)?,
+            None => self.poll_epoll(wait)?,
         }
-        if self.is_crowded.replace(false) {
-            self.run_together();
+        if self.is_busy.replace(false) {
+            self.run_deferred();
         }
         while let Some(index) = self.next_due() {
             self.run(index, Readiness::NOTHING);
         }
         // Whoever is woken from here on, and whoever has more to do, waits until others have been looked at.
-        for _ in 0..self.woken.len() {
-            if let Some(index) = self.woken.next() {
+        for _ in 0..self.run_queue.len() {
+            if let Some(index) = self.run_queue.next() {
                 self.run(index, Readiness::NOTHING);
             }
         }
         Ok(())
     }
 
-    fn run_by_poll(&self, wait: Duration) -> io::Result<()> {
+    fn poll_epoll(&self, wait: Duration) -> io::Result<()> {
         let mut events = self.events.borrow_mut();
         if let Err(error) = self.poll.borrow_mut().poll(&mut events, Some(wait))
             && error.kind() != io::ErrorKind::Interrupted
@@ -207,7 +207,7 @@ impl Reactor {
             return Err(error);
         }
         self.read_clock();
-        self.is_crowded.set(self.is_crowded.get() || events.iter().count() >= CROWD);
+        self.is_busy.set(self.is_busy.get() || events.iter().count() >= BUSY_SOCKETS_MIN);
         for event in events.iter() {
             match event.token() {
                 REMOTE => self.remote.take_woken().into_iter().for_each(|index| self.run(index, Readiness::NOTHING)),
@@ -217,25 +217,25 @@ impl Reactor {
         Ok(())
     }
 
-    fn run_by_ring(&self, ring: &RefCell<Ring>, wait: Duration) -> io::Result<()> {
-        self.is_crowded.set(ring.borrow_mut().wait(wait)? >= CROWD);
+    fn poll_uring(&self, uring: &RefCell<Ring>, wait: Duration) -> io::Result<()> {
+        self.is_busy.set(uring.borrow_mut().wait(wait)? >= BUSY_SOCKETS_MIN);
         self.read_clock();
         loop {
             // In a statement of its own: the task uses the ring.
-            let happened = ring.borrow_mut().take_next();
+            let happened = uring.borrow_mut().next_event();
             match happened {
                 None => return Ok(()),
-                Some(Happened::Others) => self.run_by_poll(Duration::ZERO)?,
+                Some(Happened::Others) => self.poll_epoll(Duration::ZERO)?,
                 Some(Happened::Writable(index)) => self.run(index, Readiness::WRITE),
                 Some(Happened::Readable(index)) => {
                     self.run(index, Readiness::READ);
-                    ring.borrow_mut().hold(index);
+                    uring.borrow_mut().hold(index);
                 }
             }
         }
     }
 
-    fn run_together(&self) {
+    fn run_deferred(&self) {
         let mut together = self.together.take();
         together.drain(..).for_each(|index| self.run(index, Readiness::NOTHING));
         // Kept for its memory.
@@ -244,7 +244,7 @@ impl Reactor {
 
     /// Whether the next turn will find something to do without waiting.
     pub(crate) fn has_more(&self) -> bool {
-        !self.woken.is_empty() || self.events.borrow().iter().count() == EVENTS_MAX
+        !self.run_queue.is_empty() || self.events.borrow().iter().count() == EVENTS_MAX
     }
 
     /// When the next turn must be at the latest.
@@ -253,25 +253,25 @@ impl Reactor {
     }
 
     /// Ends all tasks.
-    pub(crate) fn end_tasks(&self) {
+    pub(crate) fn drop_tasks(&self) {
         // In a statement of its own: what a task owns may wake others as it goes.
         let tasks = self.tasks.take();
         drop(tasks);
     }
 
     /// What other threads wake this one by.
-    pub(crate) fn remote(&self) -> &Arc<Remote> {
+    pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
         &self.remote
     }
 
     /// What [`Socket::secured`] needs.
-    pub(crate) fn scratch(&self) -> &Rc<Scratch> {
+    pub(crate) fn scratch(&self) -> &Rc<TlsBuffers> {
         &self.scratch
     }
 
     /// What is said on this thread to whoever turns the reactor as a guest.
-    pub(crate) fn woken(&self) -> &Woken {
-        &self.woken
+    pub(crate) fn run_queue(&self) -> &RunQueue {
+        &self.run_queue
     }
 
     fn next_due(&self) -> Option<usize> {
@@ -292,12 +292,12 @@ impl Reactor {
                 tasks.put_back(index, task, deadline);
             }
             Next::Yield => tasks.put_back(index, task, None).wake(),
-            Next::Together => {
+            Next::Defer => {
                 tasks.put_back(index, task, None);
                 drop(tasks);
                 self.together.borrow_mut().push(index);
-                if self.together.borrow().len() == TOGETHER_MAX {
-                    self.run_together();
+                if self.together.borrow().len() == DEFERRED_MAX {
+                    self.run_deferred();
                 }
             }
             Next::Done => {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use memring_uring::{Ring, WriteResult};
 
-use super::Stream;
+use super::RawStream;
 
 /// See the top of the file. The place is given up when dropped, which must be before the socket is closed.
 pub(super) struct Registration {
@@ -17,7 +17,7 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn new(ring: &Rc<RefCell<Ring>>, index: usize, stream: &Stream) -> Self {
+    pub(super) fn new(ring: &Rc<RefCell<Ring>>, index: usize, stream: &RawStream) -> Self {
         ring.borrow_mut().register(index, stream);
         Self { ring: Rc::clone(ring), index }
     }
@@ -62,6 +62,6 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.ring.borrow_mut().leave(self.index);
+        self.ring.borrow_mut().deregister(self.index);
     }
 }

@@ -15,7 +15,7 @@ use mio::event::Event;
 use socket2::SockRef;
 
 use super::registration::Registration;
-use super::tls::{Scratch, Sealed};
+use super::tls::{TlsBuffers, TlsLayer};
 
 /// What a socket is ready for, as far as is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,9 +28,9 @@ impl Readiness {
     /// The other side sends no more: stays until that was read.
     const READ_CLOSED: Self = Self(4);
     /// The other side takes no more.
-    const GONE: Self = Self(8);
+    const WRITE_CLOSED: Self = Self(8);
     /// TLS has opened more than was read.
-    const OPENED: Self = Self(16);
+    const DECRYPTED: Self = Self(16);
 
     pub(super) fn of(event: &Event) -> Self {
         let flag = |is: bool, flag: Self| if is { flag.0 } else { 0 };
@@ -38,7 +38,7 @@ impl Readiness {
             flag(event.is_readable() || event.is_error(), Self::READ)
                 | flag(event.is_writable() || event.is_error(), Self::WRITE)
                 | flag(event.is_read_closed(), Self::READ_CLOSED)
-                | flag(event.is_write_closed(), Self::GONE),
+                | flag(event.is_write_closed(), Self::WRITE_CLOSED),
         )
     }
 
@@ -57,7 +57,7 @@ impl Readiness {
 
 /// What a read brought.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Arrived {
+pub(crate) enum ReadResult {
     Bytes(usize),
     /// Nothing is there now.
     WouldBlock,
@@ -68,12 +68,12 @@ pub(crate) enum Arrived {
 /// A connection of either kind, which does not block. Not mio's types: through those, a large value's memory is cleared before each
 /// read, and read in small pieces.
 #[derive(Debug)]
-pub(crate) enum Stream {
+pub(crate) enum RawStream {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
-impl Stream {
+impl RawStream {
     /// Sends as much of this as the socket takes at once.
     #[inline(always)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -88,30 +88,30 @@ impl Stream {
 pub(crate) struct Socket {
     /// If io_uring works for it. Given up before the socket is closed.
     registration: Option<Registration>,
-    stream: Stream,
+    stream: RawStream,
     ready: Readiness,
     /// If it is secure: taken out while the plain socket below works for it.
-    pub(super) tls: Option<Box<Sealed>>,
+    pub(super) tls: Option<Box<TlsLayer>>,
 }
 
 impl Socket {
     /// One that is ready for anything, as far as is known.
-    pub(crate) fn new(stream: Stream) -> Self {
+    pub(crate) fn new(stream: RawStream) -> Self {
         Self { registration: None, stream, ready: Readiness::WRITE, tls: None }
     }
 
     /// One that a ring works for.
-    pub(super) fn registered(registration: Registration, stream: Stream) -> Self {
+    pub(super) fn registered(registration: Registration, stream: RawStream) -> Self {
         Self { registration: Some(registration), ..Self::new(stream) }
     }
 
     /// The same with TLS over it.
-    pub(crate) fn secured(mut self, session: Session, scratch: &Rc<Scratch>) -> Self {
+    pub(crate) fn with_tls(mut self, session: Session, scratch: &Rc<TlsBuffers>) -> Self {
         if session.has_plaintext() {
             // Its first words came with the end of its handshake.
-            self.ready = self.ready.with(Readiness::OPENED);
+            self.ready = self.ready.with(Readiness::DECRYPTED);
         }
-        self.tls = Some(Box::new(Sealed::new(session, scratch)));
+        self.tls = Some(Box::new(TlsLayer::new(session, scratch)));
         self
     }
 
@@ -122,29 +122,30 @@ impl Socket {
 
     #[cold]
     #[inline(never)]
-    fn read_by_tls(&mut self, buffer: &mut [u8]) -> io::Result<Arrived> {
-        self.by_tls(|tls, socket| tls.read(socket, buffer))
+    fn read_tls(&mut self, buffer: &mut [u8]) -> io::Result<ReadResult> {
+        self.run_tls(|tls, socket| tls.read(socket, buffer))
     }
 
     #[cold]
     #[inline(never)]
-    fn write_by_tls(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
-        self.by_tls(|tls, socket| tls.write(socket, bytes))
+    fn write_tls(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
+        self.run_tls(|tls, socket| tls.write(socket, bytes))
     }
 
     /// Sends what TLS has left; whoever reads or writes next hears of an error.
     #[cold]
     #[inline(never)]
     fn flush_tls(&mut self) {
-        let _ = self.by_tls(Sealed::flush);
+        let _ = self.run_tls(TlsLayer::flush);
     }
 
     /// Lets TLS work on the plain socket.
-    fn by_tls<T>(&mut self, work: impl FnOnce(&mut Sealed, &mut Self) -> io::Result<T>) -> io::Result<T> {
+    fn run_tls<T>(&mut self, work: impl FnOnce(&mut TlsLayer, &mut Self) -> io::Result<T>) -> io::Result<T> {
         let Some(mut tls) = self.tls.take() else { return Err(ErrorKind::NotConnected.into()) };
         let done = work(&mut tls, self);
         let has_more = tls.session().has_plaintext();
-        self.ready = if has_more { self.ready.with(Readiness::OPENED) } else { self.ready.without(Readiness::OPENED) };
+        self.ready =
+            if has_more { self.ready.with(Readiness::DECRYPTED) } else { self.ready.without(Readiness::DECRYPTED) };
         self.tls = Some(tls);
         done
     }
@@ -153,7 +154,7 @@ impl Socket {
     /// it goes on.
     pub(crate) fn is_established(&mut self) -> io::Result<bool> {
         if self.tls.is_some()
-            && self.by_tls(|tls, socket| tls.flush(socket).and_then(|_| tls.read(socket, &mut [])))? == Arrived::Eof
+            && self.run_tls(|tls, socket| tls.flush(socket).and_then(|_| tls.read(socket, &mut [])))? == ReadResult::Eof
         {
             return Err(ErrorKind::UnexpectedEof.into());
         }
@@ -170,16 +171,16 @@ impl Socket {
 
     /// Whether a read may bring something.
     pub(crate) fn is_readable(&self) -> bool {
-        self.ready.has(Readiness::READ.with(Readiness::READ_CLOSED).with(Readiness::OPENED))
+        self.ready.has(Readiness::READ.with(Readiness::READ_CLOSED).with(Readiness::DECRYPTED))
     }
 
-    pub(crate) fn is_secure(&self) -> bool {
+    pub(crate) fn is_tls(&self) -> bool {
         self.tls.is_some()
     }
 
     /// Whether TLS has decrypted more than was read.
     pub(crate) fn has_decrypted(&self) -> bool {
-        self.ready.has(Readiness::OPENED)
+        self.ready.has(Readiness::DECRYPTED)
     }
 
     /// Whether a write may take something.
@@ -189,58 +190,58 @@ impl Socket {
 
     /// Whether the other side takes nothing any more, as far as is known: TCP learns it from the answer to what is sent.
     pub(crate) fn is_disconnected(&self) -> bool {
-        self.ready.has(Readiness::GONE) || self.registration.as_ref().is_some_and(Registration::is_broken)
+        self.ready.has(Readiness::WRITE_CLOSED) || self.registration.as_ref().is_some_and(Registration::is_broken)
     }
 
     /// Reads once into a buffer that is not empty.
     #[inline(always)]
-    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Arrived> {
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<ReadResult> {
         debug_assert!(!buffer.is_empty());
         if self.tls.is_some() {
-            return self.read_by_tls(buffer);
+            return self.read_tls(buffer);
         }
         if let Some(registration) = &self.registration {
             let (read, has_more) = registration.read(buffer)?;
             if !has_more {
                 self.ready = self.ready.without(Readiness::READ);
             }
-            return Ok(
-                read.map_or(Arrived::WouldBlock, |count| if count > 0 { Arrived::Bytes(count) } else { Arrived::Eof })
-            );
+            return Ok(read.map_or(ReadResult::WouldBlock, |count| {
+                if count > 0 { ReadResult::Bytes(count) } else { ReadResult::Eof }
+            }));
         }
         let read = match &mut self.stream {
-            Stream::Tcp(stream) => stream.read(buffer),
-            Stream::Unix(stream) => stream.read(buffer),
+            RawStream::Tcp(stream) => stream.read(buffer),
+            RawStream::Unix(stream) => stream.read(buffer),
         };
         match read {
-            Ok(0) => Ok(Arrived::Eof),
+            Ok(0) => Ok(ReadResult::Eof),
             Ok(count) => {
                 if count < buffer.len() {
                     // It is empty now: saves the call that would only say so.
                     self.ready = self.ready.without(Readiness::READ);
                 }
-                Ok(Arrived::Bytes(count))
+                Ok(ReadResult::Bytes(count))
             }
-            Err(error) => self.nothing_read(error),
+            Err(error) => self.on_read_error(error),
         }
     }
 
     /// Reads at most so much, behind what is in `buffer`, which has room for it.
-    pub(crate) fn read_behind(&mut self, buffer: &mut Vec<u8>, max: usize) -> io::Result<Arrived> {
+    pub(crate) fn read_append(&mut self, buffer: &mut Vec<u8>, max: usize) -> io::Result<ReadResult> {
         if self.tls.is_some() {
-            return self.by_tls(|tls, socket| tls.read_behind(socket, buffer, max));
+            return self.run_tls(|tls, socket| tls.read_append(socket, buffer, max));
         }
         if let Some(registration) = &self.registration {
             match registration.take_rest(buffer, max) {
                 Some(0) => {}
-                Some(count) => return Ok(Arrived::Bytes(count)),
-                None => return self.nothing_read(ErrorKind::WouldBlock.into()),
+                Some(count) => return Ok(ReadResult::Bytes(count)),
+                None => return self.on_read_error(ErrorKind::WouldBlock.into()),
             }
         }
         let before = buffer.len();
         let read = match &mut self.stream {
-            Stream::Tcp(stream) => stream.take(max as u64).read_to_end(buffer),
-            Stream::Unix(stream) => stream.take(max as u64).read_to_end(buffer),
+            RawStream::Tcp(stream) => stream.take(max as u64).read_to_end(buffer),
+            RawStream::Unix(stream) => stream.take(max as u64).read_to_end(buffer),
         };
         let count = buffer.len() - before;
         match read {
@@ -248,24 +249,24 @@ impl Socket {
                 if error.kind() == ErrorKind::WouldBlock {
                     self.registration.iter().for_each(Registration::await_readable);
                 }
-                match self.nothing_read(error)? {
+                match self.on_read_error(error)? {
                     // What was read before the error is there.
-                    Arrived::WouldBlock if count > 0 => Ok(Arrived::Bytes(count)),
+                    ReadResult::WouldBlock if count > 0 => Ok(ReadResult::Bytes(count)),
                     nothing => Ok(nothing),
                 }
             }
-            Ok(_) if count == 0 => Ok(Arrived::Eof),
-            Ok(_) => Ok(Arrived::Bytes(count)),
+            Ok(_) if count == 0 => Ok(ReadResult::Eof),
+            Ok(_) => Ok(ReadResult::Bytes(count)),
         }
     }
 
-    fn nothing_read(&mut self, error: io::Error) -> io::Result<Arrived> {
+    fn on_read_error(&mut self, error: io::Error) -> io::Result<ReadResult> {
         match error.kind() {
             ErrorKind::WouldBlock => {
                 self.ready = self.ready.without(Readiness::READ.with(Readiness::READ_CLOSED));
-                Ok(Arrived::WouldBlock)
+                Ok(ReadResult::WouldBlock)
             }
-            ErrorKind::Interrupted => Ok(Arrived::WouldBlock),
+            ErrorKind::Interrupted => Ok(ReadResult::WouldBlock),
             _ => Err(error),
         }
     }
@@ -274,11 +275,11 @@ impl Socket {
     #[inline(always)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
         if self.tls.is_some() {
-            return self.write_by_tls(bytes);
+            return self.write_tls(bytes);
         }
         match self.registration.as_ref().map(|registration| registration.write(bytes)) {
             Some(WriteResult::Queued) => return Ok(Some(bytes.len())),
-            Some(WriteResult::Later) => return Ok(self.not_written()),
+            Some(WriteResult::Busy) => return Ok(self.would_block()),
             Some(WriteResult::Declined) | None => {}
         }
         self.write_with(|stream| stream.write(bytes))
@@ -290,11 +291,11 @@ impl Socket {
             return self.write_records(parts, std::iter::empty());
         }
         if !self.is_flushed() {
-            return Ok(self.not_written());
+            return Ok(self.would_block());
         }
         self.write_with(|stream| match stream {
-            Stream::Tcp(stream) => stream.write_vectored(parts),
-            Stream::Unix(stream) => stream.write_vectored(parts),
+            RawStream::Tcp(stream) => stream.write_vectored(parts),
+            RawStream::Unix(stream) => stream.write_vectored(parts),
         })
     }
 
@@ -304,16 +305,16 @@ impl Socket {
         parts: &[IoSlice<'_>],
         cuts: impl Iterator<Item = usize>,
     ) -> io::Result<Option<usize>> {
-        self.by_tls(|tls, socket| tls.write_records(socket, parts, cuts))
+        self.run_tls(|tls, socket| tls.write_records(socket, parts, cuts))
     }
 
-    fn write_with(&mut self, mut write: impl FnMut(&mut Stream) -> io::Result<usize>) -> io::Result<Option<usize>> {
+    fn write_with(&mut self, mut write: impl FnMut(&mut RawStream) -> io::Result<usize>) -> io::Result<Option<usize>> {
         loop {
             match write(&mut self.stream) {
                 Ok(count) => return Ok(Some(count)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     self.registration.iter().for_each(Registration::await_writable);
-                    return Ok(self.not_written());
+                    return Ok(self.would_block());
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -321,7 +322,7 @@ impl Socket {
         }
     }
 
-    fn not_written(&mut self) -> Option<usize> {
+    fn would_block(&mut self) -> Option<usize> {
         self.ready = self.ready.without(Readiness::WRITE);
         None
     }
@@ -337,18 +338,18 @@ impl Socket {
         let mut dropped = vec![0; max];
         // Whatever a ring still receives is dropped too.
         let _ = match &mut self.stream {
-            Stream::Tcp(stream) => stream.read(&mut dropped),
-            Stream::Unix(stream) => stream.read(&mut dropped),
+            RawStream::Tcp(stream) => stream.read(&mut dropped),
+            RawStream::Unix(stream) => stream.read(&mut dropped),
         };
     }
 
     /// The last bytes were written: TLS says so too, before the socket [ends](Self::end_writing).
     pub(crate) fn conclude(&mut self) -> io::Result<()> {
-        if self.tls.is_some() { self.by_tls(Sealed::close) } else { Ok(()) }
+        if self.tls.is_some() { self.run_tls(TlsLayer::close) } else { Ok(()) }
     }
 
     /// Tells the other side that no more will be sent.
-    pub(crate) fn end_writing(&self) -> io::Result<()> {
+    pub(crate) fn shutdown_write(&self) -> io::Result<()> {
         self.options().shutdown(Shutdown::Write)
     }
 
@@ -369,7 +370,7 @@ impl Socket {
     }
 
     fn has_peer(&self) -> io::Result<bool> {
-        let Stream::Tcp(stream) = &self.stream else { return Ok(true) };
+        let RawStream::Tcp(stream) = &self.stream else { return Ok(true) };
         if let Some(error) = stream.take_error()? {
             return Err(error);
         }
@@ -386,7 +387,7 @@ impl Socket {
     }
 }
 
-impl AsFd for Stream {
+impl AsFd for RawStream {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match self {
             Self::Tcp(stream) => stream.as_fd(),

@@ -25,9 +25,9 @@ impl Task for Reader {
         }
         while self.socket.is_readable() {
             match self.socket.read(&mut [0; 4]).expect("read") {
-                Arrived::Bytes(count) => self.notes.borrow_mut().push(format!("{count} bytes")),
-                Arrived::WouldBlock => {}
-                Arrived::Eof => {
+                ReadResult::Bytes(count) => self.notes.borrow_mut().push(format!("{count} bytes")),
+                ReadResult::WouldBlock => {}
+                ReadResult::Eof => {
                     self.notes.borrow_mut().push("end".to_owned());
                     return Next::Done;
                 }
@@ -46,7 +46,7 @@ fn reader(reactor: &Reactor, notes: &Notes, deadline: Option<Mono>) -> (Rc<Local
     let (ours, theirs) = UnixStream::pair().expect("two sockets");
     ours.set_nonblocking(true).expect("a socket that does not wait");
     let (notes, mut waker) = (Rc::clone(notes), None);
-    let entered = reactor.register(Stream::Unix(ours), |socket, its_waker| {
+    let entered = reactor.register(RawStream::Unix(ours), |socket, its_waker| {
         waker = Some(its_waker);
         Box::new(Reader { socket, notes, deadline })
     });
@@ -98,9 +98,9 @@ fn a_task_is_woken_from_its_thread_and_from_others() {
     run_once(&reactor);
     waker.wake();
     waker.wake();
-    assert_eq!(reactor.woken.len(), 1);
+    assert_eq!(reactor.run_queue.len(), 1);
     run_once(&reactor);
-    assert!(reactor.woken.is_empty());
+    assert!(reactor.run_queue.is_empty());
     let (far, remote) = (waker.remote(), Arc::clone(reactor.remote()));
     let other = std::thread::Builder::new().spawn(move || {
         far.wake();
@@ -108,9 +108,9 @@ fn a_task_is_woken_from_its_thread_and_from_others() {
     });
     other.expect("a thread").join().expect("it ends");
     run_once(&reactor);
-    assert!(reactor.remote().take_called() && !reactor.remote().take_called());
+    assert!(reactor.remote().take_notified() && !reactor.remote().take_notified());
     drop(client);
-    reactor.end_tasks();
+    reactor.drop_tasks();
     // Late, and in vain.
     waker.wake();
     run_once(&reactor);

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use memring_tls::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, RECORD_OVERHEAD_BYTES, Session, TlsError};
 use smallvec::SmallVec;
 
-use super::socket::{Arrived, Socket};
+use super::socket::{ReadResult, Socket};
 
 /// What one read of sealed bytes takes at least: a handshake's messages.
 const READ_BYTES_MIN: usize = 4 * 1024;
@@ -22,29 +22,29 @@ const RECORD_BYTES: usize = 256;
 const CUTS_MAX: usize = 256;
 
 /// A thread's memory for bytes on their way: one socket uses it at a time.
-pub(crate) struct Scratch {
-    arrived: RefCell<Vec<u8>>,
+pub(crate) struct TlsBuffers {
+    incoming: RefCell<Vec<u8>>,
     gathered: RefCell<Vec<u8>>,
     encrypted: RefCell<Vec<u8>>,
 }
 
-impl Scratch {
+impl TlsBuffers {
     /// Takes no memory before the first secure connection.
     pub(super) fn new() -> Self {
-        Self { arrived: RefCell::default(), gathered: RefCell::default(), encrypted: RefCell::default() }
+        Self { incoming: RefCell::default(), gathered: RefCell::default(), encrypted: RefCell::default() }
     }
 }
 
 /// The secure half of a socket.
-pub(super) struct Sealed {
+pub(super) struct TlsLayer {
     session: Session,
-    scratch: Rc<Scratch>,
+    scratch: Rc<TlsBuffers>,
     /// Plain bytes that are sealed, but not sent whole; 0 if there are none.
     pending: usize,
 }
 
-impl Sealed {
-    pub(super) fn new(session: Session, scratch: &Rc<Scratch>) -> Self {
+impl TlsLayer {
+    pub(super) fn new(session: Session, scratch: &Rc<TlsBuffers>) -> Self {
         Self { session, scratch: Rc::clone(scratch), pending: 0 }
     }
 
@@ -53,36 +53,41 @@ impl Sealed {
     }
 
     /// Reads once. `socket` is the one below.
-    pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<Arrived> {
+    pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<ReadResult> {
         if self.session.has_plaintext() {
-            return Ok(Arrived::Bytes(self.session.take(buffer)));
+            return Ok(ReadResult::Bytes(self.session.take(buffer)));
         }
         if self.session.is_peer_closed() {
-            return Ok(Arrived::Eof);
+            return Ok(ReadResult::Eof);
         }
-        let mut arrived = self.scratch.arrived.borrow_mut();
+        let mut incoming = self.scratch.incoming.borrow_mut();
         // Not much more than is asked for: the rest would have to be kept.
         let len = (buffer.len() + RECORD_BYTES).max(READ_BYTES_MIN);
-        if arrived.len() < len {
-            arrived.resize(len, 0);
+        if incoming.len() < len {
+            incoming.resize(len, 0);
         }
-        let count = match socket.read(&mut arrived[..len])? {
-            Arrived::Bytes(count) => count,
+        let count = match socket.read(&mut incoming[..len])? {
+            ReadResult::Bytes(count) => count,
             nothing_or_end => return Ok(nothing_or_end),
         };
-        let decrypted = self.session.decrypt(&mut arrived[..count], buffer);
-        drop(arrived);
+        let decrypted = self.session.decrypt(&mut incoming[..count], buffer);
+        drop(incoming);
         // Answers of TLS's own, and what is wrong.
         self.flush(socket)?;
         match decrypted.map_err(wrong)? {
-            0 if self.session.is_peer_closed() => Ok(Arrived::Eof),
-            0 => Ok(Arrived::WouldBlock),
-            count => Ok(Arrived::Bytes(count)),
+            0 if self.session.is_peer_closed() => Ok(ReadResult::Eof),
+            0 => Ok(ReadResult::WouldBlock),
+            count => Ok(ReadResult::Bytes(count)),
         }
     }
 
     /// Reads at most so much, behind what is in `buffer`.
-    pub(super) fn read_behind(&mut self, socket: &mut Socket, buffer: &mut Vec<u8>, max: usize) -> io::Result<Arrived> {
+    pub(super) fn read_append(
+        &mut self,
+        socket: &mut Socket,
+        buffer: &mut Vec<u8>,
+        max: usize,
+    ) -> io::Result<ReadResult> {
         let scratch = Rc::clone(&self.scratch);
         let mut gathered = scratch.gathered.borrow_mut();
         gathered.resize(PLAIN_BYTES_MAX, 0);
@@ -90,21 +95,21 @@ impl Sealed {
         while buffer.len() - before < max {
             let len = (max - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
             match self.read(socket, &mut gathered[..len])? {
-                Arrived::Bytes(count) => buffer.extend_from_slice(&gathered[..count]),
+                ReadResult::Bytes(count) => buffer.extend_from_slice(&gathered[..count]),
                 // What was read before is there; the end is found again.
                 other if buffer.len() == before => return Ok(other),
                 _ => break,
             }
         }
-        Ok(Arrived::Bytes(buffer.len() - before))
+        Ok(ReadResult::Bytes(buffer.len() - before))
     }
 
     /// Writes once; `None` if the socket takes nothing now.
     pub(super) fn write(&mut self, socket: &mut Socket, bytes: &[u8]) -> io::Result<Option<usize>> {
-        self.seal_and_write(socket, &bytes[..bytes.len().min(PLAIN_BYTES_MAX)], &[])
+        self.encrypt_and_write(socket, &bytes[..bytes.len().min(PLAIN_BYTES_MAX)], &[])
     }
 
-    fn seal_and_write(&mut self, socket: &mut Socket, plain: &[u8], cuts: &[usize]) -> io::Result<Option<usize>> {
+    fn encrypt_and_write(&mut self, socket: &mut Socket, plain: &[u8], cuts: &[usize]) -> io::Result<Option<usize>> {
         loop {
             if !self.flush(socket)? {
                 return Ok(None);
@@ -139,7 +144,7 @@ impl Sealed {
         let cuts: SmallVec<[usize; 32]> = cuts.take_while(|cut| *cut < PLAIN_BYTES_MAX).take(CUTS_MAX).collect();
         let bytes_max = cuts.get(CUTS_MAX - 1).copied().unwrap_or(PLAIN_BYTES_MAX);
         if let [only] = parts {
-            return self.seal_and_write(socket, &only[..only.len().min(bytes_max)], &cuts);
+            return self.encrypt_and_write(socket, &only[..only.len().min(bytes_max)], &cuts);
         }
         let scratch = Rc::clone(&self.scratch);
         let mut gathered = scratch.gathered.borrow_mut();
@@ -148,7 +153,7 @@ impl Sealed {
             let len = bytes_max - gathered.len();
             gathered.extend_from_slice(&part[..part.len().min(len)]);
         }
-        self.seal_and_write(socket, &gathered, &cuts)
+        self.encrypt_and_write(socket, &gathered, &cuts)
     }
 
     /// Sends what was sealed earlier: whether the socket has taken all of it.
@@ -182,7 +187,7 @@ mod tests {
     use memring_tls::{Authority, ClientFiles, ServerFiles, Validity, client_config, server_config, server_name};
 
     use super::*;
-    use crate::reactor::Stream;
+    use crate::reactor::RawStream;
 
     /// A socket after its handshake, and the other end of it with the other half of TLS.
     fn sockets() -> (Socket, UnixStream, Session) {
@@ -203,9 +208,9 @@ mod tests {
         let mut client = Session::client(client, server_name("localhost").expect("legal")).expect("a client");
         let (ours, mut theirs) = UnixStream::pair().expect("two sockets");
         ours.set_nonblocking(true).expect("a socket that does not wait");
-        let socket = Socket::new(Stream::Unix(ours));
+        let socket = Socket::new(RawStream::Unix(ours));
         let session = Session::server(server.expect("a config")).expect("a server");
-        let mut socket = socket.secured(session, &Rc::new(Scratch::new()));
+        let mut socket = socket.with_tls(session, &Rc::new(TlsBuffers::new()));
         let mut sealed = [0; 4096];
         while !(socket.is_established().expect("a handshake") && client.is_established()) {
             if client.outgoing().is_empty() {
@@ -274,11 +279,11 @@ mod tests {
         let count = client.encrypt(b"get a", &mut sealed).expect("sealed").expect("established");
         let Some(mut before) = socket.tls.take() else { panic!("it is secure") };
         before.session.decrypt(&mut sealed[..count], &mut []).expect("opened");
-        let Sealed { session, scratch, .. } = *before;
-        let mut socket = socket.secured(session, &scratch);
+        let TlsLayer { session, scratch, .. } = *before;
+        let mut socket = socket.with_tls(session, &scratch);
         let mut words = [0; 10];
         assert!(socket.is_readable());
-        assert_eq!(socket.read(&mut words).expect("read"), Arrived::Bytes(5));
+        assert_eq!(socket.read(&mut words).expect("read"), ReadResult::Bytes(5));
         assert!(!socket.is_readable() && words.starts_with(b"get a"));
     }
 
@@ -292,12 +297,12 @@ mod tests {
             theirs.write_all(&sealed[..count]).expect("sent");
             let before = read.len();
             while read.len() < before + plain.len() {
-                socket.read_behind(&mut read, 5_000).expect("read");
+                socket.read_append(&mut read, 5_000).expect("read");
             }
         }
         assert!(read == words);
         client.close();
         theirs.write_all(client.outgoing()).expect("sent");
-        assert_eq!(socket.read(&mut [0; 10]).expect("read"), Arrived::Eof);
+        assert_eq!(socket.read(&mut [0; 10]).expect("read"), ReadResult::Eof);
     }
 }

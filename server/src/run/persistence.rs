@@ -14,7 +14,7 @@ use crate::snapshot::{SnapshotContent, SnapshotFile};
 
 impl Process {
     /// For the next start, if there is a folder or a disk. Without `control`, a member of a larger ring writes no snapshot.
-    pub(super) async fn keep_items(
+    pub(super) async fn save_items(
         &self,
         config: &Config,
         dir: Option<&DataDir>,
@@ -36,7 +36,7 @@ impl Process {
     }
 
     /// Before anybody is let in. False if the node is to stop instead.
-    pub(super) async fn take_items_back(
+    pub(super) async fn restore_items(
         &self,
         config: &Config,
         dir: Option<&DataDir>,

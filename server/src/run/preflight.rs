@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 
 use super::identity::Identity;
-use super::workers::may_use_ring;
+use super::workers::may_use_uring;
 use crate::config::Config;
 use crate::data_dir::may_write;
 use crate::{sockets, threads};
@@ -33,7 +33,7 @@ pub fn check_start(config: &Config) -> Result<Vec<SocketAddr>, String> {
         }
         files.push(file);
     }
-    may_use_ring(config.io, identity.clock)?;
+    may_use_uring(config.io, identity.clock)?;
     let runtime = threads::runtime().map_err(|error| format!("cannot start: {error}"))?;
     let in_use = runtime.block_on(sockets::try_ports(config));
     // A name that is being looked up must not hold the process.
@@ -45,14 +45,14 @@ fn check_socket(path: &Path, config: &Config) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|file| !file.file_type().is_socket()) {
         return Err(io::Error::other("the file exists and is not a socket"));
     }
-    check_folder(path, config)
+    check_directory(path, config)
 }
 
 fn check_disk(path: &Path, config: &Config) -> io::Result<()> {
     let usable = match fs::metadata(path) {
         Ok(file) if file.is_file() => access(path, Access::READ_OK | Access::WRITE_OK).map_err(io::Error::from),
         Ok(_) => Err(io::Error::other("not a file")),
-        Err(error) if error.kind() == ErrorKind::NotFound => check_folder(path, config),
+        Err(error) if error.kind() == ErrorKind::NotFound => check_directory(path, config),
         Err(error) => Err(error),
     };
     match usable {
@@ -63,7 +63,7 @@ fn check_disk(path: &Path, config: &Config) -> io::Result<()> {
 }
 
 /// Whether this file can be created in its folder.
-fn check_folder(path: &Path, config: &Config) -> io::Result<()> {
+fn check_directory(path: &Path, config: &Config) -> io::Result<()> {
     let folder = folder_of(path);
     match fs::metadata(folder) {
         Ok(found) if found.is_dir() => may_write(folder),
@@ -80,6 +80,6 @@ fn folder_of(path: &Path) -> &Path {
 
 /// The path without links, as far as it exists.
 fn resolved(path: &Path) -> PathBuf {
-    let in_folder = || Some(fs::canonicalize(folder_of(path)).ok()?.join(path.file_name()?));
-    fs::canonicalize(path).ok().or_else(in_folder).unwrap_or_else(|| path.to_owned())
+    let in_directory = || Some(fs::canonicalize(folder_of(path)).ok()?.join(path.file_name()?));
+    fs::canonicalize(path).ok().or_else(in_directory).unwrap_or_else(|| path.to_owned())
 }

@@ -16,25 +16,25 @@ use super::Process;
 use crate::acceptor::WorkerHandle;
 use crate::clock::Clock;
 use crate::config::IoBackend;
-use crate::control::{ControlLoop, Outside};
-use crate::event_loop::{EventLoop, Wiring};
+use crate::control::{ControlEffects, ControlLoop};
+use crate::event_loop::{EventLoop, LoopParts};
 use crate::link::handshake::preamble;
 use crate::link::{CONTROL_LINK, Links};
 use crate::reactor::{Poller, Reactor};
 use crate::spans::Traces;
-use crate::worker::{HANDOFFS_MAX, Worker};
+use crate::worker::{HANDOFFS_MAX, WorkerThread};
 use crate::{admin, threads};
 
 /// How workers get sockets, and when they end.
 pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);
 
 /// Whether workers are to use io_uring: a container may be forbidden to.
-pub(super) fn may_use_ring(io: IoBackend, clock: Clock) -> Result<bool, String> {
+pub(super) fn may_use_uring(io: IoBackend, clock: Clock) -> Result<bool, String> {
     if io == IoBackend::Epoll {
         return Ok(false);
     }
     let probe = Poller::new().map(|poller| Reactor::new(poller, clock));
-    match probe.and_then(|reactor| reactor.add_ring().map(|()| reactor.counts_as_iowait())) {
+    match probe.and_then(|reactor| reactor.enable_uring().map(|()| reactor.counts_as_iowait())) {
         Ok(counts_as_iowait) => {
             if counts_as_iowait {
                 tracing::info!(
@@ -67,7 +67,7 @@ fn remedy(error: &io::Error) -> &'static str {
 }
 
 /// Waits until each worker has tried to set up its ring. A limit can allow some rings and refuse the rest.
-fn check_rings(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
+fn check_uring_setups(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
     let errors: Vec<io::Error> = setups.iter().filter_map(Result::err).collect();
     let Some(error) = errors.first() else { return Ok(()) };
     let cause = format!("{} of the workers cannot use io_uring: {error}; {}", errors.len(), remedy(error));
@@ -80,8 +80,8 @@ fn check_rings(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Result<(), S
 
 /// Starts all of them.
 pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Traces>) -> Result<Workers, String> {
-    let by_ring = may_use_ring(io, process.clock)?;
-    let (ring_setup, ring_setups) = sync_channel(process.shared.settings().workers.into());
+    let use_uring = may_use_uring(io, process.clock)?;
+    let (uring_setup, uring_setups) = sync_channel(process.shared.settings().workers.into());
     let failed = |error: io::Error| format!("cannot start a worker: {error}");
     let (mut worker_handles, mut handles) = (Vec::new(), Vec::new());
     for number in 0..process.shared.settings().workers {
@@ -89,19 +89,19 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
         let (sender, handoffs) = mpsc::channel(HANDOFFS_MAX);
         let poller = Poller::new().map_err(failed)?;
         let remote = Arc::clone(poller.remote());
-        process.remotes.borrow_mut().push(Arc::clone(&remote));
+        process.wakers.borrow_mut().push(Arc::clone(&remote));
         if let Some(disks) = &process.context.disks {
             let remote = Arc::clone(&remote);
             disks.register(index, Box::new(move || remote.notify()));
         }
-        let worker = Worker {
+        let worker = WorkerThread {
             number,
             shared: Arc::clone(&process.shared),
             traffic: Arc::clone(&process.traffic[index]),
             latencies: process.latencies.get(index).cloned(),
             context: Arc::clone(&process.context),
-            status_text: admin::status_text(Arc::clone(&process.findings), Arc::clone(&process.context)),
-            ring_setup: by_ring.then(|| ring_setup.clone()),
+            status_text: admin::status_text(Arc::clone(&process.join_problems), Arc::clone(&process.context)),
+            uring_setup: use_uring.then(|| uring_setup.clone()),
             handoffs,
             phase: process.phase.subscribe(),
         };
@@ -114,20 +114,20 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
         // Another seed than that of the links: what comes by chance is to have nothing in common.
         let tracer = traces.map(|traces| traces.tracer(!seed));
         let work = move || {
-            let links = Links::new(preamble, security, link_budget, seed).following(worker.shared.addresses());
-            worker.run(Wiring { clock, links, poller, tracer, heartbeat })
+            let links = Links::new(preamble, security, link_budget, seed).with_addresses(worker.shared.addresses());
+            worker.run(LoopParts { clock, links, poller, tracer, heartbeat })
         };
         worker_handles.push(WorkerHandle { handoffs: sender, remote });
         handles.push(threads::spawn(format!("worker-{number}"), work).map_err(failed)?);
     }
-    drop(ring_setup);
-    check_rings(io, &ring_setups)?;
+    drop(uring_setup);
+    check_uring_setups(io, &uring_setups)?;
     Ok((worker_handles, handles))
 }
 
 /// The control thread's own loop.
-pub(super) fn control_loop(process: &Process, outside: Outside) -> Result<Rc<ControlLoop>, String> {
-    let wiring = Wiring {
+pub(super) fn control_loop(process: &Process, effects: ControlEffects) -> Result<Rc<ControlLoop>, String> {
+    let parts = LoopParts {
         clock: process.clock,
         links: Links::new(
             preamble(process.shared.settings(), CONTROL_LINK),
@@ -135,10 +135,10 @@ pub(super) fn control_loop(process: &Process, outside: Outside) -> Result<Rc<Con
             Arc::clone(&process.link_budget),
             process.shared.settings().seed,
         )
-        .following(process.shared.addresses()),
+        .with_addresses(process.shared.addresses()),
         poller: Poller::new().map_err(|error| format!("cannot wait for sockets: {error}"))?,
         tracer: None,
         heartbeat: Arc::clone(process.heartbeats.last().expect("one for each worker, then the control thread's")),
     };
-    Ok(EventLoop::new(Control::new(Arc::clone(&process.shared)), outside, wiring))
+    Ok(EventLoop::new(Control::new(Arc::clone(&process.shared)), effects, parts))
 }

@@ -39,7 +39,7 @@ use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
 use self::read::{OpenedSnapshot, SnapshotReader};
-use crate::attending::{Attempt, Progress, Waiting};
+use crate::attending::{FileJob, Progress, Waiting};
 use crate::data_dir::DataDir;
 use crate::threads;
 
@@ -100,7 +100,7 @@ impl SnapshotFile {
         if let Some(saved) = saved {
             let (deadline, id) = (deadline.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
             let written = Arc::clone(&id);
-            let work = move |attempt: &Attempt| {
+            let work = move |attempt: &FileJob| {
                 written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, deadline));
             };
             waiting.save(work).await;
@@ -121,7 +121,7 @@ impl SnapshotFile {
         mut waiting: Waiting<'_>,
     ) -> io::Result<bool> {
         let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
-        let work = move |attempt: &Attempt| {
+        let work = move |attempt: &FileJob| {
             let settings = shared.settings();
             let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
             match SnapshotReader::open(&path, id, &shared, attempt) {

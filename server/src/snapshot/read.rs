@@ -21,7 +21,7 @@ use memring_protocol::limits::{FRAME_BYTES_MAX, ITEM_BYTES_MAX};
 use memring_protocol::message::{FetchReply, Message, Reply};
 use parking_lot::Mutex;
 
-use super::Attempt;
+use super::FileJob;
 use super::header::{self, ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
 
 /// Bytes before each page: its length and its checksum.
@@ -47,17 +47,17 @@ impl PageExtent {
         if at + PAGE_PREFIX_BYTES >= file_bytes {
             return Ok(None);
         }
-        let page = Self::at(file, at)?;
+        let page = Self::read(file, at)?;
         Ok(Some(page).filter(|page| {
             page.offset + u64::from(page.length) == file_bytes && page.length as usize <= PAGE_BYTES_MAX
         }))
     }
 
-    fn at(file: &File, at: u64) -> io::Result<Self> {
+    fn read(file: &File, read: u64) -> io::Result<Self> {
         let mut fields = [0; PAGE_PREFIX_BYTES as usize];
-        file.read_exact_at(&mut fields, at)?;
+        file.read_exact_at(&mut fields, read)?;
         let number = |from: usize| u32::from_le_bytes(std::array::from_fn(|byte| fields[from + byte]));
-        Ok(Self { offset: at + PAGE_PREFIX_BYTES, length: number(0), checksum: number(4) })
+        Ok(Self { offset: read + PAGE_PREFIX_BYTES, length: number(0), checksum: number(4) })
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) struct SnapshotReader<'a> {
     large: Mutex<()>,
     now: UnixMillis,
     shared: &'a Shared,
-    attempt: &'a Attempt,
+    attempt: &'a FileJob,
 }
 
 /// What is found under a name.
@@ -110,7 +110,7 @@ pub(super) enum OpenedSnapshot<'a> {
 
 impl<'a> SnapshotReader<'a> {
     /// Looks for a snapshot that may be read, with this id if one is given. What may not is removed, or a later start would find it.
-    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a Attempt) -> OpenedSnapshot<'a> {
+    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a FileJob) -> OpenedSnapshot<'a> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return OpenedSnapshot::Missing,
@@ -148,7 +148,7 @@ impl<'a> SnapshotReader<'a> {
         file: &File,
         id: Option<u64>,
         shared: &'a Shared,
-        attempt: &Attempt,
+        attempt: &FileJob,
     ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
         let to_text = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(to_text)?.len();
@@ -190,7 +190,7 @@ impl<'a> SnapshotReader<'a> {
 
     /// Reads one page after the other, until there are no more.
     pub(super) fn work(&self) {
-        while !self.attempt.is_called_off() {
+        while !self.attempt.is_cancelled() {
             let position = self.next.fetch_add(1, Ordering::Relaxed);
             let Some(page) = self.order.get(position) else { return };
             let result = self.read(page);
@@ -248,7 +248,7 @@ impl<'a> SnapshotReader<'a> {
 
     /// After all threads have ended: says what came of it.
     pub(super) fn finish(self) {
-        if self.attempt.is_called_off() {
+        if self.attempt.is_cancelled() {
             tracing::info!("keeping {} for the next start", self.path.display());
             // That it was begun was nobody's fault.
             let _ = self.file.write_all_at(&self.head.attempts.to_le_bytes(), ATTEMPTS_OFFSET);
@@ -294,7 +294,7 @@ impl PageIndex {
     fn scan(file: &File, length: u64, head: &SnapshotHeader) -> io::Result<Self> {
         let (mut index, mut at) = (Self::default(), head.len());
         while at + PAGE_PREFIX_BYTES <= length {
-            let page = PageExtent::at(file, at)?;
+            let page = PageExtent::read(file, at)?;
             if page.length == END_MARKER && head.version > 1 {
                 let mut count = [0; 8];
                 index.prefix_flushes = PageExtent::read_if_last(file, page.offset + 8, length)?;

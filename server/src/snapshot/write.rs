@@ -13,7 +13,7 @@ use memring_engine::state::Shared;
 use memring_engine::state::saved::{SavedCopies, SectionWriter};
 use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 
-use super::Attempt;
+use super::FileJob;
 use super::header::{self, SnapshotHeader};
 
 /// What a snapshot came to.
@@ -25,7 +25,7 @@ struct WriteSummary {
 }
 
 /// Writes the items of a ring's only member, until the attempt is called off or its time is over.
-pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &Attempt, deadline: Mono) {
+pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &FileJob, deadline: Mono) {
     let (now, held) = (attempt.clock.now().cluster, shared.items_held());
     let header =
         SnapshotHeader::new(&shared.settings().cluster, shared.wall_ahead().to_wall(now), held, shared.flush_state());
@@ -64,7 +64,7 @@ pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
     saved: SavedCopies,
-    attempt: &Attempt,
+    attempt: &FileJob,
     deadline: Mono,
 ) -> Option<u64> {
     let written_at = shared.wall_ahead().to_wall(attempt.clock.now().cluster);
@@ -83,7 +83,7 @@ pub(super) fn write_copies(
     None
 }
 
-fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &Attempt) {
+fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &FileJob) {
     tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.elapsed().as_millis());
 }
 
@@ -92,7 +92,7 @@ fn write_file(
     path: &Path,
     header: SnapshotHeader,
     pages: &mut dyn Iterator<Item = SnapshotPage>,
-    attempt: &Attempt,
+    attempt: &FileJob,
     deadline: Mono,
 ) -> io::Result<WriteSummary> {
     // Like the file of values, it holds what clients have stored.
@@ -100,7 +100,7 @@ fn write_file(
     file.write_all(&header.to_bytes())?;
     let mut written = WriteSummary { items: 0, bytes: header::BYTES as u64, truncation: None };
     for page in pages {
-        let result = if attempt.is_called_off() {
+        let result = if attempt.is_cancelled() {
             Err("the node has to stop at once".to_owned())
         } else if attempt.clock.mono() > deadline {
             Err("the time of --stop-wait is over".to_owned())

@@ -16,7 +16,7 @@ use super::messages::{ServiceIdentity, encode};
 use super::outcome::ExportOutcome;
 use super::span::Span;
 use super::transport::OtlpTransport;
-use crate::chance::Chance;
+use crate::chance::Rng;
 use crate::clock::Clock;
 use crate::config::TraceExport;
 use crate::gauges::SharedCounter;
@@ -85,7 +85,7 @@ pub(super) struct SpanExporter {
     service: ServiceIdentity,
     counts: Arc<SpanCounts>,
     clock: Clock,
-    chance: Chance,
+    chance: Rng,
     /// True once the node stops.
     stopping: watch::Receiver<bool>,
     /// The status of the last problem in the log, and when that was.
@@ -100,7 +100,7 @@ impl SpanExporter {
         clock: Clock,
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let chance = Chance::new(clock.unix_us());
+        let chance = Rng::new(clock.unix_us());
         Self { transport: OtlpTransport::new(export), service, counts, clock, chance, stopping, warned: None }
     }
 

@@ -6,20 +6,20 @@ use std::cell::Cell;
 
 use memring_protocol::text::Command;
 
-use crate::chance::Chance;
+use crate::chance::Rng;
 
 /// One thread's.
 pub(crate) struct TraceSampler {
     /// How many of all requests are traced, from 0 to 1.
     ratio: f64,
-    chance: Chance,
+    chance: Rng,
     /// Requests that go by before the next one is traced.
     countdown: Cell<u64>,
 }
 
 impl TraceSampler {
     pub(crate) fn new(ratio: f64, seed: u64) -> Self {
-        let sampler = Self { ratio, chance: Chance::new(seed), countdown: Cell::new(0) };
+        let sampler = Self { ratio, chance: Rng::new(seed), countdown: Cell::new(0) };
         sampler.draw();
         sampler
     }

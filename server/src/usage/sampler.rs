@@ -13,7 +13,7 @@ use memring_engine::now::Mono;
 
 use super::sample::UsageSample;
 use super::window::UsageWindow;
-use crate::chance::Chance;
+use crate::chance::Rng;
 
 /// The time between two samples that the gap is adjusted to.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ pub(crate) struct RequestSampler {
     sampled_at: Cell<Mono>,
     /// When the samples so far would have been taken at one per interval (a leaky bucket).
     paid_until: Cell<Mono>,
-    chance: Chance,
+    chance: Rng,
     is_following: Cell<bool>,
     pending: RefCell<Vec<(Ticket, UsageSample, Arc<UsageWindow>)>>,
 }
@@ -59,7 +59,7 @@ impl RequestSampler {
             mean_gap: Cell::new(1),
             sampled_at: Cell::new(Mono(0)),
             paid_until: Cell::new(Mono(0)),
-            chance: Chance::new(seed),
+            chance: Rng::new(seed),
             is_following: Cell::new(is_tracing),
             pending: RefCell::default(),
         }

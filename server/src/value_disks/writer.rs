@@ -11,7 +11,7 @@ use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use super::{Disk, ValueDisks};
-use crate::attending::{Attempt, Progress, Waiting};
+use crate::attending::{FileJob, Progress, Waiting};
 use crate::clock::Clock;
 use crate::snapshot::SnapshotContent;
 use crate::threads;
@@ -61,7 +61,7 @@ impl ValueDisks {
     }
 
     /// Work for all disks at a time.
-    fn on_each<F: Fn(&Disk, &Attempt) + Send + Sync>(&self, work: F) -> impl FnOnce(&Attempt) + use<F> {
+    fn on_each<F: Fn(&Disk, &FileJob) + Send + Sync>(&self, work: F) -> impl FnOnce(&FileJob) + use<F> {
         let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
         move |attempt| {
             let next = || remaining.lock().pop();
@@ -71,10 +71,10 @@ impl ValueDisks {
 }
 
 impl Disk {
-    fn open(&self, attempt: &Attempt) {
+    fn open(&self, attempt: &FileJob) {
         let on_progress = |done: u64, total: u64| {
             attempt.set_progress(done * 100 / total, 100);
-            !attempt.is_called_off()
+            !attempt.is_cancelled()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), on_progress));
         let Some(DiskScan { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
@@ -98,14 +98,14 @@ impl Disk {
         }
     }
 
-    fn close(&self, attempt: &Attempt, deadline: Mono, snapshot_content: SnapshotContent) {
+    fn close(&self, attempt: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
         let Some(mut writer) = self.writer.lock().take() else { return };
         let (clock, name) = (attempt.clock, self.file.name());
         // Each of the two parts has half of the time and of the progress.
         let on_progress = |from: u64, deadline: Mono| {
             move |done: u64, total: u64| {
                 attempt.set_progress(from + done * 50 / total.max(1), 100);
-                !attempt.is_called_off() && clock.mono() < deadline
+                !attempt.is_cancelled() && clock.mono() < deadline
             }
         };
         match snapshot_content {

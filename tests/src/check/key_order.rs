@@ -116,7 +116,7 @@ pub fn expires(number: u64) -> bool {
 }
 
 /// What is written before or behind a value.
-pub fn piece(number: u64) -> String {
+pub fn affix(number: u64) -> String {
     format!("<{number}>")
 }
 
@@ -141,10 +141,10 @@ impl Action {
             (Self::Swap { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
             (Self::Swap { .. }, Some(_)) => as_it_was(KeyOutcome::Exists),
             (Self::Append(number), Some(item)) => {
-                done(ModelItem { value: format!("{}{}", item.value, piece(number)), token: None, ..item.clone() })
+                done(ModelItem { value: format!("{}{}", item.value, affix(number)), token: None, ..item.clone() })
             }
             (Self::Prepend(number), Some(item)) => {
-                done(ModelItem { value: format!("{}{}", piece(number), item.value), token: None, ..item.clone() })
+                done(ModelItem { value: format!("{}{}", affix(number), item.value), token: None, ..item.clone() })
             }
             (Self::Increment(by), Some(item)) => count(item, |number| number.wrapping_add(by)),
             (Self::Decrement(by), Some(item)) => count(item, |number| number.saturating_sub(by)),

@@ -117,15 +117,15 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> 
     events.sort_unstable();
     let mut search = Search::new(operations);
     let mut states: BTreeSet<Reached> = [(0, OpSet::default())].into();
-    for (_, what, index) in events {
-        if what == BEGINS {
+    for (_, event, index) in events {
+        if event == BEGINS {
             if !search.begin(index) {
                 return Verdict::Unknown;
             }
             continue;
         }
         let bit = search.end(index);
-        if what == ENDS {
+        if event == ENDS {
             let Some(explained) = search.explain(states, (index, bit)) else { return Verdict::Unknown };
             states = explained;
             if states.is_empty() {

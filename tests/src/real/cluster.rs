@@ -82,7 +82,7 @@ impl RealCluster {
                 _ => (advertised[number], advertised[number]),
             };
             let command = match networking {
-                Networking::Namespaces(namespaces) => namespaces.inside(number),
+                Networking::Namespaces(namespaces) => namespaces.exec_prefix(number),
                 _ => Vec::new(),
             };
             let addresses = NodeAddresses { client, peer, advertised: advertised[number], port };

@@ -97,18 +97,18 @@ impl ContendedKeys {
     }
 
     fn choose(&self, random: &mut StdRng) -> (usize, usize, Action) {
-        let mut ring = self.0.lock();
-        ring.numbers += 1;
-        let (slot, number) = (random.random_range(0..KEYS), ring.numbers);
-        let key = &mut ring.keys[slot];
+        let mut pool = self.0.lock();
+        pool.numbers += 1;
+        let (slot, number) = (random.random_range(0..KEYS), pool.numbers);
+        let key = &mut pool.keys[slot];
         key.operations += 1;
         let token = key.tokens.get(random.random_range(0..TOKENS_A_KEY)).or(key.tokens.last()).copied();
         (slot, key.number, mixed(random, number, token))
     }
 
     fn record(&self, slot: usize, operation: &Operation) {
-        let ring = &mut *self.0.lock();
-        let key = &mut ring.keys[slot];
+        let pool = &mut *self.0.lock();
+        let key = &mut pool.keys[slot];
         if key.number != operation.key {
             return;
         }
@@ -119,8 +119,8 @@ impl ContendedKeys {
             key.tokens.drain(..surplus);
         }
         if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-            *key = ContendedKey { number: ring.created, ..ContendedKey::default() };
-            ring.created += 1;
+            *key = ContendedKey { number: pool.created, ..ContendedKey::default() };
+            pool.created += 1;
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::clock::{Deadline, now_us, pause};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::context::Unmet;
-use super::history::Findings;
+use super::history::HistoryReport;
 use super::registers::{ClientLog, key_name};
 use super::scenarios::Options;
 use super::wire::{Framing, Wire};
@@ -82,7 +82,7 @@ fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Err
             return Err("more than a hundredth was fetched".into());
         }
     }
-    let found = Findings::check(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
+    let found = HistoryReport::check(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
     let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
     println!("disks: hits {hits:.2} %; {found}");
     if hits < 99.0 || found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }

@@ -18,7 +18,7 @@ const NEIGHBOURS_MAX: usize = 16;
 
 /// What a run showed.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct HistoryReport {
     /// Reads of registers and counters that were answered.
     pub reads: usize,
     /// Sets and deletes that were acknowledged, …
@@ -53,7 +53,7 @@ pub struct Findings {
     pub details: Vec<String>,
 }
 
-impl Findings {
+impl HistoryReport {
     /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
     pub fn check(
         seen: Vec<ClientLog>,
@@ -181,7 +181,7 @@ fn around(history: &[Operation], one: &Operation) -> String {
     near.map(|operation| format!("\n      {operation:?}")).collect()
 }
 
-impl fmt::Display for Findings {
+impl fmt::Display for HistoryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -213,7 +213,7 @@ mod tests {
         Operation { key: 7, action, node: 0, begun_us, ended_us: begun_us + 5, outcome }
     }
 
-    fn judged(read: RegisterOutcome, unmet: Unmet) -> Findings {
+    fn judged(read: RegisterOutcome, unmet: Unmet) -> HistoryReport {
         let history = vec![
             operation(Action::Write(1), 0, RegisterOutcome::Acknowledged),
             operation(Action::Delete(2), 10, RegisterOutcome::Acknowledged),
@@ -221,7 +221,7 @@ mod tests {
             operation(Action::Write(3), 30, RegisterOutcome::Acknowledged),
             operation(Action::Read, 40, read),
         ];
-        Findings::check(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
+        HistoryReport::check(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
     }
 
     #[test]
@@ -243,7 +243,7 @@ mod tests {
                 operation(Action::Read, 200, read),
             ];
             history.iter_mut().for_each(|operation| operation.key = REGISTERS);
-            Findings::check(
+            HistoryReport::check(
                 vec![ClientLog { history, ..ClientLog::default() }],
                 &[],
                 0,

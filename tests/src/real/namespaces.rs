@@ -58,7 +58,7 @@ impl NetNamespaces {
     }
 
     /// What stands before a command that is to run in a node's namespace.
-    pub fn inside(&self, node: usize) -> Vec<String> {
+    pub fn exec_prefix(&self, node: usize) -> Vec<String> {
         ["ip", "netns", "exec", &self.name(node)].map(str::to_owned).to_vec()
     }
 
@@ -108,7 +108,7 @@ impl NetNamespaces {
     /// What nft says to some commands.
     fn nft(&self, node: usize, commands: &str) -> Result<String, String> {
         let describe = |error: std::io::Error| format!("nft: {error}");
-        let words = self.inside(node);
+        let words = self.exec_prefix(node);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).args(["nft", "-f", "-"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

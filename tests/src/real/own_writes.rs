@@ -20,7 +20,7 @@ const OTHERS_SHARE: u64 = 10;
 
 /// What reads found that should not be.
 #[derive(Default)]
-struct Wrong {
+struct Anomalies {
     misses: u64,
     old: u64,
     first: Option<String>,
@@ -58,9 +58,9 @@ pub fn own_writes(options: &Options) -> Result<(), String> {
     if broken { Err("a client has not read what it wrote".to_owned()) } else { Ok(()) }
 }
 
-fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Wrong> {
+fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> {
     let mut wire = Wire::connect(node)?;
-    let (mut wrong, keys) = (Wrong::default(), (pairs / WRITES_A_KEY).max(1));
+    let (mut wrong, keys) = (Anomalies::default(), (pairs / WRITES_A_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
         expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::AtOnce)?, "STORED")?;
@@ -96,7 +96,7 @@ fn expect(reply: &Reply, line: &str) -> io::Result<()> {
     if reply.line == line { Ok(()) } else { Err(io::Error::other(format!("{} and not {line}", reply.line))) }
 }
 
-impl Wrong {
+impl Anomalies {
     fn check(&mut self, reply: &Reply, expected: Option<&str>, what: &str) {
         let found = reply.block.as_deref().map(|block| String::from_utf8_lossy(block).trim_end().to_owned());
         if found.as_deref() == expected {

@@ -14,7 +14,7 @@ use super::contention::{ContendedKeys, RIVALS};
 use super::context::{ClientContext, Unmet};
 use super::copies::{Equal, create_counters, read_everything, values_that_differ, wait_equal};
 use super::gauges::{Gauges, MIB};
-use super::history::Findings;
+use super::history::HistoryReport;
 use super::minority;
 use super::namespaces::NetNamespaces;
 use super::pressure;
@@ -137,7 +137,7 @@ pub(super) fn conclude(
     })?;
     let differing = values_that_differ(&nodes, ctx.memory)?;
     tale.seen.push(finally);
-    let report = Findings::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), calm_us);
+    let report = HistoryReport::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), calm_us);
     println!("{name}: {report}");
     if ctx.unmet == Unmet::Miss && ctx.memory == Memory::Free {
         println!(
@@ -214,7 +214,7 @@ pub fn weak(options: &Options) -> Result<(), String> {
             pause(Duration::from_millis(2000));
             Ok(())
         })?;
-        let report = Findings::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), now_us());
+        let report = HistoryReport::check(tale.seen, &tale.contested, tale.keys, (ctx.unmet, ctx.memory), now_us());
         println!("weak: {report}");
         if report.stale == 0 || report.disordered == 0 {
             return Err("the checkers see nothing where less is promised".to_owned());

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::meta::MetaAnswer;
-use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, expires, flags_of, piece};
+use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, affix, expires, flags_of};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -194,8 +194,8 @@ pub(crate) fn classic(key: &str, action: Action) -> String {
         Action::Add(number) => store("add", number, number.to_string(), ""),
         Action::Replace(number) => store("replace", number, number.to_string(), ""),
         Action::Swap { to, token } => store("cas", to, to.to_string(), &format!(" {token}")),
-        Action::Append(number) => store("append", number, piece(number), ""),
-        Action::Prepend(number) => store("prepend", number, piece(number), ""),
+        Action::Append(number) => store("append", number, affix(number), ""),
+        Action::Prepend(number) => store("prepend", number, affix(number), ""),
         Action::Increment(by) => format!("incr {key} {by}"),
         Action::Decrement(by) => format!("decr {key} {by}"),
         Action::Touch => format!("touch {key} {TTL}"),
@@ -215,8 +215,8 @@ pub(crate) fn meta(key: &str, action: Action) -> String {
         Action::Add(number) => store("E", number, number.to_string(), ""),
         Action::Replace(number) => store("R", number, number.to_string(), ""),
         Action::Swap { to, token } => store("S", to, to.to_string(), &format!(" C{token}")),
-        Action::Append(number) => store("A", number, piece(number), ""),
-        Action::Prepend(number) => store("P", number, piece(number), ""),
+        Action::Append(number) => store("A", number, affix(number), ""),
+        Action::Prepend(number) => store("P", number, affix(number), ""),
         Action::Increment(by) => format!("ma {key} v c D{by}"),
         Action::Decrement(by) => format!("ma {key} v c MD D{by}"),
         Action::Touch => format!("mg {key} T{TTL}"),

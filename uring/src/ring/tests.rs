@@ -38,7 +38,7 @@ impl Scenario {
 
     fn next(&mut self) -> Happened {
         loop {
-            if let Some(happened) = self.ring.take_next() {
+            if let Some(happened) = self.ring.next_event() {
                 return happened;
             }
             self.ring.wait(SOON).expect("a wait");
@@ -66,7 +66,7 @@ impl Scenario {
         let no_time = Timespec::new();
         let waited =
             self.ring.io.submitter().submit_with_args(COMPLETIONS as usize, &SubmitArgs::new().timespec(&no_time));
-        assert!(waited.as_ref().err().is_none_or(is_for_now), "{waited:?}");
+        assert!(waited.as_ref().err().is_none_or(is_transient), "{waited:?}");
         self.ring.io.completion().len()
     }
 
@@ -120,7 +120,7 @@ fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_mos
     let (mut reads, mut completions) = ([0; SOCKETS], 0);
     for _ in 0..ITERATIONS {
         completions += scenario.wait_for_all();
-        while let Some(Happened::Readable(index)) = scenario.ring.take_next() {
+        while let Some(Happened::Readable(index)) = scenario.ring.next_event() {
             sockets[index].1.write_all(b"x").expect("sent");
             assert_eq!(scenario.read(index, 10), Some(b"x".to_vec()));
             reads[index] += 1;
@@ -138,12 +138,13 @@ fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_succes
     let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| scenario.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
     scenario.wait_for_all();
-    while let Some(Happened::Readable(index)) = scenario.ring.take_next() {
+    while let Some(Happened::Readable(index)) = scenario.ring.next_event() {
         scenario.read(index, 10);
     }
-    let index = scenario.ring.sockets.iter().position(|end| end.receive == Receive::Queued).expect("one has no buffer");
+    let index =
+        scenario.ring.sockets.iter().position(|end| end.receive == ReceiveState::Queued).expect("one has no buffer");
     assert_eq!(scenario.ring.take_rest(index, &mut Vec::new(), 10), None, "its owner must not read past the ring");
-    scenario.ring.leave(index);
+    scenario.ring.deregister(index);
     sockets[index] = scenario.socket(index);
     // A second receive would take the second byte, and replace the first.
     for byte in [b"1", b"2"] {
@@ -165,7 +166,7 @@ fn a_client_that_does_not_read_holds_up_its_own_writes_alone() {
     while scenario.ring.write(0, &piece) == WriteResult::Queued {
         sent += piece.len();
         scenario.ring.wait(Duration::ZERO).expect("a wait");
-        assert_eq!(scenario.ring.take_next(), None);
+        assert_eq!(scenario.ring.next_event(), None);
     }
     assert!(!scenario.ring.is_flushed(0) && scenario.ring.write(1, b"hello") == WriteResult::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
@@ -186,11 +187,11 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
         assert_eq!(scenario.next(), Happened::Readable(0));
         while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == WriteResult::Queued {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
-            assert_eq!(scenario.ring.take_next(), None);
+            assert_eq!(scenario.ring.next_event(), None);
         }
         scenario.ring.await_readable(0);
         scenario.ring.await_writable(0);
-        scenario.ring.leave(0);
+        scenario.ring.deregister(0);
         drop(ours);
         // What had left is there, and then the end: nobody holds the socket any more.
         scenario.drain(&mut client, usize::MAX);
@@ -199,7 +200,7 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
     assert_eq!(scenario.ring.write(0, b"hello"), WriteResult::Queued);
     scenario.ring.wait(Duration::ZERO).expect("a wait");
     scenario.drain(&mut client, 5);
-    while scenario.ring.take_next().is_some() {}
+    while scenario.ring.next_event().is_some() {}
     assert!(scenario.ring.orphaned_writes.is_empty());
 }
 
@@ -211,7 +212,7 @@ fn other_descriptors_wake_the_ring_and_nothing_does_for_ever() {
         assert_eq!(scenario.next(), Happened::Others);
     }
     scenario.ring.wait(Duration::from_millis(5)).expect("a wait that ends");
-    assert_eq!(scenario.ring.take_next(), None);
+    assert_eq!(scenario.ring.next_event(), None);
 }
 
 /// One of some numbers, by chance that is the same each time (SplitMix64: Steele, Lea and Flood, 2014).
@@ -278,7 +279,7 @@ fn no_byte_is_lost_or_moved_whatever_clients_do() {
         talks[index].step(&mut scenario, index, chance);
         if below(chance, 8) == 0 {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
-            while let Some(happened) = scenario.ring.take_next() {
+            while let Some(happened) = scenario.ring.next_event() {
                 // As a server does with what its owner did not read.
                 if let Happened::Readable(index) = happened {
                     scenario.ring.hold(index);
@@ -286,7 +287,7 @@ fn no_byte_is_lost_or_moved_whatever_clients_do() {
             }
         }
         if below(chance, 500) == 0 {
-            scenario.ring.leave(index);
+            scenario.ring.deregister(index);
             talks[index] = Talk::begin(&mut scenario, index);
         }
     }

@@ -17,7 +17,7 @@ mod claim;
 mod config;
 mod discovery;
 mod foca_hooks;
-mod greet;
+mod handshake;
 mod identity;
 mod inbound;
 mod oversize;

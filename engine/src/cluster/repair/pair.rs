@@ -128,7 +128,7 @@ pub struct ReplicaPair {
     /// Everything up to this stamp has settled.
     pub(super) upto: Stamp,
     /// The next such stamp, and when it was named.
-    pub(super) mark: Option<(Stamp, Mono)>,
+    pub(super) settling: Option<(Stamp, Mono)>,
     /// Where the next slice begins and when, and when the round began.
     pub(super) next: Option<Partition>,
     pub(super) slice_at: Mono,
@@ -200,8 +200,8 @@ impl ReplicaPair {
         can_list: bool,
         is_ready: impl Fn(Partition) -> bool,
     ) -> Option<RepairQuery> {
-        if let Some((stamp, _)) = self.mark.filter(|(_, at)| now >= at.after(SETTLED_AFTER)) {
-            (self.upto, self.mark) = (self.upto.max(stamp), None);
+        if let Some((stamp, _)) = self.settling.filter(|(_, at)| now >= at.after(SETTLED_AFTER)) {
+            (self.upto, self.settling) = (self.upto.max(stamp), None);
         }
         if self.upto >= self.waits_for {
             self.urgent.append(&mut self.waiting);
@@ -263,8 +263,8 @@ impl ReplicaPair {
             }
         }
         // Marked partitions need a stamp, and so do those that wait for one to settle.
-        let wants_stamp =
-            (!self.marked.is_empty() && self.waiting.is_empty()) || (!self.waiting.is_empty() && self.mark.is_none());
+        let wants_stamp = (!self.marked.is_empty() && self.waiting.is_empty())
+            || (!self.waiting.is_empty() && self.settling.is_none());
         if batch.is_empty() && !wants_stamp {
             return None;
         }

@@ -37,9 +37,9 @@ impl ReplicaPair {
         if self.waiting.is_empty() && !self.marked.is_empty() {
             std::mem::swap(&mut self.waiting, &mut self.marked);
             self.waits_for = latest;
-            self.mark = Some((latest, now));
+            self.settling = Some((latest, now));
         }
-        self.mark.get_or_insert((latest, now));
+        self.settling.get_or_insert((latest, now));
     }
 
     /// The other home does not know such questions, because its release is older.

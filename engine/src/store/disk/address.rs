@@ -81,7 +81,7 @@ impl Stub {
 pub struct DiskRead {
     pub(crate) at: Extent,
     /// The checksum as far as the value. It has the cas token and not the version, which a touch changes.
-    owner: u32,
+    key_crc: u32,
 }
 
 impl DiskRead {
@@ -89,7 +89,7 @@ impl DiskRead {
         let mut crc = Hasher::new();
         crc.update(&cas.to_le_bytes());
         crc.update(key);
-        Self { at, owner: crc.finalize() }
+        Self { at, key_crc: crc.finalize() }
     }
 
     /// The number of its disk.
@@ -104,7 +104,7 @@ impl DiskRead {
 
     /// What stands behind the value. The disk's number is not in it: the next run may name the files in another order.
     pub(crate) fn trailer(self, value: &[u8]) -> [u8; TRAILER_BYTES] {
-        let mut crc = Hasher::new_with_initial(self.owner);
+        let mut crc = Hasher::new_with_initial(self.key_crc);
         crc.update(value);
         let addr = DiskAddr::new(0, self.at.addr.segment(), self.at.addr.offset());
         let mut trailer = [0; TRAILER_BYTES];

@@ -16,7 +16,7 @@ mod unverified;
 
 pub(crate) use self::address::{DiskAddr, Extent, Stub};
 pub use self::address::{DiskRead, LoadOutcome};
-pub(crate) use self::space::{HEADER_BYTES, Stream, Victim};
+pub(crate) use self::space::{HEADER_BYTES, Victim, WriteStream};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
 pub(crate) use self::tier::{Disks, ValueLocation, WriteReason};

@@ -21,7 +21,7 @@ const IDLE_S: u32 = 600;
 
 /// Values that share segments.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Stream {
+pub(crate) struct WriteStream {
     pub(crate) pool: usize,
     pub(crate) promoted: bool,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Stream {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSegment {
     pub(crate) slot: u32,
-    pub(crate) stream: Stream,
+    pub(crate) stream: WriteStream,
     /// Bytes of the values that somebody knows the place of.
     pub(super) live: usize,
     /// When it was last read or written, in unix seconds.
@@ -58,7 +58,7 @@ pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By their numbers: the oldest first.
     pub(super) segments: BTreeMap<u64, DiskSegment>,
-    open: BTreeMap<Stream, OpenSegment>,
+    open: BTreeMap<WriteStream, OpenSegment>,
     free: BTreeSet<u32>,
     /// The file system has no room for the slots from this one on.
     pub(crate) slots_end: u32,
@@ -81,7 +81,7 @@ impl DiskSpace {
     }
 
     /// Takes a segment of an earlier run. False if its number is taken.
-    pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: Stream, now_s: u32) -> bool {
+    pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: WriteStream, now_s: u32) -> bool {
         self.next = self.next.max(number + 1);
         self.segments.entry(number).or_insert(DiskSegment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
     }
@@ -102,12 +102,18 @@ impl DiskSpace {
         self.segments.keys().copied().collect()
     }
 
-    pub(super) fn admits(&self, stream: Stream) -> bool {
+    pub(super) fn admits(&self, stream: WriteStream) -> bool {
         stream.promoted || !self.promoted_only.contains(&stream.pool)
     }
 
     /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
-    pub(super) fn allocate(&mut self, stream: Stream, len: usize, footer: usize, now_s: u32) -> Option<(u64, u32)> {
+    pub(super) fn allocate(
+        &mut self,
+        stream: WriteStream,
+        len: usize,
+        footer: usize,
+        now_s: u32,
+    ) -> Option<(u64, u32)> {
         if self.open.get(&stream).is_none_or(|open| open.remaining < len + footer) {
             let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < DiskAddr::SEGMENTS_END)?;
             self.free.remove(&slot);

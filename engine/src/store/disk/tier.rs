@@ -11,7 +11,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub, TRAILER_BYTES};
 use super::footer;
-use super::space::{DiskSpace, HEADER_BYTES, Stream};
+use super::space::{DiskSpace, HEADER_BYTES, WriteStream};
 use super::stats::DiskStats;
 use super::unverified::UnverifiedValues;
 use crate::store::sync::{Mutex, MutexGuard};
@@ -114,7 +114,7 @@ impl DiskTier {
     }
 
     /// Whether it would take a value now: asked before the value is copied.
-    pub(crate) fn admits(&self, stream: Stream, key_len: usize, value_len: usize) -> bool {
+    pub(crate) fn admits(&self, stream: WriteStream, key_len: usize, value_len: usize) -> bool {
         let State { space, stats, .. } = &mut *self.lock();
         if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
             return false;
@@ -127,7 +127,13 @@ impl DiskTier {
     }
 
     /// Takes a stub with its value, and gives it a place, which counts as held once. `None` if no segment is free.
-    pub(crate) fn append(&self, stream: Stream, mut stub: Stub, reason: WriteReason, now_s: u32) -> Option<Extent> {
+    pub(crate) fn append(
+        &self,
+        stream: WriteStream,
+        mut stub: Stub,
+        reason: WriteReason,
+        now_s: u32,
+    ) -> Option<Extent> {
         let mut state = self.lock();
         let State { space, stats, pending, .. } = &mut *state;
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());

@@ -11,7 +11,7 @@ use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
-use crate::worker::runtime::watching::{PriorState, class};
+use crate::worker::runtime::watch::{PriorState, class};
 use crate::worker::write::{Write, WriteResult};
 
 /// Tells how a client's write ended. Nothing is told of a write in doubt.

@@ -36,7 +36,7 @@ use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
 use super::runtime::timers::Timer;
-use super::runtime::watching::PriorState;
+use super::runtime::watch::PriorState;
 use super::write::{Target, Write, WriteResult, Writes};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
@@ -92,15 +92,15 @@ impl Commands {
     }
 
     /// A timer has gone off.
-    pub(crate) fn woken(&mut self, timer: Timer) {
+    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
-            Timer::Gather(_) | Timer::Compare(_) => self.reads.woken(timer),
-            Timer::Write(_) | Timer::Fetch(_) | Timer::Order(_) => self.writes.woken(timer),
-            Timer::Flush(id) => self.flushes.woken(id),
-            Timer::Sum(id) => self.sums.woken(id),
-            Timer::List(id) => self.lists.woken(id),
-            Timer::Explain(id) => self.explains.ops.woken(id),
-            Timer::StoreTask(id) => self.tasks.woken(id),
+            Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),
+            Timer::Write(_) | Timer::Fetch(_) | Timer::Order(_) => self.writes.on_timer_fired(timer),
+            Timer::Flush(id) => self.flushes.on_timer_fired(id),
+            Timer::Sum(id) => self.sums.on_timer_fired(id),
+            Timer::List(id) => self.lists.on_timer_fired(id),
+            Timer::Explain(id) => self.explains.ops.on_timer_fired(id),
+            Timer::StoreTask(id) => self.tasks.on_timer_fired(id),
             Timer::Takeover(..) | Timer::Replay => {}
         }
     }

@@ -3,7 +3,7 @@
 use super::call::MetaCall;
 use crate::effect::Ticket;
 use crate::worker::runtime::purpose::{KeyReadId, MissedWrite};
-use crate::worker::runtime::watching::PriorState;
+use crate::worker::runtime::watch::PriorState;
 
 /// Why a value was not received.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

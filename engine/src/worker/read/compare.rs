@@ -130,7 +130,7 @@ impl<M> Reads<M> {
             }
         }
         ctx.tally.count_reads(false, hits, get.rows.len() as u64 - hits);
-        let response = Response::Blocks(self.spare.give(get.blocks));
+        let response = Response::Blocks(self.spare.freeze(get.blocks));
         ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 

@@ -32,7 +32,7 @@ use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::KeyReadId;
-use super::runtime::spare::ReplyBuffers;
+use super::runtime::reply_buffers::ReplyBuffers;
 use super::runtime::timers::Timer;
 use super::write::Target;
 use crate::effect::{Effect, Ticket};
@@ -117,10 +117,10 @@ impl<M> Reads<M> {
     }
 
     /// A timer of an operation has gone off.
-    pub(crate) fn woken(&mut self, timer: Timer) {
+    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
-            Timer::Gather(id) => self.gathers.woken(id),
-            Timer::Compare(id) => self.comparisons.woken(id),
+            Timer::Gather(id) => self.gathers.on_timer_fired(id),
+            Timer::Compare(id) => self.comparisons.on_timer_fired(id),
             _ => {}
         }
     }

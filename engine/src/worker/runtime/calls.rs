@@ -293,7 +293,10 @@ mod tests {
             calls.open(Mono(1_000), call(number, Purpose::Replicate(7))).unwrap();
             calls.open(Mono(2_000), call(number, Purpose::FlushProbe(8))).unwrap();
             calls
-                .open(Mono(3_000), call(number, Purpose::Write(super::super::purpose::Attempt { write: 9, number: 0 })))
+                .open(
+                    Mono(3_000),
+                    call(number, Purpose::Write(super::super::purpose::WriteAttempt { write: 9, number: 0 })),
+                )
                 .unwrap();
         }
         let large = calls.open(Mono(4_000), call(1, Purpose::Replicate(10))).unwrap();

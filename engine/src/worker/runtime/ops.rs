@@ -95,7 +95,7 @@ impl<T> Ops<T> {
     }
 
     /// The timer of an operation has gone off.
-    pub(crate) fn woken(&mut self, id: OpId) {
+    pub(crate) fn on_timer_fired(&mut self, id: OpId) {
         if let Some(running) = self.running.get_mut(slab_key(id)) {
             running.wake_at = None;
         }

@@ -17,7 +17,7 @@ pub(crate) enum Purpose {
     Compare(OpId),
     /// A look at one key, in this term.
     Lookup(OpId, Ballot),
-    Write(Attempt),
+    Write(WriteAttempt),
     /// One key, for this node's own copy.
     Fetch(OpId),
     Replicate(OpId),
@@ -40,7 +40,7 @@ pub(crate) enum Purpose {
 
 /// One attempt of a write: only the answer to the last one counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Attempt {
+pub(crate) struct WriteAttempt {
     pub(crate) write: OpId,
     pub(crate) number: u32,
 }

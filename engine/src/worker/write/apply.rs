@@ -95,7 +95,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
         } else if let Some(lookup) = order.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
             // What has expired here may be newer than what another home still has.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
-            (weigh(ctx, request, lookup, held), found)
+            (assess_lookup(ctx, request, lookup, held), found)
         } else {
             return (store::EntryChange::Keep, ApplyResult::NeedsLookup);
         };
@@ -177,7 +177,12 @@ fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'
 }
 
 #[cold]
-fn weigh(ctx: &Context<'_>, request: &WriteRequest, lookup: &LeaderLookup, held: &CurrentEntry<'_>) -> Certainty {
+fn assess_lookup(
+    ctx: &Context<'_>,
+    request: &WriteRequest,
+    lookup: &LeaderLookup,
+    held: &CurrentEntry<'_>,
+) -> Certainty {
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
     // A replica that joins may have copied the key, and was not asked.
     let is_stable = ctx.topology.epoch() == lookup.epoch

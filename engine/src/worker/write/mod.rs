@@ -33,7 +33,7 @@ use self::own_copy::OwnCopyFetch;
 use self::takeover::round_at;
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
-use super::runtime::purpose::{Attempt, Purpose};
+use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::Slots;
@@ -88,11 +88,11 @@ impl<P> Writes<P> {
     }
 
     /// A timer of an operation has gone off.
-    pub(crate) fn woken(&mut self, timer: Timer) {
+    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
-            Timer::Write(id) => self.writes.woken(id),
-            Timer::Fetch(id) => self.fetches.woken(id),
-            Timer::Order(id) => self.orders.orders.woken(id),
+            Timer::Write(id) => self.writes.on_timer_fired(id),
+            Timer::Fetch(id) => self.fetches.on_timer_fired(id),
+            Timer::Order(id) => self.orders.orders.on_timer_fired(id),
             _ => {}
         }
     }
@@ -164,7 +164,7 @@ impl<P> Writes<P> {
         // Rounds follow the clock, so this covers all present terms. If it does not, the leader says so.
         let round = round_at(ctx.cluster()).max(write.above.round()) + ROUNDS_AHEAD;
         write.upto = write.upto.max(Ballot::end_of(round));
-        let attempt = Attempt { write: id, number: write.attempt };
+        let attempt = WriteAttempt { write: id, number: write.attempt };
         let takeover = takeover || write.takeover;
         let timeout = write.deadline.since(ctx.mono());
         let request = WriteRequest {
@@ -188,7 +188,7 @@ impl<P> Writes<P> {
 
     /// The answer to an attempt. An answer to an abandoned attempt does not count, even a success: a later attempt is
     /// on its way, and would be ordered after the client's next write.
-    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, reply: WriteReply) {
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get(id) else { return };
         let awaited = write.sent_to == Some(from) && write.attempt == attempt.number;
@@ -277,7 +277,7 @@ impl<P> Writes<P> {
     }
 
     /// The home that was asked is lost. `sent`: it may have received the write.
-    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: Attempt, from: Slot, sent: bool) {
+    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, sent: bool) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
         if write.sent_to != Some(from) || write.attempt != attempt.number {
@@ -309,7 +309,7 @@ impl<P> Writes<P> {
             Some(slot) if ctx.mono() < write.deadline => {
                 let silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
                 if silent && is_idempotent(&write.mutation) {
-                    let attempt = Attempt { write: id, number: write.attempt };
+                    let attempt = WriteAttempt { write: id, number: write.attempt };
                     self.on_lost(ctx, attempt, slot, true);
                 } else {
                     let retry_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
@@ -335,7 +335,7 @@ impl<P> Writes<P> {
     }
 
     /// A part of this attempt's request or answer has moved. Returns who waits for the write.
-    pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: Attempt, from: Slot) -> Option<&P> {
+    pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: WriteAttempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
         if write.sent_to != Some(from) || write.attempt != attempt.number {
             return None;

@@ -26,7 +26,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
-use crate::worker::runtime::purpose::{Attempt, Purpose};
+use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
 use crate::worker::runtime::timers::Timer;
 
 /// How long a write is tried before it is given up as in doubt.
@@ -55,7 +55,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(1000);
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteOrigin {
     /// A write that this thread coordinates.
-    Local(Attempt),
+    Local(WriteAttempt),
     /// A peer.
     Remote(LinkId, RequestId),
 }
@@ -98,7 +98,7 @@ pub(crate) struct Orders {
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
-    pub(super) local_replies: VecDeque<(Attempt, WriteReply)>,
+    pub(super) local_replies: VecDeque<(WriteAttempt, WriteReply)>,
 }
 
 impl Orders {

@@ -37,12 +37,12 @@ impl Replies {
     /// The first of them, for one write of so many bytes at most.
     pub(in crate::connection) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; WRITE_PIECES]> {
         let pieces = self.pieces.iter().map(|piece| &piece.bytes[..]).chain([&self.output[..]]);
-        let up_to_there = |piece| {
+        let truncate = |piece| {
             let bytes = bytes_max.min(<[u8]>::len(piece));
             bytes_max -= bytes;
             IoSlice::new(&piece[..bytes])
         };
-        pieces.take(WRITE_PIECES).map(up_to_there).collect()
+        pieces.take(WRITE_PIECES).map(truncate).collect()
     }
 
     /// Replies to later requests begin a new TLS record.
@@ -75,7 +75,7 @@ impl Replies {
             self.output.advance(bytes);
         } else {
             self.output.clear();
-            self.rest();
+            self.release_buffer();
         }
     }
 

@@ -10,12 +10,12 @@ use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{ErrorReply, WatchKinds};
 
 use super::{Connection, Mode, Stall};
-use crate::reactor::{Arrived, Next};
+use crate::reactor::{Next, ReadResult};
 use crate::registry::State;
 use crate::watch::WatchHandle;
 
 /// How often it is looked whether a client that has ended its side is still there to listen.
-const LISTENS_POLL: Duration = Duration::from_secs(1);
+const HALF_CLOSED_POLL: Duration = Duration::from_secs(1);
 
 /// What a watcher says is read and dropped in pieces of this size.
 const IGNORED_BYTES: usize = 4 * 1024;
@@ -24,12 +24,12 @@ const IGNORED_BYTES: usize = 4 * 1024;
 const SLICE_WRITES_MAX: usize = 16;
 
 /// What a connection that watches has.
-pub(super) struct Listener {
-    watching: WatchHandle,
+pub(super) struct WatchStream {
+    subscription: WatchHandle,
     /// Lines that the socket has not taken yet.
     lines: BytesMut,
     /// For a client that has ended its side: when it is looked at again.
-    silent_until: Option<Mono>,
+    next_check: Option<Mono>,
 }
 
 impl Connection {
@@ -38,7 +38,7 @@ impl Connection {
         let enabled = self.thread.handler.context.shared.settings().watch_enabled;
         let refusal = match () {
             () if !enabled => ErrorReply::WatchDisabled,
-            () if self.batched => ErrorReply::PipelinedWatch,
+            () if self.pipelined => ErrorReply::PipelinedWatch,
             () if !self.mailbox.replies.borrow().is_idle() => return Err(Stall::InFlight),
             () => {
                 self.mode = Mode::Watching(kinds);
@@ -51,33 +51,34 @@ impl Connection {
 
     /// Begins to watch, unless there are too many watchers: then the client is told, and may say something else.
     pub(super) fn subscribe(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Next> {
-        let Some(watching) = self.thread.handler.context.watchers.register(kinds, self.mailbox.waker.remote()) else {
+        let Some(subscription) = self.thread.handler.context.watchers.register(kinds, self.mailbox.waker.remote())
+        else {
             self.mode = Mode::Commands;
             self.mailbox.replies.borrow_mut().reject(ErrorReply::TooManyWatchers);
             return Ok(Next::Yield);
         };
-        self.entry().is_now(State::Watch);
-        self.listener = Some(Box::new(Listener { watching, lines: BytesMut::new(), silent_until: None }));
-        self.listen(now)
+        self.entry().set_state(State::Watch);
+        self.watch = Some(Box::new(WatchStream { subscription, lines: BytesMut::new(), next_check: None }));
+        self.poll_watch(now)
     }
 
     /// Watches until the client goes or the node stops: one that only ends its side, as `printf 'watch\n' | nc` does, still
     /// listens.
-    pub(super) fn listen(&mut self, now: Now) -> io::Result<Next> {
-        let Some(mut listener) = self.listener.take() else { return Ok(Next::Done) };
-        let has_more = self.send_lines(&mut listener)?;
-        let is_over = match listener.silent_until {
+    pub(super) fn poll_watch(&mut self, now: Now) -> io::Result<Next> {
+        let Some(mut stream) = self.watch.take() else { return Ok(Next::Done) };
+        let has_more = self.send_lines(&mut stream)?;
+        let is_over = match stream.next_check {
             None => {
                 if self.socket.is_readable() && !self.ignore_input()? {
-                    listener.watching.mark_half_closed();
-                    listener.silent_until = Some(now.mono.after(LISTENS_POLL));
+                    stream.subscription.mark_half_closed();
+                    stream.next_check = Some(now.mono.after(HALF_CLOSED_POLL));
                 }
                 false
             }
             Some(until) if now.mono < until => false,
             Some(_) => {
-                listener.silent_until = Some(now.mono.after(LISTENS_POLL));
-                listener.watching.is_over() || self.socket.is_disconnected()
+                stream.next_check = Some(now.mono.after(HALF_CLOSED_POLL));
+                stream.subscription.is_over() || self.socket.is_disconnected()
             }
         };
         // What was told up to the stop is sent, as far as the socket takes it.
@@ -85,22 +86,22 @@ impl Connection {
             (self.mode, self.ending) = (Mode::Commands, true);
             return self.close(now);
         }
-        let (deadline, speaks) = (listener.silent_until, listener.silent_until.is_none());
-        self.listener = Some(listener);
-        let has_more = has_more || speaks && self.socket.is_readable();
+        let (deadline, is_open) = (stream.next_check, stream.next_check.is_none());
+        self.watch = Some(stream);
+        let has_more = has_more || is_open && self.socket.is_readable();
         Ok(if has_more { Next::Yield } else { Next::Wait(deadline) })
     }
 
     /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.
-    fn send_lines(&mut self, listener: &mut Listener) -> io::Result<bool> {
+    fn send_lines(&mut self, stream: &mut WatchStream) -> io::Result<bool> {
         for _ in 0..SLICE_WRITES_MAX {
-            listener.watching.take(&mut listener.lines);
-            if listener.lines.is_empty() {
+            stream.subscription.take(&mut stream.lines);
+            if stream.lines.is_empty() {
                 return Ok(false);
             }
-            let Some(count) = self.socket.write(&listener.lines)? else { return Ok(false) };
+            let Some(count) = self.socket.write(&stream.lines)? else { return Ok(false) };
             self.thread.handler.traffic.count_written(count);
-            listener.lines.advance(count);
+            stream.lines.advance(count);
         }
         Ok(true)
     }
@@ -108,9 +109,9 @@ impl Connection {
     /// Drops what the client says; false if it will say no more.
     fn ignore_input(&mut self) -> io::Result<bool> {
         match self.socket.read(&mut [0; IGNORED_BYTES])? {
-            Arrived::Bytes(count) => self.thread.handler.traffic.count_read(count),
-            Arrived::WouldBlock => {}
-            Arrived::Eof => return Ok(false),
+            ReadResult::Bytes(count) => self.thread.handler.traffic.count_read(count),
+            ReadResult::WouldBlock => {}
+            ReadResult::Eof => return Ok(false),
         }
         Ok(true)
     }

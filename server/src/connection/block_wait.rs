@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use memring_engine::now::Mono;
 
-use super::table::Mailbox;
-use crate::large::{LargeValues, Receiving};
+use super::clients::Mailbox;
+use crate::large::{LargeValueBudget, ReceivePermit};
 
 /// For so long a client's large value waits for room; then it is refused. Longer than a client that stands still within its
 /// own may hold up others.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A place in the queue for room; given up when dropped.
-pub(super) struct Queueing {
+pub(super) struct BlockWait {
     deadline: Mono,
-    permit: Pin<Box<dyn Future<Output = Option<Receiving>>>>,
+    permit: Pin<Box<dyn Future<Output = Option<ReceivePermit>>>>,
     /// Has the connection look again.
     waker: Waker,
 }
@@ -28,16 +28,16 @@ pub(super) struct Queueing {
 /// How it stands.
 pub(super) enum Reservation {
     /// Room was found.
-    Come(Receiving),
+    Granted(ReceivePermit),
     /// Others are first.
-    ToCome,
+    Pending,
     /// It has waited for long enough.
-    Never,
+    TimedOut,
 }
 
-impl Queueing {
+impl BlockWait {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
-    pub(super) fn begin(now: Mono, large: &Arc<LargeValues>, bytes: usize, mailbox: &Mailbox) -> Self {
+    pub(super) fn begin(now: Mono, large: &Arc<LargeValueBudget>, bytes: usize, mailbox: &Mailbox) -> Self {
         let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
         Self { deadline: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
     }
@@ -45,9 +45,9 @@ impl Queueing {
     /// How it stands now. Asked once, it takes its place.
     pub(super) fn poll(&mut self, now: Mono) -> Reservation {
         match self.permit.as_mut().poll(&mut Context::from_waker(&self.waker)) {
-            Poll::Ready(Some(permit)) => Reservation::Come(permit),
-            Poll::Pending if now < self.deadline => Reservation::ToCome,
-            Poll::Pending | Poll::Ready(None) => Reservation::Never,
+            Poll::Ready(Some(permit)) => Reservation::Granted(permit),
+            Poll::Pending if now < self.deadline => Reservation::Pending,
+            Poll::Pending | Poll::Ready(None) => Reservation::TimedOut,
         }
     }
 

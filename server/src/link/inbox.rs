@@ -23,13 +23,13 @@ type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     /// It goes on, now or once there is room.
-    Comes,
+    Accepted,
     /// It is too large, at any time.
     Refused,
 }
 
 /// The incoming half of a link.
-pub(super) struct Arrivals {
+pub(super) struct Inbox {
     streams: FrameDecoder,
     budget: Arc<LinkBudget>,
     outbox: Rc<Outbox>,
@@ -39,7 +39,7 @@ pub(super) struct Arrivals {
     waiting: Vec<(RequestId, PermitFuture)>,
 }
 
-impl Arrivals {
+impl Inbox {
     /// Nothing has come. Leave to go on is given through `outbox`.
     pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
         Self {
@@ -64,14 +64,14 @@ impl Arrivals {
             self.decline(id);
             return Fate::Refused;
         }
-        if let Some(permit) = self.budget.take_now(bytes) {
+        if let Some(permit) = self.budget.try_acquire(bytes) {
             return self.go_on(id, permit);
         }
         let budget = Arc::clone(&self.budget);
         self.waiting.push((id, Box::pin(async move { budget.acquire(bytes).await })));
         // The next turn takes its place in the queue.
         self.outbox.wake();
-        Fate::Comes
+        Fate::Accepted
     }
 
     /// Lets those go on for which there is room by now. Returns those that must be refused after all.
@@ -100,8 +100,8 @@ impl Arrivals {
     }
 
     /// Whether the peer owes the rest of something.
-    pub(super) fn is_promised_more(&self) -> bool {
-        self.streams.is_promised_more()
+    pub(super) fn expects_fragments(&self) -> bool {
+        self.streams.expects_fragments()
     }
 
     fn go_on(&mut self, id: RequestId, permit: OwnedSemaphorePermit) -> Fate {
@@ -111,12 +111,12 @@ impl Arrivals {
             return Fate::Refused;
         }
         self.permits.insert(id, permit);
-        self.outbox.push_leave(id, self.of_replies, Leave::Granted);
-        Fate::Comes
+        self.outbox.push_credit(id, self.of_replies, Leave::Granted);
+        Fate::Accepted
     }
 
     fn decline(&mut self, id: RequestId) {
         self.streams.deny(id);
-        self.outbox.push_leave(id, self.of_replies, Leave::Never);
+        self.outbox.push_credit(id, self.of_replies, Leave::Denied);
     }
 }

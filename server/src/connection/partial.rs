@@ -22,53 +22,53 @@ pub(super) struct Unfinished {
 
 impl Connection {
     /// Notes what the client has sent of its next request, before a wait.
-    pub(super) fn note_unfinished(&mut self, now: Now, stall: Stall, input: &Input) {
-        let aside = if let Mode::LongLine(line) = &self.mode { line.bytes } else { 0 };
-        let bytes = input.held_bytes() + aside;
+    pub(super) fn track_partial(&mut self, now: Now, stall: Stall, input: &Input) {
+        let parsed = if let Mode::LongLine(line) = &self.mode { line.bytes } else { 0 };
+        let bytes = input.held_bytes() + parsed;
         if bytes == 0 {
-            self.unfinished = None;
+            self.partial = None;
             return;
         }
         let last_command = self.entry().last_command();
-        let inbox = &self.thread.handler.context.resources.inbox;
-        let unfinished = self
-            .unfinished
-            .get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: BacklogShare::none(inbox) }));
+        let backlog = &self.thread.handler.context.resources.partial_requests;
+        let partial = self
+            .partial
+            .get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: BacklogShare::new(backlog) }));
         // What was unfinished then has become a command since, or waits for others.
-        if unfinished.began < last_command || stall != Stall::Input {
-            unfinished.began = now.mono;
+        if partial.began < last_command || stall != Stall::Input {
+            partial.began = now.mono;
         }
-        unfinished.held.is_now(bytes);
+        partial.held.set(bytes);
     }
 
     /// When it is to be looked at again whether the request takes too long.
-    pub(super) fn request_is_due(&self, now: Now) -> Option<Mono> {
-        let unfinished = self.unfinished.as_ref()?;
-        let at = self.thread.handler.context.request_timeout.map(|timeout| unfinished.began.after(timeout));
-        let poll = unfinished.holds_much().then(|| now.mono.after(LOOK_EVERY));
+    pub(super) fn request_deadline(&self, now: Now) -> Option<Mono> {
+        let partial = self.partial.as_ref()?;
+        let at = self.thread.handler.context.request_timeout.map(|timeout| partial.began.after(timeout));
+        let poll = partial.is_large().then(|| now.mono.after(LOOK_EVERY));
         at.into_iter().chain(poll).min()
     }
 
     /// Whether it does.
     pub(super) fn is_overdue(&self, now: Now) -> bool {
         let context = &self.thread.handler.context;
-        self.unfinished.as_ref().is_some_and(|unfinished| {
-            let elapsed = now.mono.since(unfinished.began);
+        self.partial.as_ref().is_some_and(|partial| {
+            let elapsed = now.mono.since(partial.began);
             context.request_timeout.is_some_and(|timeout| elapsed >= timeout)
-                || elapsed >= OVERLOAD_TIMEOUT && unfinished.holds_much() && context.resources.inbox.is_over()
+                || elapsed >= OVERLOAD_TIMEOUT && partial.is_large() && context.resources.partial_requests.is_over()
         })
     }
 
     /// Whether it holds much of what is too much in all.
-    pub(super) fn crowds_requests(&self) -> bool {
-        let inbox = &self.thread.handler.context.resources.inbox;
-        self.unfinished.as_ref().is_some_and(|unfinished| unfinished.holds_much()) && inbox.is_over()
+    pub(super) fn crowds_out_requests(&self) -> bool {
+        let backlog = &self.thread.handler.context.resources.partial_requests;
+        self.partial.as_ref().is_some_and(|partial| partial.is_large()) && backlog.is_over()
     }
 }
 
 impl Unfinished {
     /// So little is kept of others that all connections together cannot fill the room.
-    fn holds_much(&self) -> bool {
+    fn is_large(&self) -> bool {
         self.held.bytes() > PARTIAL_BYTES_MAX
     }
 }

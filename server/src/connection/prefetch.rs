@@ -15,7 +15,7 @@ pub(super) struct PrefetchIndex(usize);
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub(super) struct Ahead(RefCell<Keys>);
+pub(super) struct PrefetchBatch(RefCell<Keys>);
 
 #[derive(Debug, Default)]
 struct Keys {
@@ -26,7 +26,7 @@ struct Keys {
     tokens: Vec<Token>,
 }
 
-impl Ahead {
+impl PrefetchBatch {
     /// Adds the key of a client that will be answered in this turn.
     pub(super) fn add(&self, key: &[u8]) -> PrefetchIndex {
         let mut keys = self.0.borrow_mut();
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn keys_are_looked_for_a_group_at_a_time_and_have_their_own_tokens() {
-        let (ahead, mut looks) = (Ahead::default(), Vec::new());
+        let (ahead, mut looks) = (PrefetchBatch::default(), Vec::new());
         for round in 0..2 {
             let keys: Vec<String> = (0..PREFETCH_KEYS_MAX + 5).map(|number| format!("{round}-{number}")).collect();
             let indexes: Vec<PrefetchIndex> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();

@@ -10,17 +10,17 @@ use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{Command, Crawler, ErrorReply, LoginStep, Response, ShutdownMode, parse_login};
 use memring_tls::TLS_HANDSHAKE;
 
-use super::due::Part;
-use super::dumping::Form;
-use super::guard::Guard;
+use super::dump::DumpFormat;
+use super::guard::AccessGuard;
 use super::input::Input;
+use super::pending::Part;
 use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::config::{Credential, Rights};
 use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
 use crate::logins::LOGIN_WAIT;
 use crate::registry::State;
-use crate::signals::Stop;
+use crate::signals::StopReason;
 use crate::watch::CloseReason;
 
 /// Whether the arguments of `stats` are those of `stats conns`; memcached too ignores what stands behind.
@@ -29,7 +29,7 @@ pub(super) fn is_stats_conns(arguments: &[u8]) -> bool {
 }
 
 /// What of a command's reply is to be sent.
-pub(super) fn part_of(command: &Command<'_>) -> Part {
+pub(super) fn reply_part(command: &Command<'_>) -> Part {
     match command {
         Command::MetaGet(request) if request.is_quiet() => Part::HidesMiss,
         command if command.is_quiet() => Part::Quiet,
@@ -45,22 +45,22 @@ impl Connection {
         let listener_protocol = self.admission.protocol;
         let allowed = self.allowed_protocol();
         let from = self.entry().from();
-        let refuse = |spoken| match listener_protocol {
+        let refuse = |protocol| match listener_protocol {
             Some(_) => tracing::warn!(
-                "closed {from}: it speaks memcached's {spoken} protocol, which proto[{allowed}] of this listener refuses. Use \
+                "closed {from}: it speaks memcached's {protocol} protocol, which proto[{allowed}] of this listener refuses. Use \
                  another port, or set the client to the other protocol"
             ),
             None => tracing::warn!(
-                "closed {from}: it speaks memcached's {spoken} protocol, which --protocol {allowed} refuses. Set --protocol \
+                "closed {from}: it speaks memcached's {protocol} protocol, which --protocol {allowed} refuses. Set --protocol \
                  auto, or the client to the other protocol"
             ),
         };
         match first {
             BINARY_REQUEST if allowed != "ascii" => {
                 self.mode = Mode::Binary;
-                self.entry().speaks_binary();
+                self.entry().set_binary();
                 self.thread.handler.context.resources.connections.spoke_binary.increment();
-                self.mailbox.replies.borrow_mut().speak_binary();
+                self.mailbox.replies.borrow_mut().set_binary();
                 return None;
             }
             BINARY_REQUEST => refuse("binary"),
@@ -80,7 +80,7 @@ impl Connection {
                 return None;
             }
         }
-        self.reason = CloseReason::Error;
+        self.close_reason = CloseReason::Error;
         self.ending = true;
         Some(Stall::Input)
     }
@@ -91,42 +91,44 @@ impl Connection {
 
     /// Closes a client that speaks something else.
     #[cold]
-    pub(super) fn hang_up(&mut self, is_http: bool) {
+    pub(super) fn close_unparsable(&mut self, is_http: bool) {
         if is_http {
             let from = self.entry().from();
             tracing::warn!("closed {from}: it speaks HTTP, which the admin port answers, and not the client port");
         }
         self.ending = true;
-        self.reason = CloseReason::Error;
+        self.close_reason = CloseReason::Error;
     }
 
     /// Starts a command: here if it is about connections, else at the node.
     pub(super) fn start_command(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         match command {
-            Command::Stats { arguments } if is_stats_conns(arguments) => self.answer_here(|this| this.connections(now)),
-            Command::Stats { arguments: b"tls" } => self.answer_here(Self::tls_stats),
+            Command::Stats { arguments } if is_stats_conns(arguments) => {
+                self.answer_when_idle(|this| this.connection_stats(now))
+            }
+            Command::Stats { arguments: b"tls" } => self.answer_when_idle(Self::tls_stats),
             Command::Stats { arguments: b"hotkeys" } => {
-                self.answer_here(|this| this.stats_reply(|context| lines::hot_keys(&context.shared)))
+                self.answer_when_idle(|this| this.stats_reply(|context| lines::hot_keys(&context.shared)))
             }
             Command::Stats { arguments: b"slow" } => {
-                self.answer_here(|this| this.stats_reply(|context| lines::slow_requests(&context.slow)))
+                self.answer_when_idle(|this| this.stats_reply(|context| lines::slow_requests(&context.slow)))
             }
             Command::Stats { arguments: b"latency" } => {
-                self.answer_here(|this| this.stats_reply(|context| lines::latency(&context.history)))
+                self.answer_when_idle(|this| this.stats_reply(|context| lines::latency(&context.history)))
             }
             Command::Stats { arguments: b"usage" } => {
-                self.answer_here(|this| this.stats_reply(|context| lines::usage(&context.usage, now.mono)))
+                self.answer_when_idle(|this| this.stats_reply(|context| lines::usage(&context.usage, now.mono)))
             }
-            Command::RefreshCerts => self.answer_here(Self::refresh_certificates),
+            Command::RefreshCerts => self.answer_when_idle(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
             Command::Watch(kinds) => self.start_watch(*kinds),
-            Command::Crawler(Crawler::Metadump(classes)) => self.start_dump(Form::Metadump, *classes),
-            Command::Crawler(Crawler::Mgdump(classes)) => self.start_dump(Form::Mgdump, *classes),
+            Command::Crawler(Crawler::Metadump(classes)) => self.start_dump(DumpFormat::Metadump, *classes),
+            Command::Crawler(Crawler::Mgdump(classes)) => self.start_dump(DumpFormat::Mgdump, *classes),
             Command::FlushAll { .. }
             | Command::FlushPrefix { .. }
             | Command::FlushOver { .. }
             | Command::MemoryLimit { .. } => self.start_logged(now, command),
-            command => self.start(now, part_of(command), &WorkerRequest::Command(command)),
+            command => self.start(now, reply_part(command), &WorkerRequest::Command(command)),
         }
     }
 
@@ -138,7 +140,7 @@ impl Connection {
                 Err(Stall::Input)
             }
             LoginStep::Refused { consumed, error } => Ok((consumed, Response::Failed(error))),
-            LoginStep::Attempt { .. } if self.is_slowed_down(now) => Err(Stall::Login),
+            LoginStep::Attempt { .. } if self.must_delay_login(now) => Err(Stall::Login),
             LoginStep::Attempt { consumed, user, password } => {
                 // One of memring's own commands on a binary-only listener names its user as for SASL.
                 let realm = super::sasl::REALM.as_deref().filter(|_| self.allowed_protocol() == "binary");
@@ -156,7 +158,7 @@ impl Connection {
             Ok((consumed, response)) => {
                 input.consume(consumed, 0);
                 self.needed = 1;
-                self.hear_command(now);
+                self.record_command(now);
                 // Nothing else can be in flight.
                 self.mailbox.replies.borrow_mut().pass(Part::Whole, &response);
                 None
@@ -166,11 +168,11 @@ impl Connection {
     }
 
     /// Whether the login at the front has to wait, and has not done so yet.
-    pub(super) fn is_slowed_down(&mut self, now: Now) -> bool {
+    pub(super) fn must_delay_login(&mut self, now: Now) -> bool {
         match self.login_at {
             Some(at) if now.mono < at => return true,
             Some(_) => self.login_at = None,
-            None if self.thread.handler.context.failures.slow_down(now.mono, self.entry().from().address()) => {
+            None if self.thread.handler.context.login_throttle.must_delay(now.mono, self.entry().from().address()) => {
                 self.thread.handler.context.resources.connections.delayed_logins.increment();
                 self.login_at = Some(now.mono.after(LOGIN_WAIT));
                 return true;
@@ -190,34 +192,34 @@ impl Connection {
         let Some((name, rights)) = found else {
             connections.failed_logins.increment();
             let from = self.entry().from();
-            if context.failures.record_failure(now.mono, from.address()) {
+            if context.login_throttle.record_failure(now.mono, from.address()) {
                 tracing::warn!("many failed logins from {from}: its next ones wait {} ms", LOGIN_WAIT.as_millis());
             }
             return false;
         };
         self.logged_in = true;
         // Rate limits go by the name in the file, so that another spelling does not evade them.
-        self.take_rights(Some(name), rights.clone());
+        self.set_rights(Some(name), rights.clone());
         true
     }
 
     /// From now on the client may do what these rights allow, and the limits that it is under.
-    pub(super) fn take_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
+    pub(super) fn set_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.handler.context.resources.rates.limits_for(now, user, self.entry().from().address());
         self.user = user.map(Into::into);
-        self.guard = Guard::new(rights, shares, self.admission.prefix.clone());
+        self.guard = AccessGuard::new(rights, shares, self.admission.prefix.clone());
         self.filter_replies();
     }
 
     /// Counts the bytes of replies if those are limited, and removes the port's prefix from their keys.
     pub(super) fn filter_replies(&self) {
         let counts_bytes = self.guard.as_ref().is_some_and(|guard| guard.counts_bytes());
-        self.mailbox.replies.borrow_mut().treat(counts_bytes, self.admission.prefix.clone());
+        self.mailbox.replies.borrow_mut().set_filter(counts_bytes, self.admission.prefix.clone());
     }
 
     /// Gives an answer of the server's own, once all before it is answered.
-    pub(super) fn answer_here(&self, answer: impl FnOnce(&Self) -> Response) -> Result<(), Stall> {
+    pub(super) fn answer_when_idle(&self, answer: impl FnOnce(&Self) -> Response) -> Result<(), Stall> {
         if !self.mailbox.replies.borrow().is_idle() {
             return Err(Stall::InFlight);
         }
@@ -227,9 +229,9 @@ impl Connection {
     }
 
     /// `stats conns`.
-    pub(super) fn connections(&self, now: Now) -> Response {
-        self.entry().commanded(now.mono);
-        self.entry().is_now(State::Command);
+    pub(super) fn connection_stats(&self, now: Now) -> Response {
+        self.entry().record_command(now.mono);
+        self.entry().set_state(State::Command);
         let lines = self.thread.handler.context.resources.connections.registry.lines(now.mono);
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect())
     }
@@ -263,7 +265,7 @@ impl Connection {
             _ if !self.thread.handler.context.shared.settings().shutdown_enabled => ErrorReply::ShutdownDisabled,
             None => ErrorReply::InvalidShutdownMode,
             Some(mode) => {
-                self.shutdown = Some(Stop::Shutdown { graceful: mode == ShutdownMode::Graceful });
+                self.shutdown = Some(StopReason::Shutdown { graceful: mode == ShutdownMode::Graceful });
                 self.ending = true;
                 return Ok(());
             }
@@ -274,13 +276,13 @@ impl Connection {
     }
 
     /// Notes that the client has sent a command.
-    pub(super) fn hear_command(&mut self, now: Now) {
+    pub(super) fn record_command(&mut self, now: Now) {
         self.heard = now.mono;
-        self.entry().commanded(now.mono);
+        self.entry().record_command(now.mono);
     }
 
     /// Notes that bytes have come, if they are data: a large value on a slow line is no idleness.
-    pub(super) fn hear_data(&mut self, input: &Input) {
+    pub(super) fn record_data(&mut self, input: &Input) {
         let counts =
             self.thread.handler.context.idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
         if counts || input.has_block() {
@@ -305,7 +307,7 @@ impl Connection {
     /// Why the connection has ended.
     pub(super) fn close_reason(&self) -> CloseReason {
         let stops = self.mailbox.is_stopping() || self.shutdown.is_some();
-        if stops && self.reason == CloseReason::Normal { CloseReason::Shutdown } else { self.reason }
+        if stops && self.close_reason == CloseReason::Normal { CloseReason::Shutdown } else { self.close_reason }
     }
 }
 

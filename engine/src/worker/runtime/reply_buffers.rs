@@ -38,7 +38,7 @@ impl ReplyBuffers {
     }
 
     /// Gives the buffer's bytes away, and keeps the buffer for later.
-    pub(crate) fn give(&mut self, mut buffer: BytesMut) -> bytes::Bytes {
+    pub(crate) fn freeze(&mut self, mut buffer: BytesMut) -> bytes::Bytes {
         self.guess = buffer.len().next_power_of_two().min(buffer.capacity()).min(KEPT_BYTES_MAX);
         let bytes = buffer.split().freeze();
         if bytes.len() <= KEPT_BYTES_MAX && self.kept.len() < KEPT_MAX {
@@ -65,7 +65,7 @@ mod tests {
         let mut spare = ReplyBuffers::default();
         let mut buffer = spare.take();
         buffer.extend_from_slice(&[7; 1000]);
-        let (first, held) = (buffer.as_ptr(), spare.give(buffer));
+        let (first, held) = (buffer.as_ptr(), spare.freeze(buffer));
         let other = spare.take();
         assert_ne!(other.as_ptr(), first, "the first is still held");
         assert_eq!((other.len(), &held[..2]), (0, &[7, 7][..]));
@@ -82,7 +82,7 @@ mod tests {
             .map(|number| {
                 let mut buffer = spare.take();
                 buffer.resize(if number % 2 == 0 { 10 } else { 2 * KEPT_BYTES_MAX }, 0);
-                spare.give(buffer)
+                spare.freeze(buffer)
             })
             .collect();
         assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|buffer| buffer.capacity() <= KEPT_BYTES_MAX));

@@ -14,17 +14,17 @@ use memring_engine::now::Now;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::TextLimits;
 
-use super::ahead::Ahead;
+use super::buffer_pool::BufferPool;
 use super::input::SPARE_INPUT_BYTES_MAX;
-use super::received::Received;
+use super::prefetch::PrefetchBatch;
+use super::read_buffer::ReadBuffer;
 use super::replies::{OUTPUT_BYTES_MAX, Replies, SPARE_OUTPUT_BYTES_MAX};
-use super::spare::SpareBuffers;
 use crate::context::ServerContext;
 use crate::event_loop::EffectHandler;
 use crate::gauges::Traffic;
 use crate::inspect::SlowRequestTracker;
 use crate::reactor::LocalWaker;
-use crate::stopwatch::{CommandOutcome, Stopwatch};
+use crate::stopwatch::{CommandOutcome, LatencyRecorder};
 
 /// The longest get line, as the design says: 18,000 keys are seen in the wild and take 187 KB.
 pub(super) const GET_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -66,20 +66,20 @@ impl Mailbox {
 
 /// All clients of one worker.
 pub(crate) struct Clients {
-    shelves: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
+    mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
     pub(super) limits: TextLimits,
     /// The most keys of one request to the node: their items fit the output's limit.
     pub(super) get_keys_max: usize,
     /// What clients have asked for at once.
-    pub(super) ahead: Ahead,
+    pub(super) prefetch: PrefetchBatch,
     /// Read buffers.
-    pub(super) spare: SpareBuffers<Received>,
+    pub(super) input_pool: BufferPool<ReadBuffer>,
     /// Output buffers.
-    pub(super) spare_output: Rc<SpareBuffers<BytesMut>>,
+    pub(super) output_pool: Rc<BufferPool<BytesMut>>,
     pub(super) traffic: Arc<Traffic>,
-    pub(super) stopwatch: Stopwatch,
+    pub(super) stopwatch: LatencyRecorder,
     /// Requests that may become slow.
-    pub(super) suspects: SlowRequestTracker,
+    pub(super) slow_candidates: SlowRequestTracker,
     pub(super) context: Arc<ServerContext>,
     /// The generation of the rate limits that the connections were last told about.
     limits_generation: Cell<u64>,
@@ -91,20 +91,20 @@ impl Clients {
     pub(crate) fn new(
         item_bytes_max: usize,
         traffic: Arc<Traffic>,
-        stopwatch: Stopwatch,
+        stopwatch: LatencyRecorder,
         context: Arc<ServerContext>,
         worker: u16,
     ) -> Self {
         Self {
-            shelves: RefCell::default(),
+            mailboxes: RefCell::default(),
             limits: TextLimits { item_bytes_max, get_line_bytes_max: GET_LINE_BYTES_MAX },
             get_keys_max: (OUTPUT_BYTES_MAX / item_bytes_max.max(1)).clamp(1, READ_KEYS_MAX),
-            ahead: Ahead::default(),
-            spare: SpareBuffers::new(SPARE_INPUT_BYTES_MAX),
-            spare_output: Rc::new(SpareBuffers::new(SPARE_OUTPUT_BYTES_MAX)),
+            prefetch: PrefetchBatch::default(),
+            input_pool: BufferPool::new(SPARE_INPUT_BYTES_MAX),
+            output_pool: Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)),
             traffic,
             stopwatch,
-            suspects: SlowRequestTracker::new(Arc::clone(&context.slow)),
+            slow_candidates: SlowRequestTracker::new(Arc::clone(&context.slow)),
             limits_generation: Cell::new(context.resources.rates.generation()),
             context,
             worker,
@@ -113,7 +113,7 @@ impl Clients {
 
     /// Has every connection send what it owes and close.
     pub(crate) fn stop(&self) {
-        for mailbox in self.shelves.borrow().values() {
+        for mailbox in self.mailboxes.borrow().values() {
             mailbox.notice.set(Notice::Stop);
             mailbox.waker.wake();
         }
@@ -125,7 +125,7 @@ impl Clients {
         if self.limits_generation.replace(generation) == generation {
             return;
         }
-        for mailbox in self.shelves.borrow().values().filter(|mailbox| !mailbox.is_stopping()) {
+        for mailbox in self.mailboxes.borrow().values().filter(|mailbox| !mailbox.is_stopping()) {
             mailbox.notice.set(Notice::NewLimits);
             mailbox.waker.wake();
         }
@@ -136,19 +136,19 @@ impl Clients {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(
                 Arc::clone(&self.context.resources.large),
-                Rc::clone(&self.spare_output),
+                Rc::clone(&self.output_pool),
             )),
             waker,
             notice: Cell::new(Notice::None),
         });
-        self.shelves.borrow_mut().insert(id, Rc::clone(&mailbox));
+        self.mailboxes.borrow_mut().insert(id, Rc::clone(&mailbox));
         mailbox
     }
 
-    pub(super) fn leave(&self, id: u64) {
-        if let Some(mailbox) = self.shelves.borrow_mut().remove(&id) {
-            self.traffic.count_ended(mailbox.replies.borrow().in_flight());
-            self.suspects.forget(id);
+    pub(super) fn deregister(&self, id: u64) {
+        if let Some(mailbox) = self.mailboxes.borrow_mut().remove(&id) {
+            self.traffic.count_finished(mailbox.replies.borrow().in_flight());
+            self.slow_candidates.forget(id);
         }
     }
 }
@@ -157,15 +157,16 @@ impl EffectHandler for Clients {
     fn perform(&self, now: Now, effect: Effect) {
         match effect {
             Effect::Respond(ticket, response) => {
-                let shelves = self.shelves.borrow();
-                let Some(mailbox) = shelves.get(&ticket.connection) else { return };
+                let mailboxes = self.mailboxes.borrow();
+                let Some(mailbox) = mailboxes.get(&ticket.connection) else { return };
                 let outcome = CommandOutcome::of(&response);
-                let due = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
-                if let Some(due) = due {
-                    self.traffic.count_ended(1);
-                    self.stopwatch.answered(due.label, outcome, due.started, now.mono);
-                    if let Some(label) = due.label {
-                        self.suspects.on_response(ticket, due.started, now, || [label.command(), outcome.name()]);
+                let pending = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
+                if let Some(pending) = pending {
+                    self.traffic.count_finished(1);
+                    self.stopwatch.answered(pending.label, outcome, pending.started, now.mono);
+                    if let Some(label) = pending.label {
+                        self.slow_candidates
+                            .on_response(ticket, pending.started, now, || [label.command(), outcome.name()]);
                     }
                     mailbox.waker.wake();
                 } else {

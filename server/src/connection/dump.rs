@@ -11,7 +11,7 @@ use memring_engine::store::ItemMetadata;
 use memring_protocol::entry::{Marks, WallOffset};
 use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent, put_uri_encoded};
 
-use super::due::Part;
+use super::pending::Part;
 use super::{Connection, Mode, Stall};
 
 /// Bytes of a dump that wait for a client before it has to read: no page is made while there are so many.
@@ -23,7 +23,7 @@ const DUMP_PAGE_ITEMS: usize = 128;
 
 /// What is sent of each item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Form {
+pub(super) enum DumpFormat {
     /// All but its value.
     Metadump,
     /// A command that reads it.
@@ -33,23 +33,23 @@ pub(super) enum Form {
 /// A dump on its way.
 #[derive(Debug)]
 pub(super) struct Dump {
-    form: Form,
+    format: DumpFormat,
     classes: SlabClasses,
     cursor: DumpCursor,
 }
 
 impl Connection {
     /// Begins a dump, unless the client has not waited for the answers to what it said before.
-    pub(super) fn start_dump(&mut self, form: Form, classes: Option<SlabClasses>) -> Result<(), Stall> {
+    pub(super) fn start_dump(&mut self, format: DumpFormat, classes: Option<SlabClasses>) -> Result<(), Stall> {
         let shared = &self.thread.handler.context.shared;
         let refusal = match classes {
             _ if !shared.is_crawler_enabled() => ErrorReply::CrawlerDisabled,
-            _ if !shared.settings().dump_enabled => form.disabled(),
-            _ if self.batched => form.pipelined(),
+            _ if !shared.settings().dump_enabled => format.disabled_error(),
+            _ if self.pipelined => format.pipelined_error(),
             _ if !self.mailbox.replies.borrow().is_idle() => return Err(Stall::InFlight),
             None => ErrorReply::BadClass,
             Some(classes) => {
-                self.mode = Mode::Dumping(Dump { form, classes, cursor: DumpCursor::default() });
+                self.mode = Mode::Dumping(Dump { format, classes, cursor: DumpCursor::default() });
                 self.mailbox.replies.borrow_mut().pass(Part::Whole, &Response::Ok);
                 return Ok(());
             }
@@ -74,11 +74,11 @@ impl Connection {
         let (mut page, ahead) = (Vec::new(), shared.wall_ahead());
         let (listings, next) = report::dump(shared, now, dump.cursor, DUMP_PAGE_ITEMS);
         for listing in listings.iter().filter(|listing| dump.classes.has(listing.class())) {
-            dump.form.put(listing, ahead, &mut page);
+            dump.format.put(listing, ahead, &mut page);
         }
         let ended = next.is_none();
         if ended {
-            page.extend_from_slice(dump.form.terminator());
+            page.extend_from_slice(dump.format.terminator());
         }
         dump.cursor = next.unwrap_or_default();
         replies.pass(Part::Whole, &Response::Text(page.into()));
@@ -89,7 +89,7 @@ impl Connection {
     }
 }
 
-impl Form {
+impl DumpFormat {
     fn put(self, listing: &ItemMetadata, ahead: WallOffset, page: &mut Vec<u8>) {
         match self {
             Self::Metadump => {
@@ -124,14 +124,14 @@ impl Form {
         }
     }
 
-    fn disabled(self) -> ErrorReply {
+    fn disabled_error(self) -> ErrorReply {
         match self {
             Self::Metadump => ErrorReply::MetadumpDisabled,
             Self::Mgdump => ErrorReply::MgdumpDisabled,
         }
     }
 
-    fn pipelined(self) -> ErrorReply {
+    fn pipelined_error(self) -> ErrorReply {
         match self {
             Self::Metadump => ErrorReply::PipelinedMetadump,
             Self::Mgdump => ErrorReply::PipelinedMgdump,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 /// See the top of the file. It has at most one entry for each request in the pipeline and for each unsent reply.
 #[derive(Debug, Default)]
-pub(super) struct Records {
+pub(super) struct RecordBoundaries {
     /// For each record that is not answered yet, the sequence number behind its last request.
     awaited: VecDeque<u64>,
     /// Where records end in the unsent output, counted like `sent`.
@@ -17,7 +17,7 @@ pub(super) struct Records {
     sent: u64,
 }
 
-impl Records {
+impl RecordBoundaries {
     /// The requests before this sequence number came in earlier records than all later ones.
     pub(super) fn end_before(&mut self, sequence: u64) {
         if self.awaited.back() != Some(&sequence) {

@@ -9,13 +9,13 @@ use std::fmt;
 use bytes::BytesMut;
 
 /// Memory that can be used again.
-pub(super) trait Buffer: Default {
+pub(super) trait PooledBuffer: Default {
     fn capacity(&self) -> usize;
     /// Forgets what is in it.
     fn clear(&mut self);
 }
 
-impl Buffer for BytesMut {
+impl PooledBuffer for BytesMut {
     fn capacity(&self) -> usize {
         self.capacity()
     }
@@ -29,20 +29,20 @@ impl Buffer for BytesMut {
 const BUFFERS_MAX: usize = 32;
 
 /// See the top of the file.
-pub(super) struct SpareBuffers<B> {
+pub(super) struct BufferPool<B> {
     buffers: RefCell<Vec<B>>,
     /// Of all of them.
     bytes: Cell<usize>,
     bytes_max: usize,
 }
 
-impl<B> fmt::Debug for SpareBuffers<B> {
+impl<B> fmt::Debug for BufferPool<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SpareBuffers").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
     }
 }
 
-impl<B: Buffer> SpareBuffers<B> {
+impl<B: PooledBuffer> BufferPool<B> {
     /// None yet; no more than `bytes_max` will be kept.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { buffers: RefCell::default(), bytes: Cell::new(0), bytes_max }

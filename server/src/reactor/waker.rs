@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 
 /// The tasks of one thread that are to run.
 #[derive(Default)]
-pub(crate) struct Woken {
+pub(crate) struct RunQueue {
     queue: RefCell<VecDeque<Rc<LocalWaker>>>,
     /// Who turns the reactor, if it is a guest on its thread.
-    host: RefCell<Option<Waker>>,
-    host_is_called: Cell<bool>,
+    driver: RefCell<Option<Waker>>,
+    is_notified: Cell<bool>,
 }
 
-impl Woken {
+impl RunQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
@@ -36,20 +36,20 @@ impl Woken {
     }
 
     /// Has the host turn the reactor, where there is one: there is something to do.
-    pub(crate) fn call_host(&self) {
-        if !self.host_is_called.replace(true)
-            && let Some(host) = self.host.take()
+    pub(crate) fn notify_driver(&self) {
+        if !self.is_notified.replace(true)
+            && let Some(driver) = self.driver.take()
         {
-            host.wake();
+            driver.wake();
         }
     }
 
     /// Ready once for all the calls since it was ready last.
-    pub(crate) fn poll_called(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.host_is_called.replace(false) {
+    pub(crate) fn poll_notified(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.is_notified.replace(false) {
             return Poll::Ready(());
         }
-        *self.host.borrow_mut() = Some(cx.waker().clone());
+        *self.driver.borrow_mut() = Some(cx.waker().clone());
         Poll::Pending
     }
 }
@@ -58,13 +58,13 @@ impl Woken {
 pub(crate) struct LocalWaker {
     index: usize,
     is_woken: Cell<bool>,
-    woken: Rc<Woken>,
-    remote: Arc<Remote>,
+    run_queue: Rc<RunQueue>,
+    remote: Arc<ThreadWaker>,
 }
 
 impl LocalWaker {
-    pub(super) fn new(index: usize, woken: &Rc<Woken>, remote: &Arc<Remote>) -> Self {
-        Self { index, is_woken: Cell::new(false), woken: Rc::clone(woken), remote: Arc::clone(remote) }
+    pub(super) fn new(index: usize, run_queue: &Rc<RunQueue>, remote: &Arc<ThreadWaker>) -> Self {
+        Self { index, is_woken: Cell::new(false), run_queue: Rc::clone(run_queue), remote: Arc::clone(remote) }
     }
 
     pub(super) fn index(&self) -> usize {
@@ -74,8 +74,8 @@ impl LocalWaker {
     /// Has the task run soon. Twice is once.
     pub(crate) fn wake(self: &Rc<Self>) {
         if !self.is_woken.replace(true) {
-            self.woken.queue.borrow_mut().push_back(Rc::clone(self));
-            self.woken.call_host();
+            self.run_queue.queue.borrow_mut().push_back(Rc::clone(self));
+            self.run_queue.notify_driver();
         }
     }
 
@@ -86,28 +86,28 @@ impl LocalWaker {
 }
 
 /// What other threads wake a thread by.
-pub(crate) struct Remote {
+pub(crate) struct ThreadWaker {
     waker: mio::Waker,
     woken: Mutex<Vec<usize>>,
     /// It is the thread that is called, and none of its tasks.
-    is_called: AtomicBool,
+    is_notified: AtomicBool,
 }
 
-impl Remote {
+impl ThreadWaker {
     pub(super) fn new(waker: mio::Waker) -> Self {
-        Self { waker, woken: Mutex::default(), is_called: AtomicBool::new(false) }
+        Self { waker, woken: Mutex::default(), is_notified: AtomicBool::new(false) }
     }
 
     /// Has the thread look at what it is told from outside.
     pub(crate) fn notify(&self) {
-        self.is_called.store(true, Ordering::Release);
+        self.is_notified.store(true, Ordering::Release);
         self.interrupt();
     }
 
     /// Whether it was called since this was asked last.
-    pub(crate) fn take_called(&self) -> bool {
+    pub(crate) fn take_notified(&self) -> bool {
         // The cheaper question first: nearly always nobody has.
-        self.is_called.load(Ordering::Relaxed) && self.is_called.swap(false, Ordering::Acquire)
+        self.is_notified.load(Ordering::Relaxed) && self.is_notified.swap(false, Ordering::Acquire)
     }
 
     pub(super) fn take_woken(&self) -> Vec<usize> {
@@ -123,7 +123,7 @@ impl Remote {
 
 struct RemoteWaker {
     index: usize,
-    remote: Arc<Remote>,
+    remote: Arc<ThreadWaker>,
 }
 
 impl Wake for RemoteWaker {

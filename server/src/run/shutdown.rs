@@ -18,17 +18,17 @@ use crate::signals::Signals;
 use crate::worker::{Phase, STOP_GRACE};
 
 /// How long what was announced at the stop has to leave on links that are up.
-const FAREWELL: Duration = Duration::from_millis(100);
+const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);
 
 /// How often a node that is to stop looks whether it may.
 const STOP_WAIT_POLL: Duration = Duration::from_millis(20);
 
 /// How often it is looked whether the clients are gone, and then the workers.
-const END_POLL: Duration = Duration::from_millis(5);
+const EXIT_POLL: Duration = Duration::from_millis(5);
 
 impl Process {
     /// Stops so that no request is lost and nobody misses this node's copies; ends early, and says false, at a second signal.
-    pub(super) async fn stop_gently(
+    pub(super) async fn stop_gracefully(
         &self,
         control: &Rc<ControlLoop>,
         stop_wait: Duration,
@@ -38,7 +38,7 @@ impl Process {
             self.until_copies_are_safe(control, stop_wait).await;
             // Clients are served meanwhile: others have taken over by the end.
             control.call(Control::stop);
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(ANNOUNCE_DELAY).await;
             self.finish_clients().await;
         };
         tokio::select! {
@@ -65,7 +65,7 @@ impl Process {
         self.enter_phase(Phase::Finishing);
         let finished = async {
             while self.connections.current() > 0 {
-                tokio::time::sleep(END_POLL).await;
+                tokio::time::sleep(EXIT_POLL).await;
             }
         };
         let _ = tokio::time::timeout(STOP_GRACE, finished).await;
@@ -76,7 +76,7 @@ impl Process {
         self.enter_phase(Phase::Ended);
         let ended = async {
             while !handles.iter().all(JoinHandle::is_finished) {
-                tokio::time::sleep(END_POLL).await;
+                tokio::time::sleep(EXIT_POLL).await;
             }
         };
         if tokio::time::timeout(STOP_GRACE, ended).await.is_err() {

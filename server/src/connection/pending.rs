@@ -37,21 +37,21 @@ pub(super) struct PendingReply {
 
 /// Requests of the binary protocol: an answer repeats parts of its own.
 #[derive(Debug, Default)]
-pub(super) struct Requests {
+pub(super) struct BinaryRequests {
     /// The next one that is begun.
     pub(super) next: Option<Request>,
     /// Those that are not answered, in their order.
-    due: VecDeque<Request>,
+    unanswered: VecDeque<Request>,
 }
 
-impl Requests {
+impl BinaryRequests {
     /// The next one is begun.
     pub(super) fn start_next(&mut self) {
-        self.due.extend(self.next.take());
+        self.unanswered.extend(self.next.take());
     }
 
     /// The one that is answered now.
     pub(super) fn take(&mut self) -> Option<Request> {
-        self.due.pop_front()
+        self.unanswered.pop_front()
     }
 }

@@ -15,11 +15,11 @@ use memring_protocol::frame::{
 };
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 
-use super::arrivals::{Arrivals, Fate};
 use super::budget::LinkBudget;
+use super::inbox::{Fate, Inbox};
 use super::outbox::Outbox;
 use super::{LINK_REPLY_BYTES_MAX, Links};
-use crate::reactor::{Arrived, Next, Readiness, Socket};
+use crate::reactor::{Next, ReadResult, Readiness, Socket};
 
 /// What an emptied read buffer may keep.
 const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
@@ -28,7 +28,7 @@ const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer that was given room for a message and sends nothing of any for so long has stalled.
-const STALL_MAX: Duration = Duration::from_secs(10);
+const FRAGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A peer that gives no leave for any of the messages that wait for it, or does not read, for so long has stalled. Longer
 /// than it waits for room itself, as long as what has the room moves.
@@ -45,7 +45,7 @@ const PARKED_MAX: usize = 4096;
 
 /// Why a link ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LinkEnd {
+pub(super) enum LinkError {
     #[error("{0}")]
     Socket(#[from] io::Error),
     #[error("closed by the peer")]
@@ -59,35 +59,37 @@ pub(super) enum LinkEnd {
     #[error("another process has taken the node name, or a node has changed its ring")]
     Replaced,
     #[error("gave up: too much unsent data")]
-    GivenUp,
+    Overflowed,
     #[error("gave up: a message has stalled")]
     Stalled,
 }
 
-impl LinkEnd {
+impl LinkError {
     /// Tells it: aloud if the peer has done what no memring node does.
-    pub(super) fn log(&self, peer: impl std::fmt::Display, what: &str) {
+    pub(super) fn log(&self, peer: impl std::fmt::Display, direction: &str) {
         match self {
-            Self::Frame(_) | Self::WrongSide | Self::Stalled => tracing::warn!(%peer, end = %self, "{what} link down"),
+            Self::Frame(_) | Self::WrongSide | Self::Stalled => {
+                tracing::warn!(%peer, end = %self, "{direction} link down")
+            }
             // Strangers are told of once, where they are refused.
-            Self::Socket(_) | Self::Peer | Self::Replaced | Self::GivenUp | Self::Unauthenticated(_) => {
-                tracing::debug!(%peer, end = %self, "{what} link down")
+            Self::Socket(_) | Self::Peer | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
+                tracing::debug!(%peer, end = %self, "{direction} link down")
             }
         }
     }
 }
 
 /// What a link hands over.
-pub(super) enum Incoming<'a> {
+pub(super) enum LinkEvent<'a> {
     Message(Message),
     /// What need not be kept beyond the call.
     InPlace(BorrowedMessage<'a>),
     /// A request of a newer version, or one too many: to be refused.
     Refusable(RequestId),
     /// More of this request was sent, or more of its reply has come. On the side that dialled.
-    Moved(RequestId),
+    Progress(RequestId),
     /// The trace that the request of this id belongs to, which comes next.
-    Context(RequestId, TraceContext),
+    Trace(RequestId, TraceContext),
 }
 
 /// Which side of a link this is.
@@ -100,13 +102,13 @@ pub(super) enum Side {
 }
 
 /// A connected link.
-pub(super) struct Exchange {
+pub(super) struct Channel {
     socket: Socket,
     outbox: Rc<Outbox>,
     budget: Arc<LinkBudget>,
     side: Side,
     input: BytesMut,
-    arrivals: Arrivals,
+    inbox: Inbox,
     /// Requests that are here, and wait until earlier replies are sent.
     parked: VecDeque<Message>,
     /// The peer has not said its first word.
@@ -115,21 +117,21 @@ pub(super) struct Exchange {
     /// When the peer last sent some of a large message, or owed none.
     last_fragment: Mono,
     /// Frames of long messages that had begun when that last changed, and when; `None` if none was waiting.
-    sent: Option<(u64, Mono)>,
+    send_progress: Option<(u64, Mono)>,
 }
 
 /// Takes what a link hands over.
-pub(super) trait Receiver {
-    fn deliver(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd>;
+pub(super) trait EventSink {
+    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError>;
 }
 
-impl<F: FnMut(Incoming<'_>) -> Result<(), LinkEnd>> Receiver for F {
-    fn deliver(&mut self, incoming: Incoming<'_>) -> Result<(), LinkEnd> {
+impl<F: FnMut(LinkEvent<'_>) -> Result<(), LinkError>> EventSink for F {
+    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError> {
         self(incoming)
     }
 }
 
-impl Exchange {
+impl Channel {
     /// `input` is what has come already.
     pub(super) fn new(
         socket: Socket,
@@ -145,12 +147,12 @@ impl Exchange {
             budget: Arc::clone(budget),
             side,
             input,
-            arrivals: Arrivals::new(budget, outbox, side == Side::Dialled),
+            inbox: Inbox::new(budget, outbox, side == Side::Dialled),
             parked: VecDeque::new(),
             is_negotiating: side == Side::Dialled,
             started: now.mono,
             last_fragment: now.mono,
-            sent: None,
+            send_progress: None,
         }
     }
 
@@ -160,37 +162,37 @@ impl Exchange {
         now: Now,
         ready: Readiness,
         links: &Links,
-        to: &mut impl Receiver,
-    ) -> Result<Next, LinkEnd> {
+        sink: &mut impl EventSink,
+    ) -> Result<Next, LinkError> {
         self.socket.add_readiness(ready);
-        self.outbox.await_flush();
-        for id in self.arrivals.admit() {
-            self.refuse_arrival(id, to)?;
+        self.outbox.expect_flush();
+        for id in self.inbox.admit() {
+            self.refuse_arrival(id, sink)?;
         }
         if self.socket.is_readable()
             && !self.is_full()
-            && links.read(&mut self.socket, &mut self.input)? == Arrived::Eof
+            && links.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
         {
-            return Err(LinkEnd::Peer);
+            return Err(LinkError::Peer);
         }
-        let was_full = self.decode(now, links, to)?;
+        let was_full = self.decode(now, links, sink)?;
         self.outbox.flush(&mut self.socket)?;
-        self.report_sent(to)?;
-        self.unpark(to)?;
+        self.report_sent(sink)?;
+        self.unpark(sink)?;
         if self.outbox.is_closed() {
-            return Err(LinkEnd::GivenUp);
+            return Err(LinkError::Overflowed);
         }
         self.check_timeouts(now)?;
         let is_full = self.is_full();
         // What the socket has taken at once leaves whole frames to decode, or more to read or send.
         let continues = !is_full && (was_full || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
-        Ok(if continues { Next::Yield } else { Next::Wait(self.next_look().map(|wait| now.mono.after(wait))) })
+        Ok(if continues { Next::Yield } else { Next::Wait(self.poll_interval().map(|wait| now.mono.after(wait))) })
     }
 
     /// Hands over whole messages; true if it stopped because too much is unsent.
-    fn decode(&mut self, now: Now, links: &Links, to: &mut impl Receiver) -> Result<bool, LinkEnd> {
-        if self.is_negotiating && !self.hear_first_word(links)? {
+    fn decode(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
+        if self.is_negotiating && !self.negotiate(links)? {
             return Ok(false);
         }
         loop {
@@ -199,48 +201,48 @@ impl Exchange {
             }
             // Large replies that are not sent yet do not hold up what is answered in a word.
             if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
-                to.deliver(Incoming::InPlace(read))?;
+                sink.deliver(LinkEvent::InPlace(read))?;
                 self.input.advance(frame_len);
                 continue;
             }
-            match self.arrivals.take(&mut self.input) {
-                Ok(Some(DecodedFrame::Message(message))) => self.hand_over(message, to)?,
-                Ok(Some(DecodedFrame::Begun(id, bytes))) => {
+            match self.inbox.take(&mut self.input) {
+                Ok(Some(DecodedFrame::Message(message))) => self.deliver_or_park(message, sink)?,
+                Ok(Some(DecodedFrame::Started(id, bytes))) => {
                     self.last_fragment = now.mono;
-                    if self.arrivals.begin(id, bytes) == Fate::Refused {
-                        self.refuse_arrival(id, to)?;
+                    if self.inbox.begin(id, bytes) == Fate::Refused {
+                        self.refuse_arrival(id, sink)?;
                     } else {
-                        self.report_progress(id, to)?;
+                        self.report_progress(id, sink)?;
                     }
                 }
                 Ok(Some(DecodedFrame::Part(id))) => {
                     self.last_fragment = now.mono;
-                    self.report_progress(id, to)?;
+                    self.report_progress(id, sink)?;
                 }
-                Ok(Some(DecodedFrame::Leave(id, leave))) => {
-                    if let Some(refused) = self.outbox.hear_leave(id, leave)
+                Ok(Some(DecodedFrame::Leave(id, credit))) => {
+                    if let Some(refused) = self.outbox.on_credit(id, credit)
                         && self.side == Side::Dialled
                     {
-                        to.deliver(Incoming::Message(refused))?;
+                        sink.deliver(LinkEvent::Message(refused))?;
                     }
                 }
-                Ok(Some(DecodedFrame::Context(id, context))) => to.deliver(Incoming::Context(id, context))?,
+                Ok(Some(DecodedFrame::Context(id, context))) => sink.deliver(LinkEvent::Trace(id, context))?,
                 Ok(None) => break,
-                Err(FrameError::UnknownRequest { id, .. }) => to.deliver(Incoming::Refusable(id))?,
+                Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.input.is_empty() && self.input.capacity() > SPARE_INPUT_BYTES_MAX && !self.arrivals.is_promised_more() {
+        if self.input.is_empty() && self.input.capacity() > SPARE_INPUT_BYTES_MAX && !self.inbox.expects_fragments() {
             self.input = BytesMut::new();
         }
         Ok(false)
     }
 
     /// A peer that knows fragments answers with its preamble first, an older one with a reply. False: nothing came yet.
-    fn hear_first_word(&mut self, links: &Links) -> Result<bool, LinkEnd> {
+    fn negotiate(&mut self, links: &Links) -> Result<bool, LinkError> {
         let features = match is_preamble(&self.input) {
             None => return Ok(false),
-            Some(false) if self.socket.session().is_some() => return Err(LinkEnd::WrongSide),
+            Some(false) if self.socket.session().is_some() => return Err(LinkError::WrongSide),
             Some(false) => 0,
             Some(true) => match decode_preamble(&mut self.input)? {
                 None => return Ok(false),
@@ -248,17 +250,17 @@ impl Exchange {
                     links
                         .security
                         .check_peer(self.socket.session(), &preamble.sender)
-                        .map_err(LinkEnd::Unauthenticated)?;
+                        .map_err(LinkError::Unauthenticated)?;
                     preamble.features
                 }
             },
         };
         self.is_negotiating = false;
-        self.outbox.hear_features(features);
+        self.outbox.set_features(features);
         Ok(true)
     }
 
-    fn hand_over(&mut self, message: Message, to: &mut impl Receiver) -> Result<(), LinkEnd> {
+    fn deliver_or_park(&mut self, message: Message, sink: &mut impl EventSink) -> Result<(), LinkError> {
         let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
         let id = *id;
         if self.side == Side::Serving && (!self.parked.is_empty() || self.budget.is_full_of_replies()) {
@@ -266,69 +268,69 @@ impl Exchange {
                 self.parked.push_back(message);
                 return Ok(());
             }
-            self.arrivals.release(id);
-            return to.deliver(Incoming::Refusable(id));
+            self.inbox.release(id);
+            return sink.deliver(LinkEvent::Refusable(id));
         }
-        self.arrivals.release(id);
-        to.deliver(Incoming::Message(message))
+        self.inbox.release(id);
+        sink.deliver(LinkEvent::Message(message))
     }
 
-    fn unpark(&mut self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
+    fn unpark(&mut self, sink: &mut impl EventSink) -> Result<(), LinkError> {
         while !self.parked.is_empty() && !self.is_full() && !self.budget.is_full_of_replies() {
             let Some(message) = self.parked.pop_front() else { break };
             let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
-            self.arrivals.release(*id);
-            to.deliver(Incoming::Message(message))?;
+            self.inbox.release(*id);
+            sink.deliver(LinkEvent::Message(message))?;
         }
         Ok(())
     }
 
     /// What began to come will not come whole.
-    fn refuse_arrival(&self, id: RequestId, to: &mut impl Receiver) -> Result<(), LinkEnd> {
+    fn refuse_arrival(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
         match self.side {
             // The peer is told in place of a reply.
             Side::Serving => Ok(()),
             Side::Dialled => {
                 let refused = Reply::Control(ControlReply::Refused(Refusal::Busy));
-                to.deliver(Incoming::Message(Message::Reply(id, refused)))
+                sink.deliver(LinkEvent::Message(Message::Reply(id, refused)))
             }
         }
     }
 
-    fn report_progress(&self, id: RequestId, to: &mut impl Receiver) -> Result<(), LinkEnd> {
-        if self.side == Side::Dialled { to.deliver(Incoming::Moved(id)) } else { Ok(()) }
+    fn report_progress(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
+        if self.side == Side::Dialled { sink.deliver(LinkEvent::Progress(id)) } else { Ok(()) }
     }
 
     /// Tells what was sent of requests, and which are not sent at all.
-    fn report_sent(&self, to: &mut impl Receiver) -> Result<(), LinkEnd> {
-        for id in self.outbox.take_moved() {
-            self.report_progress(id, to)?;
+    fn report_sent(&self, sink: &mut impl EventSink) -> Result<(), LinkError> {
+        for id in self.outbox.take_progressed() {
+            self.report_progress(id, sink)?;
         }
         for refused in self.outbox.take_refused() {
-            to.deliver(Incoming::Message(refused))?;
+            sink.deliver(LinkEvent::Message(refused))?;
         }
         Ok(())
     }
 
-    fn check_timeouts(&mut self, now: Now) -> Result<(), LinkEnd> {
-        let (waits_for_speech, frames) = (self.outbox.waits_for_speech(), self.outbox.long_frames());
-        if frames.is_none() && !waits_for_speech && !self.arrivals.is_promised_more() {
-            self.sent = None;
+    fn check_timeouts(&mut self, now: Now) -> Result<(), LinkError> {
+        let (awaits_features, frames) = (self.outbox.awaits_features(), self.outbox.long_frames());
+        if frames.is_none() && !awaits_features && !self.inbox.expects_fragments() {
+            self.send_progress = None;
             return Ok(());
         }
         let now = now.mono;
-        self.sent = frames.map(|frames| match self.sent {
+        self.send_progress = frames.map(|frames| match self.send_progress {
             Some((before, since)) if before == frames => (before, since),
             _ => (frames, now),
         });
-        if self.sent.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT) {
-            return Err(LinkEnd::Stalled);
+        if self.send_progress.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT) {
+            return Err(LinkError::Stalled);
         }
-        if waits_for_speech && now.since(self.started) >= NEGOTIATION_TIMEOUT {
-            self.outbox.hear_features(0);
+        if awaits_features && now.since(self.started) >= NEGOTIATION_TIMEOUT {
+            self.outbox.set_features(0);
         }
-        if self.arrivals.is_promised_more() && now.since(self.last_fragment) >= STALL_MAX {
-            return Err(LinkEnd::Stalled);
+        if self.inbox.expects_fragments() && now.since(self.last_fragment) >= FRAGMENT_TIMEOUT {
+            return Err(LinkError::Stalled);
         }
         Ok(())
     }
@@ -338,12 +340,12 @@ impl Exchange {
     }
 
     /// How long to wait at most; `None` if nothing is to be looked at.
-    fn next_look(&self) -> Option<Duration> {
+    fn poll_interval(&self) -> Option<Duration> {
         if !self.parked.is_empty() {
             return Some(BUDGET_POLL);
         }
         let outbox = &self.outbox;
-        let looks = self.arrivals.is_promised_more() || outbox.long_frames().is_some() || outbox.waits_for_speech();
-        looks.then_some(LOOK_EVERY)
+        let has_timeout = self.inbox.expects_fragments() || outbox.long_frames().is_some() || outbox.awaits_features();
+        has_timeout.then_some(LOOK_EVERY)
     }
 }

@@ -11,7 +11,7 @@ use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
 
 use super::Connection;
-use super::demand::Demand;
+use super::demand::RequiredAccess;
 use crate::usage::UsageSample;
 
 impl Connection {
@@ -29,7 +29,7 @@ impl Connection {
         if thread.sampler.observes(commands.len()) {
             return self.answer_observed(now, commands, known, reply_bytes_max, out);
         }
-        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
         let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
@@ -52,7 +52,7 @@ impl Connection {
             return 0;
         }
         let start = out.len();
-        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_alone(command, answered);
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
         let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
@@ -122,8 +122,8 @@ impl Connection {
     #[inline(never)]
     fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, node: &mut Node) {
         if let Some((tracer, command)) = self.thread.tracer.as_deref().zip(command) {
-            let key = || Demand::of(command).first_key().map(|key| Token::of(&key).0);
-            tracer.begin(now.mono, ticket, command, || (self.timed(command, node), key()));
+            let key = || RequiredAccess::of(command).first_key().map(|key| Token::of(&key).0);
+            tracer.begin(now.mono, ticket, command, || (self.latency_label(command, node), key()));
         }
         if let Some(sample) = self.next_sample(now, command) {
             self.thread.sampler.await_response(ticket, sample, &self.thread.handler.context.usage);

@@ -3,11 +3,11 @@
 //! All of the memory is initialised, once. So a read needs no unsafe code, and a buffer that connections use in turn costs
 //! nothing for it. Must not know what the bytes mean.
 
-use super::spare::Buffer;
+use super::buffer_pool::PooledBuffer;
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub(super) struct Received {
+pub(super) struct ReadBuffer {
     memory: Vec<u8>,
     /// Bytes at the front that are dealt with.
     start: usize,
@@ -15,7 +15,7 @@ pub(super) struct Received {
     end: usize,
 }
 
-impl Received {
+impl ReadBuffer {
     pub(super) fn bytes(&self) -> &[u8] {
         &self.memory[self.start..self.end]
     }
@@ -61,7 +61,7 @@ impl Received {
     }
 }
 
-impl Buffer for Received {
+impl PooledBuffer for ReadBuffer {
     fn capacity(&self) -> usize {
         self.memory.len()
     }
@@ -75,14 +75,14 @@ impl Buffer for Received {
 mod tests {
     use super::*;
 
-    fn add(received: &mut Received, bytes: &[u8]) {
+    fn add(received: &mut ReadBuffer, bytes: &[u8]) {
         received.spare_mut(bytes.len())[..bytes.len()].copy_from_slice(bytes);
         received.add(bytes.len());
     }
 
     #[test]
     fn consumed_space_is_reused_before_the_buffer_grows() {
-        let mut received = Received::default();
+        let mut received = ReadBuffer::default();
         add(&mut received, b"0123456789");
         assert_eq!(received.capacity(), 10);
         received.advance(6);

@@ -39,7 +39,7 @@ impl ReplyFilter {
     }
 
     /// Whether keys are told without something.
-    pub(super) fn cuts_keys(&self) -> bool {
+    pub(super) fn strips_prefix(&self) -> bool {
         self.port_prefix.is_some()
     }
 
