@@ -13,7 +13,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{ParseStep, Response, StoreVerb, TextLimits, encode_get, encode_store, parse};
@@ -69,7 +69,7 @@ fn requests(bytes: usize) -> (Vec<BytesMut>, Vec<BytesMut>) {
 
 /// A node that is a ring of its own: N = 1.
 struct Alone {
-    node: Node,
+    node: Worker,
     effects: Vec<Effect>,
     output: BytesMut,
     requests: u64,
@@ -90,7 +90,7 @@ impl Alone {
             now.mono = now.mono.after(Duration::from_millis(10));
         }
         let requests = now.mono.0;
-        let (node, output) = (Node::new(shared, 0), BytesMut::with_capacity(1 << 16));
+        let (node, output) = (Worker::new(shared, 0), BytesMut::with_capacity(1 << 16));
         Self { node, effects: Vec::new(), output, requests, _control: control }
     }
 
@@ -103,7 +103,7 @@ impl Alone {
         &self.output
     }
 
-    fn request(&mut self, send: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> Response {
+    fn request(&mut self, send: impl FnOnce(&mut Worker, Now, Ticket, &mut Vec<Effect>)) -> Response {
         self.requests += 1;
         let mono = Mono(self.requests);
         let now = Now { mono, cluster: UnixMillis(NOW.0 + mono.0 / 1000) };

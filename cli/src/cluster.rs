@@ -14,7 +14,7 @@ use tokio::process::{Child, ChildStdin, Command as Process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use crate::http::Admin;
+use crate::http::AdminClient;
 use crate::members::ClusterState;
 use crate::tls::{NodeFiles, Trust};
 
@@ -25,10 +25,10 @@ const PORT_STEP: u16 = 10;
 const NODES_MAX: u16 = 64;
 
 /// How long nodes may take to see each other before the user is told so.
-const TOGETHER_TIMEOUT: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often the first node is asked meanwhile.
-const TOGETHER_POLL: Duration = Duration::from_millis(200);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long nodes may take to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,10 +64,10 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let plan = match Plan::from_arguments(matches) {
+    let plan = match LocalCluster::from_arguments(matches) {
         Ok(plan) => plan,
         Err(error) => {
-            crate::outcome::complain(&error);
+            crate::outcome::print_error(&error);
             return ExitCode::from(crate::outcome::USAGE);
         }
     };
@@ -79,14 +79,14 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            crate::outcome::complain(&error);
+            crate::outcome::print_error(&error);
             ExitCode::FAILURE
         }
     }
 }
 
 /// What to start.
-struct Plan {
+struct LocalCluster {
     nodes: u16,
     base_port: u16,
     /// Where the nodes listen for clients.
@@ -107,7 +107,7 @@ struct Plan {
     flags: Vec<String>,
 }
 
-impl Plan {
+impl LocalCluster {
     fn from_arguments(matches: &ArgMatches) -> Result<Self, String> {
         let given = config::forwarded_flags(matches);
         if let Some((name, _)) = given.iter().find(|(name, _)| OWN_FLAGS.contains(name)) {
@@ -166,7 +166,7 @@ impl Plan {
         for node in 0..self.nodes {
             let mut child = self.start(node).map_err(|error| format!("cannot start node {}: {error}", node + 1))?;
             stdins.extend(child.stdin.take());
-            exits.spawn(follow(format!("n{}", node + 1), child));
+            exits.spawn(forward_log(format!("n{}", node + 1), child));
         }
         let welcome = tokio::spawn(self.welcome());
         loop {
@@ -220,15 +220,15 @@ impl Plan {
 
     /// Waits until the nodes see each other, then says how to use them.
     async fn welcome(self) {
-        let together = tokio::time::timeout(TOGETHER_TIMEOUT, self.until_together()).await;
-        if together.is_err() {
-            eprintln!("memring: not all nodes have found each other after {} s", TOGETHER_TIMEOUT.as_secs());
+        let ready = tokio::time::timeout(READY_TIMEOUT, self.wait_until_ready()).await;
+        if ready.is_err() {
+            eprintln!("memring: not all nodes have found each other after {} s", READY_TIMEOUT.as_secs());
         }
-        crate::say(&format!("{}\n", self.instructions()));
+        crate::print(&format!("{}\n", self.instructions()));
     }
 
-    async fn until_together(&self) {
-        let admin = Admin::new(
+    async fn wait_until_ready(&self) {
+        let admin = AdminClient::new(
             format!("{}:{}", self.peer_host, self.base_port + 2),
             self.certificate.clone().map(Trust::OwnNode),
             None,
@@ -240,7 +240,7 @@ impl Plan {
             {
                 return;
             }
-            tokio::time::sleep(TOGETHER_POLL).await;
+            tokio::time::sleep(READY_POLL_INTERVAL).await;
         }
     }
 
@@ -277,7 +277,7 @@ impl Plan {
             }
         };
         lines.extend([
-            format!("  {} status --server {host}:{}{flags}", own_name(), self.base_port),
+            format!("  {} status --server {host}:{}{flags}", program_name(), self.base_port),
             String::new(),
             "Press Ctrl-C to stop all nodes.".to_owned(),
         ]);
@@ -295,12 +295,12 @@ fn reachable(listen: &str) -> String {
 }
 
 /// This program as the user called it, so that what is printed can be typed.
-fn own_name() -> String {
+fn program_name() -> String {
     std::env::args().next().unwrap_or_else(|| "memring".to_owned())
 }
 
 /// Shows a node's log lines under its name until it ends; returns how it ended.
-async fn follow(name: String, mut child: Child) -> String {
+async fn forward_log(name: String, mut child: Child) -> String {
     if let Some(stderr) = child.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {

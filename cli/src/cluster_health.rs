@@ -10,7 +10,7 @@ use crate::outcome::one_line;
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ClusterHealth {
-    health: Option<Health>,
+    health: Option<HealthReport>,
     replicas: u8,
     next_replicas: Option<u8>,
     wanted_replicas: Option<u8>,
@@ -18,7 +18,7 @@ pub(crate) struct ClusterHealth {
 
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
-struct Health {
+struct HealthReport {
     level: String,
     summary: String,
     safe_to_stop: Vec<String>,

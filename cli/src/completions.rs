@@ -8,7 +8,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command};
 use clap_complete::Shell;
 
-use crate::say_bytes;
+use crate::print_bytes;
 
 pub(crate) fn command() -> Command {
     Command::new("completions")
@@ -35,6 +35,6 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::command(), "memring", &mut script);
-    say_bytes(&script);
+    print_bytes(&script);
     ExitCode::SUCCESS
 }

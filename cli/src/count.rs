@@ -9,7 +9,7 @@ use memring_client::{Answer, Direction};
 use serde_json::{Map, Value};
 
 use crate::outcome::{self, Failure};
-use crate::{json, keys, level, say, servers};
+use crate::{json, keys, level, print, servers};
 
 pub(crate) fn increase() -> Command {
     command("incr", "Increase a number").after_help(
@@ -45,7 +45,7 @@ async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, F
     let keys = keys::from_args(matches)?;
     let key = keys.first().copied().unwrap_or_default();
     let (by, level) = (matches.get_one("by").copied().unwrap_or(1), level::from_args(matches)?);
-    let answers = servers::first_of(matches, async |connection| {
+    let answers = servers::request_any(matches, async |connection| {
         level::request(connection, level, |requests| requests.arithmetic(direction, key, by)).await
     });
     let number = match answers.await?.as_slice() {
@@ -57,9 +57,9 @@ async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, F
         let mut object = Map::new();
         json::put_bytes(&mut object, "key", key);
         object.insert("value".to_owned(), number.into());
-        say(&format!("{}\n", Value::Object(object)));
+        print(&format!("{}\n", Value::Object(object)));
     } else {
-        say(&format!("{number}\n"));
+        print(&format!("{number}\n"));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -9,7 +9,7 @@ use memring_client::Answer;
 use serde_json::{Map, Value, json};
 
 use crate::outcome::{self, FAILED, Failure};
-use crate::{json, keys, level, say, servers};
+use crate::{json, keys, level, print, servers};
 
 pub(crate) fn command() -> Command {
     Command::new("delete")
@@ -31,7 +31,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::from_args(matches)?;
     let level = level::from_args(matches)?;
-    let answers = servers::first_of(matches, async |connection| {
+    let answers = servers::request_any(matches, async |connection| {
         level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.delete(key))).await
     });
     let deleted: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Deleted).collect();
@@ -46,10 +46,10 @@ async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
                 Value::Object(object)
             })
             .collect();
-        say(&format!("{}\n", json!({ "keys": shown })));
+        print(&format!("{}\n", json!({ "keys": shown })));
     } else {
         let lines = keys.iter().zip(&deleted).filter(|(_, deleted)| **deleted);
-        say(&lines.map(|(key, _)| format!("{} deleted\n", keys::escaped(key))).collect::<String>());
+        print(&lines.map(|(key, _)| format!("{} deleted\n", keys::escaped(key))).collect::<String>());
     }
     let mut code = ExitCode::SUCCESS;
     for (key, _) in keys.iter().zip(&deleted).filter(|(_, deleted)| !**deleted) {

@@ -12,19 +12,19 @@ use memring_client::Error;
 use memring_server::doctor;
 use serde::{Deserialize, Serialize};
 
-use crate::http::{Admin, refusal};
+use crate::http::{AdminClient, describe_status};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{json, say, status, tls};
+use crate::{json, print, status, tls};
 
 /// How often the node is asked how far it is.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// For so long the node may not answer before watching is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Letters of the bar on a terminal.
-const BAR_LETTERS: usize = 30;
+const BAR_WIDTH: usize = 30;
 
 /// A cancellation that takes this long is explained.
 const CANCEL_NOTICE_AFTER: Duration = Duration::from_secs(5);
@@ -34,14 +34,14 @@ const FORCE_PATH: &str = "/api/drain?force=true";
 const CANCEL_PATH: &str = "/api/drain/cancel";
 
 /// What helps with an admin port that answers 401.
-pub(crate) const NEEDS_TOKEN: &str = "it requires a token or a certificate: set --token-file, or --cert";
+pub(crate) const TOKEN_HINT: &str = "it requires a token or a certificate: set --token-file, or --cert";
 
 /// How a node's answer ends that takes this from operators alone (`--disable-drain`).
 const DISABLED: &str = "disabled on this node";
 
 /// What a node says of its drain.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
-struct Drain {
+struct DrainState {
     state: String,
     partitions_total: usize,
     partitions_left: usize,
@@ -51,15 +51,15 @@ struct Drain {
 
 /// A line of `--json`.
 #[derive(Serialize)]
-struct Line<'a> {
+struct JsonLine<'a> {
     #[serde(flatten)]
-    drain: &'a Drain,
+    drain: &'a DrainState,
     node: &'a str,
 }
 
 /// How progress is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Shown {
+enum ProgressStyle {
     /// One line that changes.
     Bar,
     /// A line for each change.
@@ -91,12 +91,12 @@ pub(crate) fn command() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     let style = match json::is_enabled(matches) {
-        true => Shown::Json,
-        false if std::io::stdout().is_terminal() => Shown::Bar,
-        false => Shown::Lines,
+        true => ProgressStyle::Json,
+        false if std::io::stdout().is_terminal() => ProgressStyle::Bar,
+        false => ProgressStyle::Lines,
     };
     outcome::block_on(async {
-        let target = Target::from_args(matches).await?;
+        let target = DrainTarget::from_args(matches).await?;
         match matches.get_flag("cancel") {
             true => cancel(&target, style).await,
             false => drain(&target, matches.get_flag("force"), style).await,
@@ -105,23 +105,23 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// Where a node is asked.
-enum Way<'a> {
+enum DrainEndpoint<'a> {
     /// On its port for clients, or its Unix socket: it may be the only one that can be reached.
     Clients(&'a Servers, &'a str),
     /// On its admin port.
-    Admin(Admin),
+    Admin(AdminClient),
 }
 
-impl Way<'_> {
+impl DrainEndpoint<'_> {
     /// How far the node is.
-    async fn poll(&self) -> Result<Drain, String> {
+    async fn poll(&self) -> Result<DrainState, String> {
         match self {
             Self::Clients(servers, server) => {
                 let status = servers.connect(server).await?.status().await.map_err(servers::describe_error)?;
-                let status: NodeStatus = serde_json::from_str(&status).map_err(|error| not_understood(&error))?;
+                let status: NodeStatus = serde_json::from_str(&status).map_err(|error| parse_error(&error))?;
                 Ok(status.drain)
             }
-            Self::Admin(admin) => read(&admin.get(PATH).await.map_err(|error| error.to_string())?),
+            Self::Admin(admin) => parse(&admin.get(PATH).await.map_err(|error| error.to_string())?),
         }
     }
 }
@@ -129,18 +129,18 @@ impl Way<'_> {
 /// What a node says of itself, as far as it is about this.
 #[derive(Deserialize)]
 struct NodeStatus {
-    drain: Drain,
+    drain: DrainState,
 }
 
 /// The one node that `--server` names.
-struct Target {
+struct DrainTarget {
     servers: Servers,
     server: String,
     token: Option<String>,
     name: String,
 }
 
-impl Target {
+impl DrainTarget {
     async fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
         let (servers, token) = (Servers::from_args(matches)?, tls::token(matches)?);
         let [server] = servers.all() else {
@@ -150,47 +150,49 @@ impl Target {
         Ok(Self { server: server.clone(), name: outcome::one_line(&name), servers, token })
     }
 
-    async fn admin(&self) -> Result<Admin, String> {
+    async fn admin(&self) -> Result<AdminClient, String> {
         let admin = admin_of(&self.servers, &self.server, self.token.clone()).await;
         admin.map_err(|error| format!("{}: {error}", self.server))
     }
 
     /// Tells the node to leave, and returns how it can be watched.
-    async fn begin(&self, force: bool) -> Result<Way<'_>, String> {
+    async fn begin(&self, force: bool) -> Result<DrainEndpoint<'_>, String> {
         let Self { servers, server, .. } = self;
         if !force {
-            let wrong = |error: String| format!("{server}: {error}");
-            match servers.connect(server).await.map_err(wrong)?.drain().await {
-                Ok(()) => return Ok(Way::Clients(servers, server)),
-                Err(Error::Failed(words)) if !words.ends_with(DISABLED) => return Err(words),
+            let context = |error: String| format!("{server}: {error}");
+            match servers.connect(server).await.map_err(context)?.drain().await {
+                Ok(()) => return Ok(DrainEndpoint::Clients(servers, server)),
+                Err(Error::Failed(message)) if !message.ends_with(DISABLED) => return Err(message),
                 // Told to take it from operators alone, or of an earlier release.
                 Err(Error::Failed(_)) => {}
-                Err(Error::Refused(words)) if words == "ERROR" => {}
-                Err(error) => return Err(wrong(servers::describe_error(error))),
+                Err(Error::Refused(message)) if message == "ERROR" => {}
+                Err(error) => return Err(context(servers::describe_error(error))),
             }
         }
         let admin = self.admin().await?;
         post(&admin, if force { FORCE_PATH } else { PATH }).await?;
-        Ok(Way::Admin(admin))
+        Ok(DrainEndpoint::Admin(admin))
     }
 }
 
-async fn drain(target: &Target, force: bool, style: Shown) -> Result<ExitCode, Failure> {
-    let Target { name, server, .. } = target;
-    let way = target.begin(force).await?;
-    if style != Shown::Json && !way.poll().await.is_ok_and(|drain| drain.state == "drained") {
-        say(&format!("draining {name} ({server}); memring drain --cancel takes it back\n"));
+async fn drain(target: &DrainTarget, force: bool, style: ProgressStyle) -> Result<ExitCode, Failure> {
+    let DrainTarget { name, server, .. } = target;
+    let endpoint = target.begin(force).await?;
+    if style != ProgressStyle::Json && !endpoint.poll().await.is_ok_and(|drain| drain.state == "drained") {
+        print(&format!("draining {name} ({server}); memring drain --cancel takes it back\n"));
     }
-    let mut progress = Progress { style, node: name, last: None };
+    let mut progress = DrainProgress { style, node: name, last: None };
     let watched = tokio::select! {
-        watched = watch_shown(&way, &mut progress) => Some(watched?),
+        watched = watch_with(&endpoint, &mut progress) => Some(watched?),
         _ = tokio::signal::ctrl_c() => None,
     };
     let line_end = progress.line_end();
     match watched {
-        Some(drain) if style == Shown::Json => progress.show(&drain),
-        Some(Drain { partitions_total: total, .. }) => {
-            say(&format!("{line_end}drained: other nodes hold all {total} partitions, and {name} has left the ring\n"));
+        Some(drain) if style == ProgressStyle::Json => progress.show(&drain),
+        Some(DrainState { partitions_total: total, .. }) => {
+            print(&format!(
+                "{line_end}drained: other nodes hold all {total} partitions, and {name} has left the ring\n"
+            ));
         }
         None => {
             eprintln!(
@@ -203,27 +205,29 @@ async fn drain(target: &Target, force: bool, style: Shown) -> Result<ExitCode, F
 }
 
 /// Ends the drain, and waits until the node is a full member.
-async fn cancel(target: &Target, style: Shown) -> Result<ExitCode, Failure> {
+async fn cancel(target: &DrainTarget, style: ProgressStyle) -> Result<ExitCode, Failure> {
     let (admin, name) = (target.admin().await?, &target.name);
     let drain = post(&admin, CANCEL_PATH).await?;
     let mut waited = Duration::ZERO;
     loop {
-        let ring = cluster(&admin).await?;
+        let ring = fetch_cluster(&admin).await?;
         if ring.members.iter().any(|member| member.name == ring.node && member.state == "alive") {
             break;
         }
         if waited == CANCEL_NOTICE_AFTER {
-            outcome::complain(&format!(
+            outcome::print_error(&format!(
                 "{name} is not a full member yet: it may have to finish leaving and join again, which needs a majority of the \
                  ring; it continues without this command"
             ));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
-        waited += LOOK_EVERY;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        waited += POLL_INTERVAL;
     }
     match style {
-        Shown::Json => Progress { style, node: name, last: None }.show(&drain),
-        Shown::Bar | Shown::Lines => say(&format!("{name} is a member of the ring, and is not draining\n")),
+        ProgressStyle::Json => DrainProgress { style, node: name, last: None }.show(&drain),
+        ProgressStyle::Bar | ProgressStyle::Lines => {
+            print(&format!("{name} is a member of the ring, and is not draining\n"))
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -235,89 +239,89 @@ async fn node_name(servers: &Servers, server: &str) -> Result<String, String> {
 }
 
 /// The admin port of the node with this client address or Unix socket.
-pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<Admin, String> {
+pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
     let address = status::admin_address(&mut servers.connect(server).await?, server).await?;
     Ok(servers.admin(address, token))
 }
 
 /// The ring as a node sees it.
-pub(crate) async fn cluster(admin: &Admin) -> Result<doctor::RingStatus, String> {
-    serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| not_understood(&error))
+pub(crate) async fn fetch_cluster(admin: &AdminClient) -> Result<doctor::RingStatus, String> {
+    serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| parse_error(&error))
 }
 
 /// Tells a node that will stop in any case to leave first; the error says why it cannot.
-pub(crate) async fn begin(admin: &Admin) -> Result<(), String> {
+pub(crate) async fn begin(admin: &AdminClient) -> Result<(), String> {
     post(admin, FORCE_PATH).await.map(drop)
 }
 
-async fn post(admin: &Admin, path: &str) -> Result<Drain, String> {
-    let wrong = |why: &str| format!("admin port at {}: {why}", admin.address());
-    let (status, body) = admin.post(path).await.map_err(|error| wrong(&error.to_string()))?;
-    match (status, read(&body)) {
+async fn post(admin: &AdminClient, path: &str) -> Result<DrainState, String> {
+    let context = |why: &str| format!("admin port at {}: {why}", admin.address());
+    let (status, body) = admin.post(path).await.map_err(|error| context(&error.to_string()))?;
+    match (status, parse(&body)) {
         (202, Ok(drain)) => Ok(drain),
-        (401, _) => Err(wrong(NEEDS_TOKEN)),
+        (401, _) => Err(context(TOKEN_HINT)),
         (404, _) if path == CANCEL_PATH => {
-            Err(wrong("this release cannot cancel a drain: restart the node, and it joins again"))
+            Err(context("this release cannot cancel a drain: restart the node, and it joins again"))
         }
-        (_, Ok(Drain { error: Some(error), .. })) => Err(error),
-        (status, _) => Err(wrong(&refusal(status, &body))),
+        (_, Ok(DrainState { error: Some(error), .. })) => Err(error),
+        (status, _) => Err(context(&describe_status(status, &body))),
     }
 }
 
 /// Until all is done, with a line for each change: how many partitions that were.
-pub(crate) async fn watch(admin: &Admin) -> Result<usize, String> {
-    let mut progress = Progress { style: Shown::Lines, node: "", last: None };
-    watch_shown(&Way::Admin(admin.clone()), &mut progress).await.map(|drain| drain.partitions_total)
+pub(crate) async fn watch(admin: &AdminClient) -> Result<usize, String> {
+    let mut progress = DrainProgress { style: ProgressStyle::Lines, node: "", last: None };
+    watch_with(&DrainEndpoint::Admin(admin.clone()), &mut progress).await.map(|drain| drain.partitions_total)
 }
 
 /// Until all is done: what the node says then.
-async fn watch_shown(way: &Way<'_>, progress: &mut Progress<'_>) -> Result<Drain, String> {
+async fn watch_with(endpoint: &DrainEndpoint<'_>, progress: &mut DrainProgress<'_>) -> Result<DrainState, String> {
     let mut silent = Duration::ZERO;
     loop {
-        match way.poll().await {
+        match endpoint.poll().await {
             Ok(drain) if drain.state == "drained" => return Ok(drain),
-            Ok(drain) if drain.state == "none" && (progress.last.is_some() || silent >= SILENCE_MAX) => {
+            Ok(drain) if drain.state == "none" && (progress.last.is_some() || silent >= UNREACHABLE_TIMEOUT) => {
                 return Err("the node is not draining: the drain was cancelled, or the node has restarted".to_owned());
             }
             // It has been told, and begins in a moment.
-            Ok(drain) if drain.state == "none" => silent += LOOK_EVERY,
+            Ok(drain) if drain.state == "none" => silent += POLL_INTERVAL,
             Ok(drain) => {
                 silent = Duration::ZERO;
                 progress.show(&drain);
             }
-            Err(error) if silent >= SILENCE_MAX => return Err(format!("the node does not answer: {error}")),
-            Err(_) => silent += LOOK_EVERY,
+            Err(error) if silent >= UNREACHABLE_TIMEOUT => return Err(format!("the node does not answer: {error}")),
+            Err(_) => silent += POLL_INTERVAL,
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn read(body: &[u8]) -> Result<Drain, String> {
-    serde_json::from_slice(body).map_err(|error| not_understood(&error))
+fn parse(body: &[u8]) -> Result<DrainState, String> {
+    serde_json::from_slice(body).map_err(|error| parse_error(&error))
 }
 
-fn not_understood(error: &serde_json::Error) -> String {
+fn parse_error(error: &serde_json::Error) -> String {
     format!("cannot parse the answer: {error}")
 }
 
 /// What was shown last.
-struct Progress<'a> {
-    style: Shown,
+struct DrainProgress<'a> {
+    style: ProgressStyle,
     /// The name in the JSON.
     node: &'a str,
-    last: Option<Drain>,
+    last: Option<DrainState>,
 }
 
-impl Progress<'_> {
-    fn show(&mut self, drain: &Drain) {
+impl DrainProgress<'_> {
+    fn show(&mut self, drain: &DrainState) {
         if self.last.as_ref() == Some(drain) {
             return;
         }
         match self.style {
-            Shown::Bar => say(&format!("\r{} {}\x1b[K", bar(percent(drain)), sentence(drain))),
-            Shown::Lines => say(&format!("{}\n", sentence(drain))),
-            Shown::Json => {
-                say(&format!("{}\n", serde_json::to_string(&Line { drain, node: self.node }).unwrap_or_default()))
+            ProgressStyle::Bar => print(&format!("\r{} {}\x1b[K", bar(percent(drain)), summary(drain))),
+            ProgressStyle::Lines => print(&format!("{}\n", summary(drain))),
+            ProgressStyle::Json => {
+                print(&format!("{}\n", serde_json::to_string(&JsonLine { drain, node: self.node }).unwrap_or_default()))
             }
         }
         self.last = Some(drain.clone());
@@ -325,22 +329,22 @@ impl Progress<'_> {
 
     /// Before anything else is said.
     fn line_end(&self) -> &'static str {
-        if self.style == Shown::Bar && self.last.is_some() { "\n" } else { "" }
+        if self.style == ProgressStyle::Bar && self.last.is_some() { "\n" } else { "" }
     }
 }
 
 /// Rounded down: 100 is said only when nothing is left.
-fn percent(drain: &Drain) -> usize {
-    let Drain { partitions_total: total, partitions_left: left, .. } = *drain;
+fn percent(drain: &DrainState) -> usize {
+    let DrainState { partitions_total: total, partitions_left: left, .. } = *drain;
     (total - left.min(total)) * 100 / total.max(1)
 }
 
 fn bar(percent: usize) -> String {
-    let done = (percent * BAR_LETTERS / 100).min(BAR_LETTERS);
-    format!("[{}{}]", "#".repeat(done), "-".repeat(BAR_LETTERS - done))
+    let done = (percent * BAR_WIDTH / 100).min(BAR_WIDTH);
+    format!("[{}{}]", "#".repeat(done), "-".repeat(BAR_WIDTH - done))
 }
 
-fn sentence(drain: &Drain) -> String {
+fn summary(drain: &DrainState) -> String {
     format!("{} %: {} of {} partitions left", percent(drain), drain.partitions_left, drain.partitions_total)
 }
 
@@ -350,17 +354,14 @@ mod tests {
 
     #[test]
     fn progress_is_what_a_node_says() {
-        let drain = read(br#"{"state":"draining","partitions_total":5461,"partitions_left":1365,"later":1}"#);
-        assert_eq!(drain.as_ref().map(sentence), Ok("75 %: 1365 of 5461 partitions left".to_owned()));
+        let drain = parse(br#"{"state":"draining","partitions_total":5461,"partitions_left":1365,"later":1}"#);
+        assert_eq!(drain.as_ref().map(summary), Ok("75 %: 1365 of 5461 partitions left".to_owned()));
         let style = drain.map(|drain| serde_json::to_string(&drain).expect("JSON"));
         assert_eq!(style.as_deref(), Ok(r#"{"state":"draining","partitions_total":5461,"partitions_left":1365}"#));
-        let refused = read(br#"{"state":"none","partitions_total":0,"partitions_left":0,"error":"no"}"#);
+        let refused = parse(br#"{"state":"none","partitions_total":0,"partitions_left":0,"error":"no"}"#);
         let refused = refused.expect("understood");
-        assert_eq!(
-            (sentence(&refused).as_str(), refused.error.as_deref()),
-            ("0 %: 0 of 0 partitions left", Some("no"))
-        );
-        assert!(read(b"leaving").is_err());
+        assert_eq!((summary(&refused).as_str(), refused.error.as_deref()), ("0 %: 0 of 0 partitions left", Some("no")));
+        assert!(parse(b"leaving").is_err());
     }
 
     #[test]

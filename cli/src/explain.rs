@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::outcome::{self, FAILED, Failure};
-use crate::{json, keys, say, servers};
+use crate::{json, keys, print, servers};
 
 const HEAD: [&str; 7] = ["NODE", "HOLDS", "VERSION", "SIZE", "TTL", "LOCATION", "NOTE"];
 
@@ -38,14 +38,14 @@ async fn explain(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Ok(text) => format!("explain {text}"),
         Err(_) => format!("explain {} b", json::base64(key)),
     };
-    let stats = servers::first_of(matches, async |connection| match connection.stats(&arguments).await {
-        Err(Error::Refused(words)) if words == "ERROR" => {
+    let stats = servers::request_any(matches, async |connection| match connection.stats(&arguments).await {
+        Err(Error::Refused(message)) if message == "ERROR" => {
             Err(Error::Refused("it runs memcached or an older release, which cannot explain keys".to_owned()))
         }
         answer => answer,
     });
     let explanation = Explanation::parse(&stats.await?);
-    say(&if json::is_enabled(matches) { explanation.json(key) } else { explanation.text(key) });
+    print(&if json::is_enabled(matches) { explanation.json(key) } else { explanation.text(key) });
     Ok(if explanation.found { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
@@ -55,11 +55,11 @@ struct Explanation {
     found: bool,
     reason: Option<String>,
     summary: String,
-    replicas: Vec<Replica>,
+    replicas: Vec<ReplicaRow>,
 }
 
 #[derive(Serialize)]
-struct Replica {
+struct ReplicaRow {
     node: String,
     holds: String,
     version: Option<String>,
@@ -77,7 +77,7 @@ impl Explanation {
                 "found" => explanation.found = value == "yes",
                 "reason" => explanation.reason = Some(value.clone()),
                 "summary" => explanation.summary.clone_from(value),
-                name if name.starts_with("replica_") => explanation.replicas.push(Replica::parse(value)),
+                name if name.starts_with("replica_") => explanation.replicas.push(ReplicaRow::parse(value)),
                 _ => {}
             }
         }
@@ -100,7 +100,7 @@ impl Explanation {
             None => "found".to_owned(),
         };
         let mut rows = vec![HEAD.map(str::to_owned)];
-        rows.extend(self.replicas.iter().map(Replica::cells));
+        rows.extend(self.replicas.iter().map(ReplicaRow::cells));
         let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let mut text = format!("{}: {verdict}\n{}\n\n", keys::escaped(key), printable(&self.summary));
         for row in &rows {
@@ -112,7 +112,7 @@ impl Explanation {
     }
 }
 
-impl Replica {
+impl ReplicaRow {
     /// Reads a line of `name=value` words with percent-encoded values.
     fn parse(line: &str) -> Self {
         let field = |name: &str| {

@@ -13,15 +13,15 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use serde_json::json;
 
 use crate::items::cache::Cache;
-use crate::items::checkpoint::beside;
+use crate::items::checkpoint::with_suffix;
+use crate::items::counts::CopyCounts;
 use crate::items::duplicates::Duplicates;
 use crate::items::item_file::ItemWriter;
 use crate::items::key_file::{KeyReader, KeyWriter, temporary_file};
-use crate::items::pace::Pace;
-use crate::items::progress::Progress;
-use crate::items::retry::{Retry, Trouble};
+use crate::items::progress::CopyProgress;
+use crate::items::rate_limit::RateLimiter;
+use crate::items::retry::{CopyError, Retry};
 use crate::items::source::SourceReader;
-use crate::items::tally::CopyCounts;
 use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{import, json};
@@ -56,48 +56,48 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// A file that is removed if it is not renamed.
-struct Unfinished(PathBuf);
+struct TempFile(PathBuf);
 
-impl Drop for Unfinished {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }
 }
 
 /// The result of an export that ran to its end.
-struct Exported {
+struct ExportSummary {
     items: u64,
-    tally: CopyCounts,
+    counts: CopyCounts,
     /// Whether all servers listed their keys.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let path = matches.get_one::<PathBuf>("file").map_or(Path::new(""), PathBuf::as_path);
     let (as_json, is_stdout) = (json::is_enabled(matches), path == Path::new("-"));
-    let mut progress = if is_stdout { Progress::on_stderr(as_json) } else { Progress::new(as_json) };
+    let mut progress = if is_stdout { CopyProgress::on_stderr(as_json) } else { CopyProgress::new(as_json) };
     let exported = match is_stdout {
         true => to_stdout(matches, &mut progress).await.map(Some),
         false => to_file(matches, path, &mut progress).await,
     };
     progress.end();
-    let Some(Exported { items, tally, is_whole }) = exported? else {
-        outcome::complain(&format!("stopped: {} was not written", path.display()));
+    let Some(ExportSummary { items, counts, is_complete }) = exported? else {
+        outcome::print_error(&format!("stopped: {} was not written", path.display()));
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    let CopyCounts { gone, conflicting, refused, .. } = &tally;
+    let CopyCounts { gone, conflicting, refused, .. } = &counts;
     progress.print(&match as_json {
         true => {
             format!("{}\n", json!({ "exported": items, "gone": gone, "conflicting": conflicting, "refused": refused }))
         }
         false => format!("{items} exported, {gone} gone meanwhile\n"),
     });
-    tally.reasons().for_each(|reason| outcome::complain(&reason));
-    Ok(if is_whole && tally.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    counts.reasons().for_each(|reason| outcome::print_error(&reason));
+    Ok(if is_complete && counts.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
 /// Ctrl-C keeps its default action: there is nothing to clean up, and a write to a pipe can block this thread.
-async fn to_stdout(matches: &ArgMatches, progress: &mut Progress) -> Result<Exported, Failure> {
+async fn to_stdout(matches: &ArgMatches, progress: &mut CopyProgress) -> Result<ExportSummary, Failure> {
     let name = "standard output";
     if io::stdout().is_terminal() {
         return Err(Failure::Usage(format!("{name} is a terminal; redirect it, or name a file")));
@@ -108,10 +108,14 @@ async fn to_stdout(matches: &ArgMatches, progress: &mut Progress) -> Result<Expo
 }
 
 /// `None` after Ctrl-C.
-async fn to_file(matches: &ArgMatches, path: &Path, progress: &mut Progress) -> Result<Option<Exported>, Failure> {
+async fn to_file(
+    matches: &ArgMatches,
+    path: &Path,
+    progress: &mut CopyProgress,
+) -> Result<Option<ExportSummary>, Failure> {
     let path = target(path).map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
     let cache = Cache::source(Servers::from_args(matches)?).await?;
-    let new = Unfinished(beside(&path, ".new"));
+    let new = TempFile(with_suffix(&path, ".new"));
     let name = new.0.display().to_string();
     let out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new.0);
     let out = out.map_err(|error| format!("{name}: {error}"))?;
@@ -140,34 +144,34 @@ async fn write(
     cache: &Cache,
     scratch: &Path,
     (out, name): (&File, &str),
-    progress: &mut Progress,
-) -> Result<Exported, String> {
-    let keys_path = beside(scratch, ".keys");
+    progress: &mut CopyProgress,
+) -> Result<ExportSummary, String> {
+    let keys_path = with_suffix(scratch, ".keys");
     let keys = temporary_file(&keys_path)?;
     let mut retry = Retry::default();
-    let (all, is_whole) = loop {
+    let (all, is_complete) = loop {
         match list(cache, import::prefix_of(matches), KeyWriter::new(&keys, &keys_path)?, progress).await {
             Ok(listed) => break listed,
-            Err(trouble) => retry.wait(trouble).await?,
+            Err(error) => retry.wait(error).await?,
         }
     };
     let mut source = SourceReader::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
-    let (mut keys, mut pace) = (KeyReader::new(&keys, &keys_path, 0)?, Pace::new(import::rate_of(matches)));
+    let (mut keys, mut limiter) = (KeyReader::new(&keys, &keys_path, 0)?, RateLimiter::new(import::rate_of(matches)));
     let with_name = |error: io::Error| format!("{name}: {error}");
     let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(with_name)?;
-    let (mut done, mut tally) = (0, CopyCounts::default());
+    let (mut done, mut counts) = (0, CopyCounts::default());
     progress.begin(0);
     while let Some((keys, bytes)) = keys.batch()? {
-        pace.wait(keys.len(), bytes).await;
-        for carried in source.read(&keys, &mut tally).await? {
-            items.add(&carried).map_err(with_name)?;
+        limiter.wait(keys.len(), bytes).await;
+        for record in source.read(&keys, &mut counts).await? {
+            items.add(&record).map_err(with_name)?;
         }
         done += keys.len() as u64;
         progress.show(done, Some(all));
     }
     let count = items.count;
     items.finish().map_err(with_name)?;
-    Ok(Exported { items: count, tally, is_whole })
+    Ok(ExportSummary { items: count, counts, is_complete })
 }
 
 /// Returns the number of keys, and whether all servers listed theirs.
@@ -175,8 +179,8 @@ async fn list(
     cache: &Cache,
     prefix: &str,
     mut keys: KeyWriter,
-    progress: &mut Progress,
-) -> Result<(u64, bool), Trouble> {
+    progress: &mut CopyProgress,
+) -> Result<(u64, bool), CopyError> {
     let mut listing = cache.list().await;
     while let Some(entry) = listing.next().await? {
         if entry.listed.key.starts_with(prefix.as_bytes()) {
@@ -184,5 +188,5 @@ async fn list(
             progress.show(keys.count, None);
         }
     }
-    Ok((keys.finish()?, listing.is_whole()))
+    Ok((keys.finish()?, listing.is_complete()))
 }

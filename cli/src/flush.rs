@@ -12,13 +12,13 @@ use memring_server::config;
 
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{json, say};
+use crate::{json, print};
 
 /// How often it is asked how far it has come.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// For so long no server may answer before watching is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest `--over`, in seconds: the servers' own limit, a week.
 const OVER_MAX_S: u64 = 7 * 24 * 60 * 60;
@@ -59,18 +59,18 @@ fn check_prefix(prefix: &str) -> Result<(), String> {
 
 async fn flush_prefix(servers: &Servers, prefix: &str, as_json: bool) -> Result<ExitCode, Failure> {
     let explain = |error| match error {
-        Error::Refused(words) if words == "ERROR" => {
+        Error::Refused(message) if message == "ERROR" => {
             "cannot flush a prefix: the server is memcached or an earlier release; upgrade all nodes first".to_owned()
         }
         error => servers::describe_error(error),
     };
     let flush =
         async |server: &str| servers.connect(server).await?.flush_prefix(prefix.as_bytes()).await.map_err(explain);
-    servers.first(flush).await?;
+    servers.try_each(flush).await?;
     if as_json {
-        say(&format!("{}\n", serde_json::json!({ "flushed": true, "prefix": prefix })));
+        print(&format!("{}\n", serde_json::json!({ "flushed": true, "prefix": prefix })));
     } else {
-        say(&format!("flushed the keys that start with {prefix:?}\n"));
+        print(&format!("flushed the keys that start with {prefix:?}\n"));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -89,11 +89,11 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     let Some(seconds) = over else {
         let flush =
             async |server: &str| servers.connect(server).await?.flush_all(None).await.map_err(servers::describe_error);
-        servers.first(flush).await?;
-        say(done);
+        servers.try_each(flush).await?;
+        print(done);
         return Ok(ExitCode::SUCCESS);
     };
-    let begun = servers.first(async |server| {
+    let begun = servers.try_each(async |server| {
         servers.connect(server).await?.flush_over(seconds).await.map_err(servers::describe_error)
     });
     tokio::select! {
@@ -103,7 +103,7 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }
-    let mut progress = Progress::new(seconds, as_json);
+    let mut progress = FlushProgress::new(seconds, as_json);
     tokio::select! {
         done = watch(servers, &mut progress) => done?,
         _ = tokio::signal::ctrl_c() => {
@@ -111,25 +111,25 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }
-    say(&format!("{}{done}", progress.line_end()));
+    print(&format!("{}{done}", progress.line_end()));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Until all is done.
-async fn watch(servers: &Servers, progress: &mut Progress) -> Result<(), String> {
+async fn watch(servers: &Servers, progress: &mut FlushProgress) -> Result<(), String> {
     let mut silent = Duration::ZERO;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        match servers.first(async |server| poll(&mut servers.connect(server).await?).await).await {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match servers.try_each(async |server| poll(&mut servers.connect(server).await?).await).await {
             Ok((_, 0)) => return Ok(()),
             Ok((done, left)) => {
                 silent = Duration::ZERO;
                 progress.show(done, left);
             }
-            Err(error) if silent >= SILENCE_MAX => {
+            Err(error) if silent >= UNREACHABLE_TIMEOUT => {
                 return Err(format!("{}; {error}", progress.summary()));
             }
-            Err(_) => silent += LOOK_EVERY,
+            Err(_) => silent += POLL_INTERVAL,
         }
     }
 }
@@ -145,7 +145,7 @@ async fn poll(connection: &mut Connection) -> Result<(u32, u32), String> {
 }
 
 /// What was seen of a paced flush.
-struct Progress {
+struct FlushProgress {
     seconds: u32,
     done: u32,
     left: u32,
@@ -154,7 +154,7 @@ struct Progress {
     on_terminal: bool,
 }
 
-impl Progress {
+impl FlushProgress {
     fn new(seconds: u32, as_json: bool) -> Self {
         let on_terminal = std::io::stdout().is_terminal() && !as_json;
         Self { seconds, done: 0, left: 1, shown: None, as_json, on_terminal }
@@ -169,7 +169,7 @@ impl Progress {
         (u64::from(self.seconds) * u64::from(self.left)).div_ceil(all)
     }
 
-    fn left_shown(&self) -> String {
+    fn time_left(&self) -> String {
         let seconds = self.seconds_left();
         let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
         match (hours, minutes) {
@@ -182,13 +182,13 @@ impl Progress {
     /// One line that changes on a terminal, a line for each per cent elsewhere.
     fn show(&mut self, done: u32, left: u32) {
         (self.done, self.left) = (done, left);
-        let (percent, left) = (self.percent(), self.left_shown());
+        let (percent, left) = (self.percent(), self.time_left());
         if self.on_terminal {
-            say(&format!("\r{percent} % flushed, {left} left    "));
+            print(&format!("\r{percent} % flushed, {left} left    "));
         } else if self.as_json && self.shown != Some(percent) {
-            say(&format!("{}\n", self.object()));
+            print(&format!("{}\n", self.object()));
         } else if self.shown != Some(percent) {
-            say(&format!("{percent} % flushed, {left} left\n"));
+            print(&format!("{percent} % flushed, {left} left\n"));
         }
         self.shown = Some(percent);
     }
@@ -209,7 +209,7 @@ impl Progress {
 
     /// What was done and what was not, for whoever stops watching.
     fn summary(&self) -> String {
-        let (done, left) = (self.done, self.left_shown());
+        let (done, left) = (self.done, self.time_left());
         format!(
             "{} % is flushed ({done} of {} partitions); the nodes flush the rest within {left} without this command \
              (memring flush does it at once)",
@@ -238,9 +238,9 @@ mod tests {
 
     #[test]
     fn progress_says_what_is_done_and_what_is_not() {
-        let mut progress = Progress { on_terminal: false, ..Progress::new(600, false) };
+        let mut progress = FlushProgress { on_terminal: false, ..FlushProgress::new(600, false) };
         (progress.done, progress.left) = (6717, 9667);
-        assert_eq!((progress.percent(), progress.left_shown()), (40, "5 min 55 s".to_owned()));
+        assert_eq!((progress.percent(), progress.time_left()), (40, "5 min 55 s".to_owned()));
         assert_eq!(
             progress.summary(),
             "40 % is flushed (6717 of 16384 partitions); the nodes flush the rest within 5 min 55 s without this command \
@@ -251,7 +251,7 @@ mod tests {
             r#"{"flushed":false,"partitions_done":6717,"partitions_left":9667,"percent":40,"seconds_left":355}"#
         );
         (progress.done, progress.left) = (16_383, 1);
-        assert_eq!((progress.percent(), progress.left_shown()), (99, "1 s".to_owned()));
-        assert_eq!(Progress { seconds: 604_800, left: 16_384, ..progress }.left_shown(), "84 h 0 min");
+        assert_eq!((progress.percent(), progress.time_left()), (99, "1 s".to_owned()));
+        assert_eq!(FlushProgress { seconds: 604_800, left: 16_384, ..progress }.time_left(), "84 h 0 min");
     }
 }

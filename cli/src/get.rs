@@ -10,7 +10,7 @@ use memring_client::{Answer, Value};
 use serde_json::{Map, json};
 
 use crate::outcome::{self, FAILED, Failure};
-use crate::{json, keys, level, say, say_bytes, servers};
+use crate::{json, keys, level, print, print_bytes, servers};
 
 pub(crate) fn command() -> Command {
     Command::new("get")
@@ -34,7 +34,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::from_args(matches)?;
     let level = level::from_args(matches)?;
-    let values = servers::first_of(matches, async |connection| {
+    let values = servers::request_any(matches, async |connection| {
         // One key a request: with a level they are meta commands.
         let answers =
             level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.get(&[key], false)));
@@ -49,17 +49,17 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         keys.iter().map(|key| (*key, values.iter().find(|value| value.key == *key))).collect();
     if json::is_enabled(matches) {
         let shown: Vec<_> = found.iter().map(|(key, value)| as_json(key, *value)).collect();
-        say(&format!("{}\n", json!({ "keys": shown })));
+        print(&format!("{}\n", json!({ "keys": shown })));
     } else if let [(_, Some(value))] = found.as_slice() {
-        say_bytes(&value.bytes);
+        print_bytes(&value.bytes);
         if std::io::stdout().is_terminal() && !value.bytes.ends_with(b"\n") {
-            say("\n");
+            print("\n");
         }
     } else {
         let lines = found
             .iter()
             .filter_map(|(key, value)| Some(format!("{} {}\n", keys::escaped(key), keys::escaped(&(*value)?.bytes))));
-        say(&lines.collect::<String>());
+        print(&lines.collect::<String>());
     }
     let mut code = ExitCode::SUCCESS;
     for (key, _) in found.iter().filter(|(_, value)| value.is_none()) {

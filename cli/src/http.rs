@@ -9,27 +9,27 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::servers::SPEAKS_TLS;
+use crate::servers::TLS_HINT;
 use crate::tls::Trust;
 
 /// The largest answer: the state of a thousand nodes fits ten times over.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// What is shown of an answer that refuses: a sentence.
-const WORDS_BYTES_MAX: usize = 200;
+const MESSAGE_BYTES_MAX: usize = 200;
 
 /// How long an answer may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The admin port of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Admin {
+pub(crate) struct AdminClient {
     address: String,
     trust: Option<Trust>,
     token: Option<String>,
 }
 
-impl Admin {
+impl AdminClient {
     /// At this address, with TLS and a token if it wants them.
     pub(crate) fn new(address: String, trust: Option<Trust>, token: Option<String>) -> Self {
         Self { address, trust, token }
@@ -44,7 +44,7 @@ impl Admin {
     pub(crate) async fn get(&self, path: &str) -> io::Result<Vec<u8>> {
         match self.request("GET", path, "").await? {
             (200, body) => Ok(body),
-            (status, body) => Err(io::Error::other(refusal(status, &body))),
+            (status, body) => Err(io::Error::other(describe_status(status, &body))),
         }
     }
 
@@ -69,7 +69,7 @@ impl Admin {
         let exchange = async {
             let stream = TcpStream::connect(address).await?;
             match &self.trust {
-                Some(trust) => over(trust.secure(stream, address).await?, &request).await,
+                Some(trust) => over(trust.handshake(stream, address).await?, &request).await,
                 None => over(stream, &request).await,
             }
         };
@@ -79,10 +79,10 @@ impl Admin {
 }
 
 /// What a status means, with the first words of whoever answered.
-pub(crate) fn refusal(status: u16, body: &[u8]) -> String {
-    let words = std::str::from_utf8(body).unwrap_or_default().lines().next().unwrap_or_default().trim();
-    match words.len() {
-        1..=WORDS_BYTES_MAX => format!("HTTP status {status}: {words}"),
+pub(crate) fn describe_status(status: u16, body: &[u8]) -> String {
+    let message = std::str::from_utf8(body).unwrap_or_default().lines().next().unwrap_or_default().trim();
+    match message.len() {
+        1..=MESSAGE_BYTES_MAX => format!("HTTP status {status}: {message}"),
         _ => format!("HTTP status {status}"),
     }
 }
@@ -127,7 +127,7 @@ fn end_of_head(answer: &[u8]) -> Option<usize> {
 fn status_and_body(mut answer: Vec<u8>) -> io::Result<(u16, Vec<u8>)> {
     let is_tls = answer.starts_with(TLS_ALERT);
     let malformed =
-        || io::Error::new(io::ErrorKind::InvalidData, if is_tls { SPEAKS_TLS } else { "not an HTTP response" });
+        || io::Error::new(io::ErrorKind::InvalidData, if is_tls { TLS_HINT } else { "not an HTTP response" });
     let end = end_of_head(&answer).ok_or_else(malformed)?;
     let head = std::str::from_utf8(&answer[..end]).map_err(|_| malformed())?;
     let line = head.lines().next().and_then(|line| line.strip_prefix("HTTP/")).ok_or_else(malformed)?;
@@ -162,7 +162,7 @@ mod tests {
             ("This port speaks HTTPS.\nmore", "HTTP status 400: This port speaks HTTPS."),
             (&long, "HTTP status 400"),
         ] {
-            assert_eq!(refusal(400, body.as_bytes()), expected);
+            assert_eq!(describe_status(400, body.as_bytes()), expected);
         }
     }
 

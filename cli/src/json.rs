@@ -33,14 +33,17 @@ pub(crate) fn number_or_string(text: &str) -> Value {
         // As memcached writes times; what JSON would write otherwise stays text.
         text.parse().ok().filter(|_| text.contains('.')).and_then(Number::from_f64)
     };
-    let is_written_so = |number: &Number| match number.as_f64() {
+    let round_trips = |number: &Number| match number.as_f64() {
         Some(value) if number.is_f64() => text.split_once('.').is_some_and(|(integer, digits)| {
-            let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-            is_plain(integer) && is_plain(digits) && (integer == "0" || !integer.starts_with('0')) && value.is_finite()
+            let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+            is_digits(integer)
+                && is_digits(digits)
+                && (integer == "0" || !integer.starts_with('0'))
+                && value.is_finite()
         }),
         _ => number.to_string() == text,
     };
-    number.filter(is_written_so).map_or_else(|| text.into(), Value::Number)
+    number.filter(round_trips).map_or_else(|| text.into(), Value::Number)
 }
 
 /// Base64 with padding (RFC 4648, section 4).

@@ -11,8 +11,8 @@ use memring_client::{Listed, needs_binary_protocol};
 use serde_json::{Map, Value};
 
 use crate::items::cache::Cache;
-use crate::items::copy::{Peer, now_ms};
-use crate::items::listing::Entry;
+use crate::items::copy::{BatchClient, now_ms};
+use crate::items::listing::ListedKey;
 use crate::items::progress::format_duration;
 use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
@@ -64,34 +64,35 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let has_header = !as_json && std::io::stdout().is_terminal();
     let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
     let mut is_empty = true;
-    let mut peers: Vec<Peer<'_>> = (0..cache.origin_count()).map(|origin| Peer::new(&cache, origin)).collect();
+    let mut clients: Vec<BatchClient<'_>> =
+        (0..cache.origin_count()).map(|origin| BatchClient::new(&cache, origin)).collect();
     let mut print = |listed: &Listed| {
         is_empty = false;
         let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
         writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
     };
-    let (mut uncertain, mut has_ended) = (Vec::new(), false);
+    let (mut uncertain, mut is_done) = (Vec::new(), false);
     // Whoever reads the list may stop at any time: that is no failure of ours.
-    while written.is_ok() && !has_ended {
-        match listing.next().await.map_err(|trouble| trouble.why)? {
+    while written.is_ok() && !is_done {
+        match listing.next().await.map_err(|error| error.why)? {
             Some(entry) if !is_match(pattern, &entry.listed.key) => {}
             // A binary get would count as a use of the item, so keys that need one are not checked.
             Some(entry) if entry.is_certain || needs_binary_protocol(&entry.listed.key) => {
                 written = print(&entry.listed)
             }
             Some(entry) => uncertain.push(entry),
-            None => has_ended = true,
+            None => is_done = true,
         }
-        if has_ended || uncertain.len() == UNCERTAIN_KEYS_MAX {
-            written = hits(&uncertain, &mut peers).await?.into_iter().try_for_each(&mut print);
+        if is_done || uncertain.len() == UNCERTAIN_KEYS_MAX {
+            written = hits(&uncertain, &mut clients).await?.into_iter().try_for_each(&mut print);
             uncertain.clear();
         }
     }
     let _ = out.flush();
     if is_empty && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
-        outcome::complain("no key matches; the only wildcard is *, and text without it is a prefix");
+        outcome::print_error("no key matches; the only wildcard is *, and text without it is a prefix");
     }
-    Ok(if listing.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    Ok(if listing.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
 /// A pattern with `*` must match the whole key; any other is a prefix. `?` and `[` are common in keys, so they are plain text.
@@ -108,11 +109,11 @@ fn is_match(pattern: &[u8], key: &[u8]) -> bool {
 }
 
 /// The keys that a get would hit.
-async fn hits<'a>(entries: &'a [Entry], peers: &mut [Peer<'_>]) -> Result<Vec<&'a Listed>, String> {
+async fn hits<'a>(entries: &'a [ListedKey], clients: &mut [BatchClient<'_>]) -> Result<Vec<&'a Listed>, String> {
     let mut hits = Vec::new();
     for batch in entries.chunk_by(|a, b| a.origin == b.origin).flat_map(|entries| entries.chunks(BATCH_KEYS)) {
         let keys: Vec<_> = batch.iter().map(|entry| &entry.listed.key).collect();
-        let exist = peers[batch[0].origin].exist(&keys).await?;
+        let exist = clients[batch[0].origin].exist(&keys).await?;
         hits.extend(batch.iter().zip(exist).filter(|(_, exists)| *exists).map(|(entry, _)| &entry.listed));
     }
     Ok(hits)

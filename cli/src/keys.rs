@@ -33,8 +33,8 @@ pub(crate) fn several() -> Arg {
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
     let keys: Vec<&[u8]> =
         matches.get_many::<OsString>(KEY).into_iter().flatten().map(|key| key.as_encoded_bytes()).collect();
-    if let Some(wrong) = keys.iter().find(|key| !is_sendable_key(key)) {
-        let shown = escaped(wrong);
+    if let Some(invalid) = keys.iter().find(|key| !is_sendable_key(key)) {
+        let shown = escaped(invalid);
         return Err(Failure::Usage(format!(
             "KEY {shown:.60}: expected 1 to 250 bytes without spaces or control characters"
         )));
@@ -48,11 +48,11 @@ pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
 /// Bytes for people: text as it is, what is unprintable or no text escaped.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     bytes.utf8_chunks().fold(String::new(), |mut shown, chunk| {
-        for letter in chunk.valid().chars() {
-            if letter.is_control() || is_bidi_control(letter) || letter == '\\' {
-                shown.extend(letter.escape_default());
+        for c in chunk.valid().chars() {
+            if c.is_control() || is_bidi_control(c) || c == '\\' {
+                shown.extend(c.escape_default());
             } else {
-                shown.push(letter);
+                shown.push(c);
             }
         }
         shown + &chunk.invalid().escape_ascii().to_string()
@@ -60,8 +60,8 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
 }
 
 /// Whether a letter changes the order in which a terminal shows others (Unicode Standard Annex 9, 2).
-fn is_bidi_control(letter: char) -> bool {
-    matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn is_bidi_control(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ pub(crate) struct ApiServer<'a> {
 /// Of a StatefulSet what is asked here. The API server fills in what its author left out.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct StatefulSet {
-    metadata: Metadata,
+    metadata: ObjectMeta,
     spec: Spec,
     #[serde(default)]
     status: SetStatus,
@@ -70,7 +70,7 @@ pub(crate) struct StatefulSet {
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Metadata {
+struct ObjectMeta {
     deletion_timestamp: Option<String>,
 }
 
@@ -117,7 +117,7 @@ impl StatefulSet {
     /// How many pods start before any is ready. `None` if this pod is not among them, or a pod may be in a ring already.
     pub(crate) fn first_pods(&self, ordinal: u32) -> Option<u32> {
         let first = if self.spec.pod_management_policy == "OrderedReady" { 1 } else { self.replicas() };
-        let is_among_them = self.wants(ordinal) && ordinal - self.spec.ordinals.start < first;
+        let is_among_them = self.has_ordinal(ordinal) && ordinal - self.spec.ordinals.start < first;
         (is_among_them && !self.has_ready_pod() && self.status.replicas <= first).then_some(first)
     }
 
@@ -126,65 +126,68 @@ impl StatefulSet {
     }
 
     /// Whether it is to have a pod of this number. Numbers begin with `spec.ordinals.start`, which may be raised later.
-    pub(crate) fn wants(&self, ordinal: u32) -> bool {
+    pub(crate) fn has_ordinal(&self, ordinal: u32) -> bool {
         ordinal.checked_sub(self.spec.ordinals.start).is_some_and(|index| index < self.replicas())
     }
 }
 
 /// Why there is no answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Unanswered {
+pub(crate) struct ApiError {
     /// In one line.
     pub(crate) why: String,
     /// Whether the same question may be answered in some seconds: the server is busy, restarts, or is not reached.
-    pub(crate) may_pass: bool,
+    pub(crate) is_transient: bool,
     /// Whether the account does not exist, or may not read the StatefulSet.
-    pub(crate) is_refusal: bool,
+    pub(crate) is_forbidden: bool,
 }
 
-impl Unanswered {
+impl ApiError {
     /// By HTTP status: 429 and 5xx are about the server's state, all others about the question.
     fn status(status: u16) -> Self {
-        let may_pass = status == 429 || (500..600).contains(&status);
-        Self { why: format!("HTTP status {status}"), may_pass, is_refusal: matches!(status, 401 | 403) }
+        let is_transient = status == 429 || (500..600).contains(&status);
+        Self { why: format!("HTTP status {status}"), is_transient, is_forbidden: matches!(status, 401 | 403) }
     }
 }
 
-impl From<String> for Unanswered {
+impl From<String> for ApiError {
     fn from(why: String) -> Self {
-        Self { why, may_pass: false, is_refusal: false }
+        Self { why, is_transient: false, is_forbidden: false }
     }
 }
 
-impl From<TlsError> for Unanswered {
+impl From<TlsError> for ApiError {
     fn from(error: TlsError) -> Self {
         error.to_string().into()
     }
 }
 
-impl From<io::Error> for Unanswered {
+impl From<io::Error> for ApiError {
     /// What cannot be understood, a certificate of another CA too, is `InvalidData`; all else is the network.
     fn from(error: io::Error) -> Self {
-        Self { why: error.to_string(), may_pass: error.kind() != io::ErrorKind::InvalidData, is_refusal: false }
+        Self { why: error.to_string(), is_transient: error.kind() != io::ErrorKind::InvalidData, is_forbidden: false }
     }
 }
 
 impl ApiServer<'_> {
     /// The StatefulSet of this name, if there is one. Nothing is changed by an error.
-    pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, Unanswered> {
+    pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, ApiError> {
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
-        let late =
-            || Unanswered { why: format!("no answer within {:?}", self.timeout), may_pass: true, is_refusal: false };
-        match tokio::time::timeout(self.timeout, self.get(&path)).await.map_err(|_elapsed| late())?? {
+        let timed_out = || ApiError {
+            why: format!("no answer within {:?}", self.timeout),
+            is_transient: true,
+            is_forbidden: false,
+        };
+        match tokio::time::timeout(self.timeout, self.get(&path)).await.map_err(|_elapsed| timed_out())?? {
             (200, body) => serde_json::from_slice(&body)
                 .map(Some)
                 .map_err(|error| format!("cannot parse the answer: {error}").into()),
             (404, _) => Ok(None),
-            (status, _) => Err(Unanswered::status(status)),
+            (status, _) => Err(ApiError::status(status)),
         }
     }
 
-    async fn get(&self, path: &str) -> Result<(u16, Vec<u8>), Unanswered> {
+    async fn get(&self, path: &str) -> Result<(u16, Vec<u8>), ApiError> {
         let token = read_token(&self.credentials.join("token"))?;
         // The cluster's own CAs are trusted, and no others.
         let config = client_config(&ClientFiles { ca: Some(self.credentials.join("ca.crt")), own: None })?;
@@ -248,7 +251,7 @@ mod tests {
             let set = set(&format!(r#"{{"metadata": {{}}, "spec": {spec}}}"#));
             for (ordinals, expected) in [(wanted, true), (unwanted, false)] {
                 for &ordinal in ordinals {
-                    assert_eq!(set.wants(ordinal), expected, "{spec} {ordinal}");
+                    assert_eq!(set.has_ordinal(ordinal), expected, "{spec} {ordinal}");
                 }
             }
         }
@@ -274,14 +277,14 @@ mod tests {
     #[test]
     fn a_server_that_is_busy_or_restarts_may_answer_later() {
         for (status, expected) in [(400, false), (401, false), (403, false), (429, true), (500, true), (503, true)] {
-            assert_eq!(Unanswered::status(status).may_pass, expected, "{status}");
+            assert_eq!(ApiError::status(status).is_transient, expected, "{status}");
         }
         for (kind, expected) in [
             (io::ErrorKind::ConnectionRefused, true),
             (io::ErrorKind::UnexpectedEof, true),
             (io::ErrorKind::InvalidData, false),
         ] {
-            assert_eq!(Unanswered::from(io::Error::from(kind)).may_pass, expected, "{kind}");
+            assert_eq!(ApiError::from(io::Error::from(kind)).is_transient, expected, "{kind}");
         }
     }
 

@@ -33,8 +33,8 @@ pub(crate) async fn request(
     requests.set_level(level);
     add(&mut requests)?;
     let answers = connection.run(&requests).await?.into_iter().map(|answer| match answer {
-        Answer::Refused(words) => Err(Error::Refused(words)),
-        Answer::Failed(words) => Err(Error::Failed(words)),
+        Answer::Refused(message) => Err(Error::Refused(message)),
+        Answer::Failed(message) => Err(Error::Failed(message)),
         answered => Ok(answered),
     });
     answers.collect()

@@ -76,8 +76,8 @@ Any memcached client works:
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
-    let called = arguments.next().unwrap_or_default();
-    if Path::new(&called).file_name().is_some_and(|name| name == memcached::NAME) {
+    let program = arguments.next().unwrap_or_default();
+    if Path::new(&program).file_name().is_some_and(|name| name == memcached::NAME) {
         return memcached::run(memcached::NAME, arguments.collect());
     }
     if std::env::args_os().nth(1).is_some_and(|word| word == memcached::NAME) {
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
     }
     let matches = match command().try_get_matches() {
         Ok(matches) => matches,
-        Err(error) if error.use_stderr() => return refuse(&error),
+        Err(error) if error.use_stderr() => return report_usage_error(&error),
         // Help and version.
         Err(shown) => shown.exit(),
     };
@@ -164,19 +164,19 @@ fn help() -> ExitCode {
 }
 
 /// To standard output. Whoever reads it may stop at any time (`memring status | head -1`): that is no failure of ours.
-pub(crate) fn say(text: &str) {
-    say_bytes(text.as_bytes());
+pub(crate) fn print(text: &str) {
+    print_bytes(text.as_bytes());
 }
 
 /// The same with bytes that may be no text.
-pub(crate) fn say_bytes(bytes: &[u8]) {
+pub(crate) fn print_bytes(bytes: &[u8]) {
     let mut out = std::io::stdout();
     let _ = out.write_all(bytes).and_then(|()| out.flush());
 }
 
 /// One line of what clap says in several: what is missing, what may have been meant, what a value can be.
-fn refuse(error: &clap::Error) -> ExitCode {
-    outcome::complain(&format!("{} (see --help)", in_one_line(&error.to_string())));
+fn report_usage_error(error: &clap::Error) -> ExitCode {
+    outcome::print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
     ExitCode::from(USAGE)
 }
 
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_one_line_with_all_that_helps() {
-        for (words, line) in [
+        for (message, line) in [
             (&["get"][..], "the following required arguments were not provided: <KEY>..."),
             (&["set"], "the following required arguments were not provided: <KEY> <VALUE>"),
             (&["flsh"], "unrecognized subcommand 'flsh'; a similar subcommand exists: 'flush'"),
@@ -204,8 +204,8 @@ mod tests {
             (&["completions", "ksh88"], "invalid value 'ksh88' for '<SHELL>' [possible values: bash, zsh, fish]"),
             (&["cluster", "--nodes", "99"], "invalid value '99' for '--nodes <NUMBER>': 99 is not in 1..=64"),
         ] {
-            let words = std::iter::once("memring").chain(words.iter().copied());
-            let error = command().try_get_matches_from(words).expect_err("wrong");
+            let message = std::iter::once("memring").chain(message.iter().copied());
+            let error = command().try_get_matches_from(message).expect_err("wrong");
             assert_eq!(in_one_line(&error.to_string()), line);
         }
     }

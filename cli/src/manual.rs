@@ -21,12 +21,12 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let folder = matches.get_one::<PathBuf>("folder").expect("it is required");
-    let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(crate::command(), folder));
+    let dir = matches.get_one::<PathBuf>("folder").expect("it is required");
+    let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(crate::command(), dir));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("memring: cannot write the manual into {}: {error}", folder.display());
+            eprintln!("memring: cannot write the manual into {}: {error}", dir.display());
             ExitCode::FAILURE
         }
     }

@@ -22,7 +22,7 @@ pub(crate) struct ClusterState {
     pub(crate) health: ClusterHealth,
     pub(crate) other_rings: Vec<OtherRing>,
     pub(crate) members: Vec<MemberReport>,
-    pub(crate) namespaces: Vec<Namespace>,
+    pub(crate) namespaces: Vec<NamespaceReport>,
 }
 
 /// The line about another ring that the node's `--join` leads to.
@@ -45,13 +45,13 @@ pub(crate) struct MemberReport {
     pub(crate) synced: Option<f64>,
     /// Not of members that did not answer, or are asked on an admin port.
     #[serde(flatten)]
-    pub(crate) load: Option<Load>,
+    pub(crate) load: Option<MemberLoad>,
 }
 
 /// What the nodes together read, hold and lose of the keys with a prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Namespace {
+pub(crate) struct NamespaceReport {
     prefix: String,
     get_hits: u64,
     get_misses: u64,
@@ -63,7 +63,7 @@ pub(crate) struct Namespace {
     evicted_age: u64,
 }
 
-impl Namespace {
+impl NamespaceReport {
     const HEAD: [&str; 7] = ["NAMESPACE", "HIT RATE", "ITEMS", "MEMORY", "SHARE", "EVICTIONS", "EVICTION AGE"];
 
     fn cells(&self) -> Vec<String> {
@@ -87,7 +87,7 @@ impl Namespace {
 
 /// What a node holds, and what its clients have asked since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
-pub(crate) struct Load {
+pub(crate) struct MemberLoad {
     items: u64,
     bytes: u64,
     limit_bytes: u64,
@@ -103,7 +103,7 @@ pub(crate) struct Load {
     disks_failing: u64,
 }
 
-impl Load {
+impl MemberLoad {
     /// Items, memory, hit rate, operations.
     fn cells(self) -> [String; 4] {
         [
@@ -140,7 +140,7 @@ fn megabytes(bytes: u64) -> String {
 
 impl MemberReport {
     /// How much of its share it holds: `-` when it does not run, since what it last said of itself is gone with it.
-    fn synced_shown(&self) -> String {
+    fn synced_cell(&self) -> String {
         let runs = !matches!(self.state.as_str(), "failed" | "restarting");
         // Rounded down: 100 % is said only when nothing is missing.
         let synced = self.synced.filter(|_| runs).map(|synced| format!("{} %", (synced * 100.0).floor()));
@@ -155,7 +155,7 @@ impl ClusterState {
     }
 
     /// Whether there is exactly one ring, and none of its members has failed.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         let has_failed = self.members.iter().any(|member| member.state == "failed");
         !self.members.is_empty() && !has_failed && !self.health.has_lost_quorum() && self.other_rings.is_empty()
     }
@@ -172,7 +172,7 @@ impl ClusterState {
         if has_loads {
             head.extend(["ITEMS", "MEMORY", "HIT RATE", "OPERATIONS"]);
         }
-        let disks = |member: &MemberReport| member.load.and_then(Load::disks);
+        let disks = |member: &MemberReport| member.load.and_then(MemberLoad::disks);
         let has_disks = self.members.iter().any(|member| disks(member).is_some());
         head.extend(has_disks.then_some("DISK"));
         let mut rows: Vec<Vec<String>> = vec![head.into_iter().map(str::to_owned).collect()];
@@ -185,10 +185,10 @@ impl ClusterState {
                 dash(&member.client),
                 dash(&member.peer),
                 dash(&member.admin),
-                member.synced_shown(),
+                member.synced_cell(),
             ];
             if has_loads {
-                row.extend(member.load.map_or_else(|| ["-"; 4].map(str::to_owned), Load::cells));
+                row.extend(member.load.map_or_else(|| ["-"; 4].map(str::to_owned), MemberLoad::cells));
             }
             row.extend(has_disks.then(|| dash(&disks(member))));
             row
@@ -205,8 +205,9 @@ impl ClusterState {
             table(&rows),
         );
         if !self.namespaces.is_empty() {
-            let head = Namespace::HEAD.map(str::to_owned).to_vec();
-            let rows: Vec<_> = std::iter::once(head).chain(self.namespaces.iter().map(Namespace::cells)).collect();
+            let head = NamespaceReport::HEAD.map(str::to_owned).to_vec();
+            let rows: Vec<_> =
+                std::iter::once(head).chain(self.namespaces.iter().map(NamespaceReport::cells)).collect();
             text.push('\n');
             text.push_str(&table(&rows));
         }
@@ -248,14 +249,14 @@ mod tests {
              n1    alive   -     1.0     127.0.0.1:11211  127.0.0.1:11212  127.0.0.1:11213  99 %\n\
              n2    failed  b     -       -                -                -                -\n"
         );
-        assert!(!state.is_whole());
+        assert!(!state.is_healthy());
         let state: ClusterState = serde_json::from_str(
             r#"{"cluster": "memring", "members": [
                 {"name": "n1", "state": "alive", "items": 12, "bytes": 5242880, "limit_bytes": 67108864, "get_hits": 2, "get_misses": 1,
                  "operations": 9}, {"name": "n2", "state": "restarting"}]}"#,
         )
         .expect("the contract's JSON");
-        assert!(state.is_whole());
+        assert!(state.is_healthy());
         let table = state.table();
         let rows: Vec<Vec<&str>> =
             table.lines().skip(2).map(|line| line.split("  ").map(str::trim).collect()).collect();

@@ -24,7 +24,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// Why.
-    pub(crate) fn into_words(self) -> String {
+    pub(crate) fn into_message(self) -> String {
         match self {
             Self::Usage(why) | Self::Failed(why) => why,
         }
@@ -40,31 +40,31 @@ impl From<String> for Failure {
 /// Does the work on this thread; says why, if it fails.
 pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let ended = match runtime {
+    let result = match runtime {
         Ok(runtime) => {
-            let ended = runtime.block_on(work);
+            let result = runtime.block_on(work);
             // A name that is being looked up must not hold the process.
             runtime.shutdown_background();
-            ended
+            result
         }
         Err(error) => Err(Failure::Failed(error.to_string())),
     };
-    exit_code(ended)
+    exit_code(result)
 }
 
 /// The exit code of what has ended so.
-pub(crate) fn exit_code(ended: Result<ExitCode, Failure>) -> ExitCode {
-    let (why, code) = match ended {
+pub(crate) fn exit_code(result: Result<ExitCode, Failure>) -> ExitCode {
+    let (why, code) = match result {
         Ok(code) => return code,
         Err(Failure::Usage(why)) => (why, USAGE),
         Err(Failure::Failed(why)) => (why, FAILED),
     };
-    complain(&why);
+    print_error(&why);
     ExitCode::from(code)
 }
 
 /// Says what is wrong, on standard error.
-pub(crate) fn complain(why: &str) {
+pub(crate) fn print_error(why: &str) {
     eprintln!("memring: {}", one_line(why));
 }
 
@@ -74,10 +74,8 @@ const END_CHARS_MAX: usize = 240;
 /// Text as one line that people read: what is unprintable is escaped, and of a value that fills pages the ends do.
 pub(crate) fn one_line(text: &str) -> String {
     let escaped = |text: &str| -> String {
-        let letters = text
-            .chars()
-            .map(|letter| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() });
-        letters.collect()
+        let chars = text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() });
+        chars.collect()
     };
     let at = |index: usize| text.char_indices().nth(index).map(|(at, _)| at);
     let last = text.char_indices().rev().nth(END_CHARS_MAX - 1).map_or(0, |(at, _)| at);

@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command};
 use serde_json::{Value, json};
 
 use crate::outcome::{self, FAILED, Failure};
-use crate::{json, say, servers};
+use crate::{json, print, servers};
 
 pub(crate) fn command() -> Command {
     Command::new("ping")
@@ -35,17 +35,17 @@ async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         if let Err(error) = &answer {
             code = ExitCode::from(FAILED);
             if !json::is_enabled(matches) {
-                outcome::complain(&format!("{server}: {error}"));
+                outcome::print_error(&format!("{server}: {error}"));
             }
         }
         match answer {
             _ if json::is_enabled(matches) => results.push(as_json(server, answer)),
-            Ok((version, ms)) => say(&format!("{server}: {version}, {ms:.3} ms\n")),
+            Ok((version, ms)) => print(&format!("{server}: {version}, {ms:.3} ms\n")),
             Err(_) => {}
         }
     }
     if json::is_enabled(matches) {
-        say(&format!("{}\n", json!({ "servers": results })));
+        print(&format!("{}\n", json!({ "servers": results })));
     }
     Ok(code)
 }

@@ -21,13 +21,13 @@ const API_TIMEOUT: Duration = Duration::from_secs(3);
 const DNS_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Start {
+struct StartupPlan {
     /// The number of pods, if all are new. They found their ring as soon as they have found each other.
     nodes_total: Option<usize>,
     waits_for_dns: bool,
 }
 
-impl Start {
+impl StartupPlan {
     fn new(ordinal: u32, set: &StatefulSet) -> Self {
         let nodes_total = set.first_pods(ordinal).map(|pods| pods as usize);
         // A single pod has nobody to look up.
@@ -41,7 +41,7 @@ pub(crate) fn prepare(config: Config) -> Option<Config> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Some(config) };
     let start = runtime.block_on(async {
         // The first process of a container ignores signals that it has no handler for.
-        let Ok(mut terminate) = signal(SignalKind::terminate()) else { return Some(Start::default()) };
+        let Ok(mut terminate) = signal(SignalKind::terminate()) else { return Some(StartupPlan::default()) };
         tokio::select! {
             start = wait(&pod) => Some(start),
             _ = terminate.recv() => None,
@@ -52,15 +52,18 @@ pub(crate) fn prepare(config: Config) -> Option<Config> {
     Some(Config { nodes_total, ..config })
 }
 
-async fn wait(pod: &Pod) -> Start {
-    let Some(host) = variable("KUBERNETES_SERVICE_HOST") else { return Start::default() };
+async fn wait(pod: &Pod) -> StartupPlan {
+    let Some(host) = variable("KUBERNETES_SERVICE_HOST") else { return StartupPlan::default() };
     let port = variable("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok()).unwrap_or(443);
     let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), timeout: API_TIMEOUT };
     let start = match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
-        Ok(set) => set.map(|set| Start::new(pod.ordinal, &set)).unwrap_or_default(),
+        Ok(set) => set.map(|set| StartupPlan::new(pod.ordinal, &set)).unwrap_or_default(),
         Err(error) => {
-            outcome::complain(&format!("cannot read StatefulSet {}, starting anyway: {}", pod.stateful_set, error.why));
-            Start::default()
+            outcome::print_error(&format!(
+                "cannot read StatefulSet {}, starting anyway: {}",
+                pod.stateful_set, error.why
+            ));
+            StartupPlan::default()
         }
     };
     if start.waits_for_dns {
@@ -109,7 +112,11 @@ mod tests {
                 "status": { "replicas": existing, "readyReplicas": ready },
             });
             let set = serde_json::from_value(json.clone()).expect("valid");
-            assert_eq!(Start::new(ordinal, &set), Start { nodes_total, waits_for_dns }, "pod {ordinal} of {json}");
+            assert_eq!(
+                StartupPlan::new(ordinal, &set),
+                StartupPlan { nodes_total, waits_for_dns },
+                "pod {ordinal} of {json}"
+            );
         }
     }
 }

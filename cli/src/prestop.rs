@@ -20,19 +20,19 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_server::config;
 use tokio::time::Instant;
 
-use crate::http::Admin;
-use crate::kubernetes::{ApiServer, CREDENTIALS, Pod, StatefulSet, Unanswered};
+use crate::http::AdminClient;
+use crate::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
 use crate::tls::{self, NodeFiles, Trust};
-use crate::{drain, outcome, say};
+use crate::{drain, outcome, print};
 
 /// How long one answer of the API server may take.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const API_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a busy API server asks for is a second or more (`Retry-After`).
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How long the node may take to log a line.
-const REPORT_MAX: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where a node's admin HTTP is unless told otherwise.
 pub(crate) const ADMIN_PORT: u16 = 11_213;
@@ -115,15 +115,15 @@ fn node_files() -> [Arg; 3] {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    let hook = match Hook::read(matches) {
+    let hook = match Hook::from_args(matches) {
         Ok(hook) => hook,
         Err(error) => {
-            outcome::complain(&error);
+            outcome::print_error(&error);
             return ExitCode::from(outcome::USAGE);
         }
     };
     outcome::block_on(
-        async move { Ok(if hook.act().await { ExitCode::SUCCESS } else { ExitCode::from(outcome::FAILED) }) },
+        async move { Ok(if hook.run().await { ExitCode::SUCCESS } else { ExitCode::from(outcome::FAILED) }) },
     )
 }
 
@@ -133,7 +133,7 @@ struct Hook {
     pod: Option<Pod>,
     wait: Duration,
     linger: Duration,
-    admin: Admin,
+    admin: AdminClient,
     api_host: Option<String>,
     api_port: u16,
     api_wait: Duration,
@@ -143,7 +143,7 @@ struct Hook {
 
 /// Whether a pod is to come back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum StopReason {
     Restart,
     /// It restarts while other pods are removed.
     RestartDuringScaleIn,
@@ -153,14 +153,14 @@ enum Verdict {
     ScaledIn(u32),
 }
 
-impl Verdict {
+impl StopReason {
     /// By what the API server says of the pod's set; `None` is a set that is not there.
     fn of(ordinal: u32, set: Option<&StatefulSet>) -> Self {
         match set {
             None => Self::Deleted,
             Some(set) if set.is_being_deleted() => Self::Deleted,
             Some(set) if set.replicas() == 0 => Self::ScaledToZero,
-            Some(set) if !set.wants(ordinal) => Self::ScaledIn(set.replicas()),
+            Some(set) if !set.has_ordinal(ordinal) => Self::ScaledIn(set.replicas()),
             Some(set) if set.is_scaling_in() => Self::RestartDuringScaleIn,
             Some(_) => Self::Restart,
         }
@@ -168,7 +168,7 @@ impl Verdict {
 }
 
 impl Hook {
-    fn read(matches: &ArgMatches) -> Result<Self, String> {
+    fn from_args(matches: &ArgMatches) -> Result<Self, String> {
         let text = |name: &str| {
             // What comes from the environment may come from a file with other line ends.
             let text = matches.get_one::<String>(name).map(|text| text.trim());
@@ -183,17 +183,17 @@ impl Hook {
             Some(set) => Some(Pod::new(set, &needed("pod")?, needed("namespace")?)?),
             None => None,
         };
-        let token = tls::token(matches).map_err(outcome::Failure::into_words)?;
+        let token = tls::token(matches).map_err(outcome::Failure::into_message)?;
         Ok(Self {
             pod,
             wait: time("wait")?,
             linger: time("linger")?,
-            admin: Admin::new(
+            admin: AdminClient::new(
                 memring_client::with_port_or(&text("admin").unwrap_or_default(), ADMIN_PORT),
                 text("tls-cert").map(|cert| {
                     // A node without CAs asks for no certificate. Who shows a token needs none, which may be for servers alone.
-                    let is_shown = token.is_none() && text("tls-ca").is_some();
-                    let key = is_shown.then(|| text("tls-key").unwrap_or_else(|| cert.clone()).into());
+                    let sends_cert = token.is_none() && text("tls-ca").is_some();
+                    let key = sends_cert.then(|| text("tls-key").unwrap_or_else(|| cert.clone()).into());
                     Trust::OwnNode(NodeFiles { cert: cert.into(), key, ca: text("tls-ca").map(PathBuf::from) })
                 }),
                 token,
@@ -207,25 +207,25 @@ impl Hook {
     }
 
     /// Decides and drains; not sooner done than after the time to linger. Whether it could do its work.
-    async fn act(&self) -> bool {
+    async fn run(&self) -> bool {
         tokio::join!(self.drain_if_scaled_in(), tokio::time::sleep(self.linger)).0
     }
 
     async fn drain_if_scaled_in(&self) -> bool {
         let deadline = Instant::now() + self.wait;
         let Some(pod) = &self.pod else { return self.done("no StatefulSet is set: assuming a restart").await };
-        match self.verdict_after_scale_in(pod, deadline).await {
-            Ok(Verdict::Restart) => self.done("the pod will restart: nothing to drain").await,
-            Ok(Verdict::RestartDuringScaleIn) => {
+        match self.wait_for_scale_in(pod, deadline).await {
+            Ok(StopReason::Restart) => self.done("the pod will restart: nothing to drain").await,
+            Ok(StopReason::RestartDuringScaleIn) => {
                 self.failed(&format!("the scale-in has not ended within {:?}: the pod stops anyway", self.wait)).await
             }
-            Ok(Verdict::ScaledToZero) => {
+            Ok(StopReason::ScaledToZero) => {
                 self.done(&format!("StatefulSet {} scales to 0 pods: nothing to drain", pod.stateful_set)).await
             }
-            Ok(Verdict::Deleted) => {
+            Ok(StopReason::Deleted) => {
                 self.done(&format!("StatefulSet {} is deleted: nothing to drain", pod.stateful_set)).await
             }
-            Ok(Verdict::ScaledIn(replicas)) => {
+            Ok(StopReason::ScaledIn(replicas)) => {
                 let line = format!("StatefulSet {} scales to {replicas} pods and removes this pod", pod.stateful_set);
                 self.done(&line).await;
                 self.drain(deadline).await
@@ -235,32 +235,34 @@ impl Hook {
     }
 
     /// Holds a restart while other pods drain, because this node may be the only one that takes their items.
-    async fn verdict_after_scale_in(&self, pod: &Pod, deadline: Instant) -> Result<Verdict, String> {
-        let mut verdict = self.verdict(pod, deadline).await?;
-        if verdict == Verdict::RestartDuringScaleIn {
+    async fn wait_for_scale_in(&self, pod: &Pod, deadline: Instant) -> Result<StopReason, String> {
+        let mut stop_reason = self.stop_reason(pod, deadline).await?;
+        if stop_reason == StopReason::RestartDuringScaleIn {
             self.report("the pod will restart: waiting until the scale-in has ended", false).await;
         }
-        while verdict == Verdict::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < deadline {
+        while stop_reason == StopReason::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < deadline {
             tokio::time::sleep(RETRY_DELAY).await;
-            verdict = self.verdict(pod, deadline).await?;
+            stop_reason = self.stop_reason(pod, deadline).await?;
         }
-        Ok(verdict)
+        Ok(stop_reason)
     }
 
     /// Asks again while the answer may be another one in some seconds.
-    async fn verdict(&self, pod: &Pod, deadline: Instant) -> Result<Verdict, String> {
+    async fn stop_reason(&self, pod: &Pod, deadline: Instant) -> Result<StopReason, String> {
         let host = self.api_host.as_deref().ok_or("KUBERNETES_SERVICE_HOST is not set")?;
         let deadline = deadline.min(Instant::now() + self.api_wait);
-        let timeout = ANSWER_MAX.min(self.api_wait);
+        let timeout = API_TIMEOUT.min(self.api_wait);
         let api = ApiServer { host, port: self.api_port, credentials: &self.credentials, timeout };
         loop {
             match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
-                Ok(set) => return Ok(Verdict::of(pod.ordinal, set.as_ref())),
-                Err(Unanswered { may_pass: true, .. }) if Instant::now() + RETRY_DELAY < deadline => {
+                Ok(set) => return Ok(StopReason::of(pod.ordinal, set.as_ref())),
+                Err(ApiError { is_transient: true, .. }) if Instant::now() + RETRY_DELAY < deadline => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                Err(Unanswered { is_refusal: true, .. }) if self.refusal_means_deleted => return Ok(Verdict::Deleted),
-                Err(Unanswered { why, .. }) => return Err(why),
+                Err(ApiError { is_forbidden: true, .. }) if self.refusal_means_deleted => {
+                    return Ok(StopReason::Deleted);
+                }
+                Err(ApiError { why, .. }) => return Err(why),
             }
         }
     }
@@ -289,11 +291,11 @@ impl Hook {
 
     /// On standard output, which Kubernetes shows to nobody, and in the node's log.
     async fn report(&self, line: &str, failed: bool) {
-        say(&format!("prestop: {line}\n"));
+        print(&format!("prestop: {line}\n"));
         let report = serde_json::json!({ "line": line, "failed": failed }).to_string();
         let request = self.admin.post_json("/api/prestop", &report);
         // A node that hangs cannot log it: the exit code, which is an event of the pod, has to do.
-        let _ = tokio::time::timeout(REPORT_MAX, request).await;
+        let _ = tokio::time::timeout(REPORT_TIMEOUT, request).await;
     }
 }
 
@@ -310,16 +312,16 @@ mod tests {
         let shrinking = set(r#"{"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 3}}"#);
         let two = set(r#"{"metadata": {}, "spec": {"replicas": 2}, "status": {"replicas": 2}}"#);
         for (ordinal, set, expected) in [
-            (0, Some(&none), Verdict::ScaledToZero),
-            (1, Some(&shrinking), Verdict::RestartDuringScaleIn),
-            (2, Some(&shrinking), Verdict::ScaledIn(2)),
-            (1, Some(&two), Verdict::Restart),
-            (2, Some(&three), Verdict::Restart),
-            (3, Some(&three), Verdict::ScaledIn(3)),
-            (3, Some(&going), Verdict::Deleted),
-            (3, None, Verdict::Deleted),
+            (0, Some(&none), StopReason::ScaledToZero),
+            (1, Some(&shrinking), StopReason::RestartDuringScaleIn),
+            (2, Some(&shrinking), StopReason::ScaledIn(2)),
+            (1, Some(&two), StopReason::Restart),
+            (2, Some(&three), StopReason::Restart),
+            (3, Some(&three), StopReason::ScaledIn(3)),
+            (3, Some(&going), StopReason::Deleted),
+            (3, None, StopReason::Deleted),
         ] {
-            assert_eq!(Verdict::of(ordinal, set), expected, "{ordinal} {set:?}");
+            assert_eq!(StopReason::of(ordinal, set), expected, "{ordinal} {set:?}");
         }
     }
 }

@@ -12,10 +12,10 @@ use memring_server::doctor::{RingStatus, join_names};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::http::{Admin, refusal};
+use crate::http::{AdminClient, describe_status};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{drain, json, say, tls};
+use crate::{drain, json, print, tls};
 
 /// How often the node is asked whether the members are gone.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The answer of `/api/remove`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-struct Plan {
+struct RemovalPlan {
     remove: Vec<String>,
     remain: Vec<String>,
     quorum: bool,
@@ -62,12 +62,12 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         if let Some(name) = names.iter().find(|name| name.contains(',')) {
             return Err(Failure::Usage(format!("{name}: expected names separated by spaces")));
         }
-        let admin = servers.first(async |server| member_admin(&servers, server, token.clone()).await).await?;
+        let admin = servers.try_each(async |server| member_admin(&servers, server, token.clone()).await).await?;
         let removal = Removal { admin, force: matches.get_flag("force"), json: json::is_enabled(matches) };
         tokio::select! {
             removed = removal.run(names) => removed?,
             _ = tokio::signal::ctrl_c() => {
-                outcome::complain("the removal continues without this command; memring status shows the members");
+                outcome::print_error("the removal continues without this command; memring status shows the members");
                 return Ok(ExitCode::from(INTERRUPTED));
             }
         }
@@ -76,16 +76,16 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 /// The admin port of this server, or of a member if the server is still waiting to join.
-async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<Admin, String> {
+async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
     let admin = drain::admin_of(servers, server, token.clone()).await?;
-    let RingStatus { node, members, .. } = drain::cluster(&admin).await?;
+    let RingStatus { node, members, .. } = drain::fetch_cluster(&admin).await?;
     let is_member = members.iter().any(|member| member.name == node);
     let other = members.into_iter().find(|member| !is_member && !member.is_down() && !member.admin.is_empty());
     Ok(other.map_or(admin, |member| servers.admin(member.admin, token)))
 }
 
 struct Removal {
-    admin: Admin,
+    admin: AdminClient,
     force: bool,
     json: bool,
 }
@@ -96,7 +96,7 @@ impl Removal {
         self.start(&plan, &names).await?;
         let mut without_quorum = Duration::ZERO;
         loop {
-            let members = drain::cluster(&self.admin).await?.members;
+            let members = drain::fetch_cluster(&self.admin).await?.members;
             let left: Vec<_> = members.iter().filter(|member| plan.remove.contains(&member.name)).collect();
             if left.is_empty() {
                 break;
@@ -108,8 +108,10 @@ impl Removal {
             // The quorum can get lost meanwhile. Other errors concern a member that has just gone or returned.
             let left: Vec<String> = left.into_iter().map(|member| member.name.clone()).collect();
             match self.plan(&left).await {
-                Ok(Plan { quorum: false, .. }) if without_quorum < QUORUM_TIMEOUT => without_quorum += POLL_PERIOD,
-                Ok(latest @ Plan { quorum: false, .. }) => {
+                Ok(RemovalPlan { quorum: false, .. }) if without_quorum < QUORUM_TIMEOUT => {
+                    without_quorum += POLL_PERIOD
+                }
+                Ok(latest @ RemovalPlan { quorum: false, .. }) => {
                     self.start(&latest, &left).await?;
                     plan = latest;
                 }
@@ -118,7 +120,7 @@ impl Removal {
             tokio::time::sleep(POLL_PERIOD).await;
         }
         match (self.json, plan.remove.is_empty()) {
-            (true, _) => say(&format!("{}\n", serde_json::json!(plan))),
+            (true, _) => print(&format!("{}\n", serde_json::json!(plan))),
             (false, true) => self.print(&format!("already removed: {}", join_names(&names))),
             (false, false) => {
                 self.print(&format!("removed {}; members: {}", join_names(&plan.remove), join_names(&plan.remain)))
@@ -128,7 +130,7 @@ impl Removal {
     }
 
     /// Says what may be lost, and then starts the removal.
-    async fn start(&self, plan: &Plan, names: &[String]) -> Result<(), String> {
+    async fn start(&self, plan: &RemovalPlan, names: &[String]) -> Result<(), String> {
         if !plan.remove.is_empty() {
             consequences(plan).iter().for_each(|line| self.print(line));
         }
@@ -137,28 +139,28 @@ impl Removal {
         }
         // The node may force only what has been printed.
         let path = format!("{}&force={}", path(names), !plan.quorum);
-        self.read(self.admin.post(&path).await).map(drop)
+        self.parse_response(self.admin.post(&path).await).map(drop)
     }
 
-    async fn plan(&self, names: &[String]) -> Result<Plan, String> {
-        self.read(self.admin.request("GET", &path(names), "").await)
+    async fn plan(&self, names: &[String]) -> Result<RemovalPlan, String> {
+        self.parse_response(self.admin.request("GET", &path(names), "").await)
     }
 
-    fn read(&self, answer: io::Result<(u16, Vec<u8>)>) -> Result<Plan, String> {
+    fn parse_response(&self, answer: io::Result<(u16, Vec<u8>)>) -> Result<RemovalPlan, String> {
         let failed = |why: &str| format!("admin port at {}: {why}", self.admin.address());
         let (status, body) = answer.map_err(|error| failed(&error.to_string()))?;
-        match (status, serde_json::from_slice::<Plan>(&body)) {
-            (_, Ok(Plan { error: Some(error), .. })) => Err(error),
+        match (status, serde_json::from_slice::<RemovalPlan>(&body)) {
+            (_, Ok(RemovalPlan { error: Some(error), .. })) => Err(error),
             (200 | 202, Ok(plan)) => Ok(plan),
-            (401, _) => Err(failed(drain::NEEDS_TOKEN)),
+            (401, _) => Err(failed(drain::TOKEN_HINT)),
             (404, _) => Err(failed("this release cannot remove members: ask a member of a later release")),
-            _ => Err(failed(&refusal(status, &body))),
+            _ => Err(failed(&describe_status(status, &body))),
         }
     }
 
     /// With `--json`, standard output has only the JSON.
     fn print(&self, line: &str) {
-        if self.json { outcome::complain(line) } else { say(&format!("{}\n", outcome::one_line(line))) }
+        if self.json { outcome::print_error(line) } else { print(&format!("{}\n", outcome::one_line(line))) }
     }
 }
 
@@ -166,7 +168,7 @@ fn path(names: &[String]) -> String {
     format!("/api/remove?name={}", utf8_percent_encode(&names.join(","), NON_ALPHANUMERIC))
 }
 
-fn consequences(plan: &Plan) -> Vec<String> {
+fn consequences(plan: &RemovalPlan) -> Vec<String> {
     let (remove, remain) = (join_names(&plan.remove), join_names(&plan.remain));
     let share = |partitions: usize| (partitions * 100).div_ceil(Partition::all().count());
     let mut lines = vec![match plan.quorum {

@@ -10,7 +10,7 @@ use memring_server::config::{self, Config};
 use serde_json::{Map, Value, json};
 
 use crate::outcome::{self, Failure};
-use crate::{json, say};
+use crate::{json, print};
 
 const EXAMPLES: &str = "\
 You can set the options on the command line, in the environment (MEMRING_MEMORY_LIMIT=1g) or in the configuration
@@ -52,15 +52,15 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         return outcome::exit_code(check(matches));
     }
     match config::from_arguments(matches) {
-        Ok(config) => crate::pod_start::prepare(config).map_or(ExitCode::SUCCESS, |config| node(&config, || {})),
+        Ok(config) => crate::pod_start::prepare(config).map_or(ExitCode::SUCCESS, |config| run_node(&config, || {})),
         Err(error) => outcome::exit_code(Err(Failure::Usage(error.to_string()))),
     }
 }
 
 /// Runs a node in this process; calls `listens` as soon as clients can come.
-pub(crate) fn node(config: &Config, listens: impl FnOnce()) -> ExitCode {
+pub(crate) fn run_node(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     memring_allocator::enable_background_purge();
-    memring_server::serve_and_notify(config, listens)
+    memring_server::serve_and_notify(config, on_listening)
 }
 
 fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
@@ -69,18 +69,18 @@ fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let in_use = memring_server::check_start(&config).map_err(Failure::Usage)?;
     let effective = config::effective(matches).map_err(usage)?;
     for unknown in config::unknown_variables() {
-        outcome::complain(&unknown);
+        outcome::print_error(&unknown);
     }
     if let Some(file) = &config.auth_file {
         for warning in file.accounts.warnings() {
-            outcome::complain(&format!("--auth-file {}: {warning}", file.path));
+            outcome::print_error(&format!("--auth-file {}: {warning}", file.path));
         }
     }
     if json::is_enabled(matches) {
-        say(&as_json(&effective, &in_use));
+        print(&as_json(&effective, &in_use));
     } else {
         let note = |address| format!("# {address} is in use: the start fails unless that process ends first\n");
-        say(&format!("{}{effective}", in_use.iter().map(note).collect::<String>()));
+        print(&format!("{}{effective}", in_use.iter().map(note).collect::<String>()));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -9,7 +9,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, value_parser};
 use memring_client::{Access, Connection, Error, Limits, Login, Tls, with_port, with_port_or};
 
-use crate::http::Admin;
+use crate::http::AdminClient;
 use crate::outcome::Failure;
 use crate::tls::{self, Trust};
 
@@ -26,17 +26,17 @@ const LIMITS: Limits =
 const PASSWORD_FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Where a node on this host is.
-const HERE: &str = "127.0.0.1:11211";
+const DEFAULT_SERVER: &str = "127.0.0.1:11211";
 
 /// What helps with a server of TLS.
-pub(crate) const SPEAKS_TLS: &str = "the server speaks TLS: set --tls or --ca, or MEMRING_TLS or MEMRING_CA";
+pub(crate) const TLS_HINT: &str = "the server speaks TLS: set --tls or --ca, or MEMRING_TLS or MEMRING_CA";
 
 /// What helps with one that wants a login.
-const WANTS_LOGIN: &str =
+const LOGIN_HINT: &str =
     "the server requires a login: set --user and --password-file, or MEMRING_USER and MEMRING_PASSWORD_FILE";
 
 /// How the flags for the servers that a command asks begin.
-const BEGIN: &str = "--";
+const FLAG_PREFIX: &str = "--";
 
 const SERVER: &str = "server";
 const PORT: &str = "port";
@@ -55,7 +55,7 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
             "HOST[:PORT],…",
             "Client ports of nodes, or paths of their Unix sockets; the first node that answers is used",
         )
-        .default_value(HERE),
+        .default_value(DEFAULT_SERVER),
         Arg::new(PORT)
             .short('p')
             .long(PORT)
@@ -77,7 +77,7 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Servers {
     /// How the flags begin that tell of them.
-    begin: &'static str,
+    flag_prefix: &'static str,
     all: Vec<String>,
     login: Option<Login>,
     tls: Option<Tls>,
@@ -86,12 +86,12 @@ pub(crate) struct Servers {
 impl Servers {
     /// What flags and environment say.
     pub(crate) fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
-        Self::with(matches, tls::from_args(matches, None)?)
+        Self::from_args_with_tls(matches, tls::from_args(matches, None)?)
     }
 
     /// The same with this TLS.
-    pub(crate) fn with(matches: &ArgMatches, tls: Option<Tls>) -> Result<Self, Failure> {
-        let servers = text(matches, SERVER).unwrap_or(HERE).split(',').map(str::trim);
+    pub(crate) fn from_args_with_tls(matches: &ArgMatches, tls: Option<Tls>) -> Result<Self, Failure> {
+        let servers = trimmed_arg(matches, SERVER).unwrap_or(DEFAULT_SERVER).split(',').map(str::trim);
         let servers: Vec<&str> = servers.filter(|server| !server.is_empty()).collect();
         if servers.is_empty() {
             return Err(Failure::Failed("--server: expected at least one server".to_owned()));
@@ -100,13 +100,13 @@ impl Servers {
             Some(port) => at_port(&servers, *port, matches.value_source(SERVER) == Some(ValueSource::CommandLine))?,
             None => servers.into_iter().map(with_port).collect(),
         };
-        let login = login(BEGIN, text(matches, USER), text(matches, PASSWORD_FILE))?;
-        Ok(Self { begin: BEGIN, all, login, tls })
+        let login = login(FLAG_PREFIX, trimmed_arg(matches, USER), trimmed_arg(matches, PASSWORD_FILE))?;
+        Ok(Self { flag_prefix: FLAG_PREFIX, all, login, tls })
     }
 
     /// Others than those that are asked, of which flags tell that begin so.
-    pub(crate) fn others(
-        begin: &'static str,
+    pub(crate) fn from_list(
+        flag_prefix: &'static str,
         list: &str,
         login: Option<Login>,
         tls: Option<Tls>,
@@ -114,9 +114,9 @@ impl Servers {
         let all: Vec<String> =
             list.split(',').map(str::trim).filter(|server| !server.is_empty()).map(with_port).collect();
         if all.is_empty() {
-            return Err(Failure::Usage(format!("{}: expected at least one server", begin.trim_end_matches('-'))));
+            return Err(Failure::Usage(format!("{}: expected at least one server", flag_prefix.trim_end_matches('-'))));
         }
-        Ok(Self { begin, all, login, tls })
+        Ok(Self { flag_prefix, all, login, tls })
     }
 
     /// To ask other nodes too, of which these tell.
@@ -148,24 +148,26 @@ impl Servers {
     }
 
     /// An admin port of theirs.
-    pub(crate) fn admin(&self, address: String, token: Option<String>) -> Admin {
-        Admin::new(address, self.tls.clone().map(Trust::Servers), token)
+    pub(crate) fn admin(&self, address: String, token: Option<String>) -> AdminClient {
+        AdminClient::new(address, self.tls.clone().map(Trust::Servers), token)
     }
 
     /// What [`told`] says, with the flags that help with these servers.
     pub(crate) fn describe_error(&self, error: Error) -> String {
-        let (message, begin) = (describe_error(error), self.begin);
+        let (message, flag_prefix) = (describe_error(error), self.flag_prefix);
         match message.as_str() {
-            WANTS_LOGIN if begin != BEGIN => {
-                format!("the server requires a login: set {begin}user and {begin}password-file")
+            LOGIN_HINT if flag_prefix != FLAG_PREFIX => {
+                format!("the server requires a login: set {flag_prefix}user and {flag_prefix}password-file")
             }
-            SPEAKS_TLS if begin != BEGIN => format!("the server speaks TLS: set {begin}tls or {begin}ca"),
+            TLS_HINT if flag_prefix != FLAG_PREFIX => {
+                format!("the server speaks TLS: set {flag_prefix}tls or {flag_prefix}ca")
+            }
             _ => message,
         }
     }
 
     /// What the first server says to `ask`; if none does, why each did not.
-    pub(crate) async fn first<T>(&self, request: impl AsyncFn(&str) -> Result<T, String>) -> Result<T, String> {
+    pub(crate) async fn try_each<T>(&self, request: impl AsyncFn(&str) -> Result<T, String>) -> Result<T, String> {
         let mut failures = Vec::new();
         for server in &self.all {
             match request(server).await {
@@ -210,12 +212,12 @@ fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, 
 }
 
 /// What the first of the servers that answers says to `ask`. A request that is refused, or that failed, is answered.
-pub(crate) async fn first_of<T>(
+pub(crate) async fn request_any<T>(
     matches: &ArgMatches,
     request: impl AsyncFn(&mut Connection) -> Result<T, Error>,
 ) -> Result<T, Failure> {
     let servers = Servers::from_args(matches)?;
-    let answer = servers.first(async |server| match request(&mut servers.connect(server).await?).await {
+    let answer = servers.try_each(async |server| match request(&mut servers.connect(server).await?).await {
         Err(error @ (Error::Refused(_) | Error::Failed(_) | Error::InvalidRequest(_))) => {
             Ok(Err(format!("{server}: {}", describe_error(error))))
         }
@@ -227,47 +229,49 @@ pub(crate) async fn first_of<T>(
 
 /// An error with what caused it, and what helps. Callers name the server.
 pub(crate) fn describe_error(error: Error) -> String {
-    if matches!(&error, Error::Refused(words) if words == "unauthenticated") {
-        return WANTS_LOGIN.to_owned();
+    if matches!(&error, Error::Refused(message) if message == "unauthenticated") {
+        return LOGIN_HINT.to_owned();
     }
-    if matches!(&error, Error::OutOfProtocol(words) if words.starts_with("it speaks TLS")) {
-        return SPEAKS_TLS.to_owned();
+    if matches!(&error, Error::OutOfProtocol(message) if message.starts_with("it speaks TLS")) {
+        return TLS_HINT.to_owned();
     }
     tls::error_message(error)
 }
 
 /// A value without blanks at its ends, as variables may have them; one that is empty in the environment is none.
-pub(crate) fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
-    let text = matches.get_one::<String>(name)?.trim();
-    let is_of_environment = matches.value_source(name) == Some(ValueSource::EnvVariable);
-    Some(text).filter(|text| !(text.is_empty() && is_of_environment))
+pub(crate) fn trimmed_arg<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
+    let value = matches.get_one::<String>(name)?.trim();
+    let is_from_env = matches.value_source(name) == Some(ValueSource::EnvVariable);
+    Some(value).filter(|value| !(value.is_empty() && is_from_env))
 }
 
 /// The login that two flags tell, which begin so on the command line.
-pub(crate) fn login(begin: &str, user: Option<&str>, file: Option<&str>) -> Result<Option<Login>, Failure> {
+pub(crate) fn login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -> Result<Option<Login>, Failure> {
     let Some(file) = file else {
         return match user {
-            Some(user) => Err(Failure::Usage(format!("{begin}user {user}: {begin}password-file is missing"))),
+            Some(user) => {
+                Err(Failure::Usage(format!("{flag_prefix}user {user}: {flag_prefix}password-file is missing")))
+            }
             None => Ok(None),
         };
     };
-    let wrong = |why: &str| {
-        let why = why.replace("--user", &format!("{begin}user"));
-        Failure::Usage(format!("{begin}password-file {file}: {why}"))
+    let invalid = |why: &str| {
+        let why = why.replace("--user", &format!("{flag_prefix}user"));
+        Failure::Usage(format!("{flag_prefix}password-file {file}: {why}"))
     };
-    let metadata = fs::metadata(file).map_err(|error| wrong(&error.to_string()))?;
+    let metadata = fs::metadata(file).map_err(|error| invalid(&error.to_string()))?;
     if metadata.len() > PASSWORD_FILE_BYTES_MAX {
-        return Err(wrong("too large for a password file"));
+        return Err(invalid("too large for a password file"));
     }
-    let text = fs::read_to_string(file).map_err(|error| wrong(&error.to_string()))?;
-    let (user, password) = account(user, &text).map_err(wrong)?;
-    Login::new(user, password).map(Some).map_err(|error| wrong(&error.to_string()))
+    let contents = fs::read_to_string(file).map_err(|error| invalid(&error.to_string()))?;
+    let (user, password) = account(user, &contents).map_err(invalid)?;
+    Login::new(user, password).map(Some).map_err(|error| invalid(&error.to_string()))
 }
 
 /// A file is a password on its only line, or a server's `--auth-file`: the user's line counts, or the first if none is named.
-fn account<'a>(user: Option<&'a str>, text: &'a str) -> Result<(&'a str, &'a str), &'static str> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+fn account<'a>(user: Option<&'a str>, contents: &'a str) -> Result<(&'a str, &'a str), &'static str> {
+    let contents = contents.strip_prefix('\u{feff}').unwrap_or(contents);
+    let mut lines = contents.lines().filter(|line| !line.trim().is_empty());
     let mut accounts = lines.clone().filter(|line| !line.trim_start().starts_with('#'));
     let Some(user) = user else {
         let first = accounts.next().ok_or("the file is empty")?;
@@ -283,14 +287,14 @@ fn account<'a>(user: Option<&'a str>, text: &'a str) -> Result<(&'a str, &'a str
 }
 
 /// Removes `:role=ROLE[:prefix=PREFIX]` from the end of a line. As on the server, anything else is part of the password.
-fn without_role(text: &str) -> &str {
+fn without_role(line: &str) -> &str {
     let is_prefix = |prefix: &str| (1..=250).contains(&prefix.len()) && !prefix.contains(' ');
     let is_role = |fields: &str| {
         let rest = ["read-only", "read-write", "admin"].iter().find_map(|role| fields.strip_prefix(role));
         rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix(":prefix=").is_some_and(is_prefix))
     };
-    let mut starts = text.match_indices(":role=").filter(|(at, field)| is_role(&text[at + field.len()..]));
-    starts.next().map_or(text, |(at, _)| &text[..at])
+    let mut starts = line.match_indices(":role=").filter(|(at, field)| is_role(&line[at + field.len()..]));
+    starts.next().map_or(line, |(at, _)| &line[..at])
 }
 
 #[cfg(test)]
@@ -314,7 +318,7 @@ mod tests {
     #[test]
     fn a_password_file_is_a_password_or_a_server_s_file() {
         let users = "\u{feff}ann:a b\r\nbob:c:d\r\n\r\n";
-        for (user, text, expected) in [
+        for (user, trimmed_arg, expected) in [
             (Some("bob"), "secret\n", Ok(("bob", "secret"))),
             (Some("bob"), "se:cret", Ok(("bob", "se:cret"))),
             (Some("bob"), users, Ok(("bob", "c:d"))),
@@ -329,7 +333,7 @@ mod tests {
             (Some("bob"), "\n", Err("the file is empty")),
             (None, "", Err("the file is empty")),
         ] {
-            assert_eq!(account(user, text), expected, "{user:?} {text:?}");
+            assert_eq!(account(user, trimmed_arg), expected, "{user:?} {trimmed_arg:?}");
         }
     }
 }

@@ -11,7 +11,7 @@ use memring_client::{Answer, Connection, Error, StoreVerb};
 use serde_json::{Map, Value};
 
 use crate::outcome::{self, Failure};
-use crate::{json, keys, level, say, servers, ttl};
+use crate::{json, keys, level, print, servers, ttl};
 
 /// What a server answers to a value over its limit.
 const TOO_LARGE: &str = "too large for cache";
@@ -63,11 +63,11 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Some(word) if word != "-" => word.as_encoded_bytes().to_vec(),
         _ => standard_input()?,
     };
-    let stored = servers::first_of(matches, async |connection| {
+    let stored = servers::request_any(matches, async |connection| {
         let request =
             level::request(connection, level, |requests| requests.store(StoreVerb::Set, key, &value, flags, ttl));
         match request.await {
-            Err(Error::Failed(words)) if words.contains(TOO_LARGE) => Ok(Err(item_bytes_max(connection).await)),
+            Err(Error::Failed(message)) if message.contains(TOO_LARGE) => Ok(Err(item_bytes_max(connection).await)),
             answered => answered.map(Ok),
         }
     });
@@ -86,9 +86,9 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         json::put_bytes(&mut object, "key", key);
         object.insert("stored".to_owned(), true.into());
         object.insert("bytes".to_owned(), value.len().into());
-        say(&format!("{}\n", Value::Object(object)));
+        print(&format!("{}\n", Value::Object(object)));
     } else {
-        say("stored\n");
+        print("stored\n");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::outcome::{self, Failure};
 use crate::servers::{self, Servers};
-use crate::{json, keys, say};
+use crate::{json, keys, print};
 
 /// What can follow `stats`.
 const GROUPS: &str = "cluster, settings, namespaces, latency, hotkeys, slow, conns, tls, items, slabs, sizes, extstore, \
@@ -51,12 +51,12 @@ async fn stats(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         _ if wants_json => as_json(&group(matches, &of).await?),
         _ => table(&group(matches, &of).await?),
     };
-    say(&text);
+    print(&text);
     Ok(ExitCode::SUCCESS)
 }
 
 async fn group(matches: &ArgMatches, name: &str) -> Result<Vec<(String, String)>, Failure> {
-    let stats = servers::first_of(matches, async |connection| match connection.stats(name).await {
+    let stats = servers::request_any(matches, async |connection| match connection.stats(name).await {
         Err(Error::Refused(words)) if words == "ERROR" && !name.is_empty() => Ok(None),
         answer => answer.map(Some),
     });
@@ -69,7 +69,7 @@ async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result
     let request = async |server: &str| {
         servers.connect(server).await?.stats_lines(arguments).await.map_err(servers::describe_error)
     };
-    let lines: Vec<String> = servers.first(request).await?.iter().map(|line| keys::escaped(line)).collect();
+    let lines: Vec<String> = servers.try_each(request).await?.iter().map(|line| keys::escaped(line)).collect();
     if !wants_json {
         return Ok(lines.into_iter().map(|line| line + "\n").collect());
     }

@@ -7,12 +7,12 @@ use std::process::ExitCode;
 use clap::{Arg, ArgMatches, Command};
 use memring_client::{Connection, Error};
 
-use crate::http::Admin;
+use crate::http::AdminClient;
 use crate::members::ClusterState;
 use crate::outcome::{self, FAILED, Failure};
 use crate::prestop::ADMIN_PORT;
 use crate::servers::{self, Servers};
-use crate::{json, say};
+use crate::{json, print};
 
 pub(crate) fn command() -> Command {
     Command::new("status")
@@ -38,12 +38,12 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
                 let admin = servers.admin(memring_client::with_port_or(address, ADMIN_PORT), None);
                 fetch_admin_status(&admin).await.map_err(Failure::Failed)?
             }
-            None => servers.first(async |server| fetch_status(&servers, server).await).await?,
+            None => servers.try_each(async |server| fetch_status(&servers, server).await).await?,
         };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
-        say(&if json::is_enabled(matches) { format!("{body}\n") } else { state.table() });
-        Ok(if state.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+        print(&if json::is_enabled(matches) { format!("{body}\n") } else { state.table() });
+        Ok(if state.is_healthy() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<Stri
     let mut connection = servers.connect(server).await?;
     match connection.status().await {
         // A node of an earlier release tells it on its admin port.
-        Err(Error::Refused(words)) if words == "ERROR" => {
+        Err(Error::Refused(message)) if message == "ERROR" => {
             fetch_admin_status(&servers.admin(admin_address(&mut connection, server).await?, None)).await
         }
         result => result.map_err(servers::describe_error),
@@ -60,7 +60,7 @@ pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<Stri
 }
 
 /// The JSON of `/api/cluster`.
-pub(crate) async fn fetch_admin_status(admin: &Admin) -> Result<String, String> {
+pub(crate) async fn fetch_admin_status(admin: &AdminClient) -> Result<String, String> {
     let body = admin.get("/api/cluster").await;
     let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
     Ok(String::from_utf8_lossy(&body).into_owned())

@@ -13,7 +13,7 @@ use memring_tls::{SecureStream, Session, own_node_config, read_text, server_name
 use tokio::net::TcpStream;
 
 use crate::outcome::Failure;
-use crate::servers::text;
+use crate::servers::trimmed_arg;
 
 const TLS: &str = "tls";
 const CA: &str = "ca";
@@ -24,9 +24,9 @@ const TOKEN_FILE: &str = "token-file";
 
 /// The flags that say how TLS is spoken to some servers, by their names in the program.
 #[derive(Debug)]
-pub(crate) struct Flags {
+pub(crate) struct TlsFlags {
     /// How they begin on the command line.
-    pub(crate) begin: &'static str,
+    pub(crate) flag_prefix: &'static str,
     pub(crate) tls: &'static str,
     pub(crate) ca: &'static str,
     pub(crate) cert: &'static str,
@@ -35,7 +35,8 @@ pub(crate) struct Flags {
 }
 
 /// Those for the servers that a command asks.
-const FLAGS: Flags = Flags { begin: "--", tls: TLS, ca: CA, cert: CERT, key: KEY, server_name: SERVER_NAME };
+const FLAGS: TlsFlags =
+    TlsFlags { flag_prefix: "--", tls: TLS, ca: CA, cert: CERT, key: KEY, server_name: SERVER_NAME };
 
 /// The flags `--tls`, `--ca`, `--cert`, `--key` and `--server-name`.
 pub(crate) fn arguments() -> [Arg; 5] {
@@ -75,19 +76,19 @@ pub(crate) fn token_argument() -> Arg {
 
 /// What flags and environment say; `None` without TLS. `ca` counts where they name no CA.
 pub(crate) fn from_args(matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
-    of_flags(&FLAGS, matches, ca)
+    from_flags(&FLAGS, matches, ca)
 }
 
 /// The same of other flags.
-pub(crate) fn of_flags(flags: &Flags, matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
-    let given = |name| text(matches, name).map(PathBuf::from);
-    let (ca, begin) = (given(flags.ca).or_else(|| ca.map(Path::to_owned)), flags.begin);
+pub(crate) fn from_flags(flags: &TlsFlags, matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
+    let given = |name| trimmed_arg(matches, name).map(PathBuf::from);
+    let (ca, flag_prefix) = (given(flags.ca).or_else(|| ca.map(Path::to_owned)), flags.flag_prefix);
     let own = match (given(flags.cert), given(flags.key)) {
         (Some(cert), Some(key)) => Some((cert, key)),
         // A key may be in the file of its certificate.
         (Some(cert), None) => Some((cert.clone(), cert)),
         (None, Some(key)) => {
-            return Err(Failure::Usage(format!("{begin}key {}: {begin}cert is missing", key.display())));
+            return Err(Failure::Usage(format!("{flag_prefix}key {}: {flag_prefix}cert is missing", key.display())));
         }
         (None, None) => None,
     };
@@ -99,7 +100,7 @@ pub(crate) fn of_flags(flags: &Flags, matches: &ArgMatches, ca: Option<&Path>) -
         Some((cert, key)) => tls.with_certificate(cert, key),
         None => Ok(tls),
     });
-    let tls = tls.and_then(|tls| match text(matches, flags.server_name) {
+    let tls = tls.and_then(|tls| match trimmed_arg(matches, flags.server_name) {
         Some(name) => tls.with_server_name(name),
         None => Ok(tls),
     });
@@ -108,7 +109,7 @@ pub(crate) fn of_flags(flags: &Flags, matches: &ArgMatches, ca: Option<&Path>) -
 
 /// The token in the file of `--token-file`, if there is one.
 pub(crate) fn token(matches: &ArgMatches) -> Result<Option<String>, Failure> {
-    text(matches, TOKEN_FILE).map(|file| read_token(Path::new(file)).map_err(Failure::Usage)).transpose()
+    trimmed_arg(matches, TOKEN_FILE).map(|file| read_token(Path::new(file)).map_err(Failure::Usage)).transpose()
 }
 
 /// A token in a file of its own.
@@ -141,7 +142,7 @@ pub(crate) struct NodeFiles {
 
 impl Trust {
     /// Shakes hands with the server at this address.
-    pub(crate) async fn secure(&self, stream: TcpStream, address: &str) -> io::Result<SecureStream<TcpStream>> {
+    pub(crate) async fn handshake(&self, stream: TcpStream, address: &str) -> io::Result<SecureStream<TcpStream>> {
         let session = match self {
             Self::Servers(tls) => tls.session(address).map_err(|error| io::Error::other(error_message(error)))?,
             Self::OwnNode(NodeFiles { cert, key, ca }) => {

@@ -9,7 +9,7 @@ use memring_client::Answer;
 use serde_json::{Map, Value, json};
 
 use crate::outcome::{self, FAILED, Failure};
-use crate::{json, keys, level, say, servers, ttl};
+use crate::{json, keys, level, print, servers, ttl};
 
 pub(crate) fn command() -> Command {
     Command::new("touch")
@@ -31,7 +31,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (keys, ttl, level) = (keys::from_args(matches)?, ttl::from_args(matches)?, level::from_args(matches)?);
-    let answers = servers::first_of(matches, async |connection| {
+    let answers = servers::request_any(matches, async |connection| {
         level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.touch(key, ttl))).await
     });
     let touched: Vec<bool> = answers.await?.iter().map(|answer| *answer == Answer::Touched).collect();
@@ -43,15 +43,15 @@ async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             object.insert("touched".to_owned(), (*touched).into());
             Value::Object(object)
         });
-        say(&format!("{}\n", json!({ "keys": shown.collect::<Vec<_>>() })));
+        print(&format!("{}\n", json!({ "keys": shown.collect::<Vec<_>>() })));
     } else {
         let lines =
             results().filter(|(_, touched)| **touched).map(|(key, _)| format!("{} touched\n", keys::escaped(key)));
-        say(&lines.collect::<String>());
+        print(&lines.collect::<String>());
     }
     let mut code = ExitCode::SUCCESS;
     for (key, _) in results().filter(|(_, touched)| !**touched) {
-        outcome::complain(&format!("{}: not found", keys::escaped(key)));
+        outcome::print_error(&format!("{}: not found", keys::escaped(key)));
         code = ExitCode::from(FAILED);
     }
     Ok(code)

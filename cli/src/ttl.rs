@@ -26,12 +26,12 @@ pub(crate) fn from_args(matches: &ArgMatches) -> Result<i32, Failure> {
 }
 
 fn ttl(text: &str) -> Result<i32, Failure> {
-    let wrong = |why: &str| Failure::Usage(format!("--ttl {text}: {why}"));
-    let time = config::duration(text).map_err(|why| wrong(&why))?;
+    let invalid = |why: &str| Failure::Usage(format!("--ttl {text}: {why}"));
+    let time = config::duration(text).map_err(|why| invalid(&why))?;
     let seconds = i32::try_from(time.as_secs()).ok().filter(|seconds| (1..=TTL_MAX_S as i32).contains(seconds));
     match seconds {
         Some(seconds) if time.subsec_nanos() == 0 => Ok(seconds),
-        _ => Err(wrong("expected whole seconds, from 1s to 720h")),
+        _ => Err(invalid("expected whole seconds, from 1s to 720h")),
     }
 }
 

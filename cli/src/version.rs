@@ -11,6 +11,6 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run() -> ExitCode {
-    crate::say(&crate::command().render_version());
+    crate::print(&crate::command().render_version());
     ExitCode::SUCCESS
 }

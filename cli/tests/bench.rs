@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::real::{Node, Process, ended, eventually, memring, nobody, with_few_files};
+use crate::real::{Node, Process, capture, eventually, memring, nobody, with_few_files};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
@@ -21,7 +21,7 @@ fn bench(node: &Node, words: &str) -> Command {
 
 /// A counter of the node.
 fn counter(node: &Node, name: &str) -> u64 {
-    let (_, json, _) = ended(&mut memring(&["stats", "--json", "--server", &node.address]));
+    let (_, json, _) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
     object(&json)[name].as_u64().expect("a number")
 }
 
@@ -51,7 +51,7 @@ fn sends_what_was_configured(protocol: &str) {
     let node = Node::alone();
     let words =
         "--fill --keys 500 --operations 5k --multi-get 3 --value-size 10..2k --pipeline 8 --threads 2 --connections 4";
-    let (code, json, stderr) = ended(bench(&node, words).args(["--protocol", protocol]));
+    let (code, json, stderr) = capture(bench(&node, words).args(["--protocol", protocol]));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
     let report = object(&json);
     let count = |name: &str| report[name].as_u64().unwrap_or_else(|| panic!("{name} in {json}"));
@@ -67,7 +67,7 @@ fn sends_what_was_configured(protocol: &str) {
 fn more_connections_than_files_at_first_are_made() {
     let node = Node::alone();
     let words = "--keys 50 --operations 1k --connections 200 --threads 1";
-    let (code, json, stderr) = ended(&mut with_few_files(&bench(&node, words), 64));
+    let (code, json, stderr) = capture(&mut with_few_files(&bench(&node, words), 64));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert_eq!((&object(&json)["operations"], &object(&json)["errors_total"]), (&1000.into(), &0.into()), "{json}");
 }
@@ -76,7 +76,7 @@ fn more_connections_than_files_at_first_are_made() {
 fn an_open_loop_sends_what_is_due_and_no_more() {
     let node = Node::alone();
     let words = "--keys 50 --rate 2k --duration 1s --ratio 0:1 --connections 3 --distribution uniform";
-    let (code, json, _) = ended(&mut bench(&node, words));
+    let (code, json, _) = capture(&mut bench(&node, words));
     let report = object(&json);
     assert_eq!((code, &report["operations"], &report["errors_total"]), (Some(0), &2000.into(), &0.into()), "{json}");
     assert_eq!((counter(&node, "cmd_set"), report["asked"]["loop"].as_str()), (2000, Some("open")));
@@ -90,7 +90,7 @@ fn several_servers_have_their_share() {
     let servers = format!("{},{}", nodes[0].address, nodes[1].address);
     let words =
         ["bench", "--ratio", "1:0", "--operations", "1k", "--rate", "20k", "--warm-up", "0s", "--server", &servers];
-    let (code, tables, _) = ended(&mut memring(&words));
+    let (code, tables, _) = capture(&mut memring(&words));
     assert_eq!(code, Some(0), "{tables}");
     assert!(tables.contains("\n1000 requests in ") && tables.contains("\nfrom due, all "), "{tables}");
     assert_eq!(nodes.each_ref().map(|node| counter(node, "cmd_get")), [500, 500]);
@@ -124,7 +124,7 @@ fn a_load_is_drawn_and_each_second_has_a_row() {
     let [svg, png, csv] = ["run.svg", "run.PNG", "run.csv"].map(|name| folder.path().join(name));
     fs::write(&csv, "x".repeat(10_000)).expect("written");
     let mut load = bench(&node, "--rate 500 --duration 2s --plot");
-    let (code, json, stderr) = ended(load.arg(&svg).arg("--plot").arg(&png).arg("--csv").arg(&csv));
+    let (code, json, stderr) = capture(load.arg(&svg).arg("--plot").arg(&png).arg("--csv").arg(&csv));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
 
     let texts = texts(&svg);
@@ -148,7 +148,7 @@ fn a_load_is_drawn_and_each_second_has_a_row() {
 fn rows_can_be_printed() {
     let node = Node::alone();
     let words = ["bench", "--warm-up", "0s", "--operations", "100", "--csv", "-", "--server", &node.address];
-    let (code, csv, _) = ended(&mut memring(&words));
+    let (code, csv, _) = capture(&mut memring(&words));
     let lines: Vec<&str> = csv.lines().collect();
     assert_eq!((code, lines.len()), (Some(0), 2), "{csv}");
     assert!(lines[0].starts_with("second,operations,") && lines[1].starts_with("1,100,"), "{csv}");
@@ -159,12 +159,12 @@ fn results_of_two_runs_are_drawn_side_by_side() {
     let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
     let runs = ["a <b>.json", "b.json"].map(|name| folder.path().join(name));
     for run in &runs {
-        let (code, json, _) = ended(&mut bench(&node, "--operations 200"));
+        let (code, json, _) = capture(&mut bench(&node, "--operations 200"));
         fs::write(run, json).expect("written");
         assert_eq!(code, Some(0));
     }
     let picture = folder.path().join("both.svg");
-    let (code, stdout, stderr) = ended(memring(&["bench", "plot"]).args(&runs).arg("--plot").arg(&picture));
+    let (code, stdout, stderr) = capture(memring(&["bench", "plot"]).args(&runs).arg("--plot").arg(&picture));
     assert_eq!((code, stdout.as_str(), stderr.as_str()), (Some(0), "", ""));
     let texts = texts(&picture);
     assert!(["a <b>", "b"].iter().all(|name| texts.iter().any(|text| text == name)), "{texts:?}");
@@ -184,7 +184,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
         (["--csv", &at("nowhere/a.csv")], "No such file or directory (os error 2)"),
         (["--plot", &at("folder.svg")], "not a regular file"),
     ] {
-        let (code, stdout, stderr) = ended(memring(&["bench", "--server", &closed]).args(words));
+        let (code, stdout, stderr) = capture(memring(&["bench", "--server", &closed]).args(words));
         assert_eq!((code, stdout.as_str(), stderr.lines().count()), (Some(2), "", 1), "{stderr}");
         assert!(stderr.ends_with(&format!("{}: {message}\n", words[1])), "{stderr}");
     }
@@ -192,7 +192,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
     // A load that fails leaves what there was.
     fs::write(at("old.svg"), "old").expect("written");
     let words = ["bench", "--server", &closed, "--plot", &at("old.svg"), "--plot", &at("new.svg")];
-    let (code, _, stderr) = ended(&mut memring(&words));
+    let (code, _, stderr) = capture(&mut memring(&words));
     assert!(code == Some(1) && stderr.contains("cannot connect"), "{stderr}");
     assert_eq!(
         (fs::read_to_string(at("old.svg")).ok().as_deref(), Path::new(&at("new.svg")).exists()),
@@ -229,7 +229,7 @@ fn what_cannot_be_measured_is_one_line() {
         (&["--server", &closed], 1, &refused),
         (&["--server", &closed, "--fill"], 1, &unfilled),
     ] {
-        let (ended_with, stdout, stderr) = ended(memring(&["bench"]).args(words));
+        let (ended_with, stdout, stderr) = capture(memring(&["bench"]).args(words));
         assert_eq!((ended_with, stdout.as_str(), stderr.lines().count()), (Some(code), "", 1), "{stderr}");
         assert!(stderr.starts_with(line), "{stderr}");
     }
@@ -237,7 +237,7 @@ fn what_cannot_be_measured_is_one_line() {
     let address = silent.local_addr().expect("bound").to_string();
     let words =
         ["bench", "--json", "--server", &address, "--operations", "16", "--warm-up", "0s", "--timeout", "100ms"];
-    let (code, json, _) = ended(&mut memring(&words));
+    let (code, json, _) = capture(&mut memring(&words));
     let report = object(&json);
     assert_eq!((code, &report["errors"]["timeout"], &report["operations"]), (Some(1), &16.into(), &0.into()), "{json}");
 }

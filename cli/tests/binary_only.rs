@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::import::memcached_with;
-use crate::real::{Node, Process, ended, eventually, memring, unused_port};
+use crate::real::{Node, Process, capture, eventually, memring, unused_port};
 
 /// The commands that memcached has too.
 fn check_item_commands(run: impl Fn(&[&str]) -> (Option<i32>, String, String)) {
@@ -35,7 +35,7 @@ fn all_commands_work_with_a_node_that_requires_sasl() {
     let mut command = memring(&["memcached", "-l", "127.0.0.1", "-p", &port, "-S"]);
     let _node = Process::start(command.env("MEMCACHED_SASL_PWDB", folder.path().join("users")));
     let server = format!("127.0.0.1:{port}");
-    let anonymous = |words: &[&str]| ended(memring(words).current_dir(folder.path()));
+    let anonymous = |words: &[&str]| capture(memring(words).current_dir(folder.path()));
     let run = |words: &[&str]| anonymous(&[words, &["--server", &server, "--password-file", "users"]].concat());
     eventually("it stores", || (run(&["set", "k", "v"]).0 == Some(0)).then_some(()));
 
@@ -68,7 +68,7 @@ fn all_commands_work_with_a_node_that_requires_sasl() {
 #[test]
 fn a_binary_only_node_accepts_no_other_text_client() {
     let node = Node::start(&["--replicas", "1", "--protocol", "binary"]);
-    check_item_commands(|words| ended(memring(words).args(["--server", &node.address])));
+    check_item_commands(|words| capture(memring(words).args(["--server", &node.address])));
     let answer = |parts: &[&str]| {
         let mut stream = TcpStream::connect(&node.address).expect("it listens");
         stream.set_nodelay(true).expect("a socket");
@@ -86,9 +86,9 @@ fn a_binary_only_node_accepts_no_other_text_client() {
 fn a_binary_only_memcached_serves_all_but_a_list_of_keys() {
     let Some((_memcached, server)) = memcached_with(&["-B", "binary"]) else { return };
     let folder = tempfile::tempdir().expect("a folder");
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &server]).current_dir(folder.path()));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &server]).current_dir(folder.path()));
     let node = Node::alone();
-    assert_eq!(ended(&mut memring(&["set", "k", "v", "--server", &node.address])).0, Some(0));
+    assert_eq!(capture(&mut memring(&["set", "k", "v", "--server", &node.address])).0, Some(0));
     assert_eq!(run(&["import", "--from", &node.address]).0, Some(0));
     assert_eq!(run(&["get", "k"]).1, "v");
     let why = "it allows only the binary protocol (-S or -B binary), which has no command to list keys";

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use memring_server::{UsageReport, UsageRow};
 
-use crate::real::{ended, eventually, memring};
+use crate::real::{capture, eventually, memring};
 use crate::terminal::Terminal;
 use crate::text_client::{TextClient, admin_json, ring};
 
@@ -45,9 +45,9 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
         command.args(more);
         command
     };
-    let json: serde_json::Value = serde_json::from_str(&ended(&mut top(&["--usage", "--json"])).1).expect("JSON");
+    let json: serde_json::Value = serde_json::from_str(&capture(&mut top(&["--usage", "--json"])).1).expect("JSON");
     assert_eq!(json["usage"]["prefixes"][0]["name"], "user:", "{json}");
-    let text = ended(&mut top(&["--usage", "--once"])).1;
+    let text = capture(&mut top(&["--usage", "--once"])).1;
     assert!(text.contains("HIT% CLIENT\n") && text.contains("0.0% loki/\n"), "{text}");
     let terminal = Terminal::run(&top(&[]), 80, 24);
     terminal.shows(&["3 of 3 nodes alive", "u usage"]);

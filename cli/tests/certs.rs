@@ -15,10 +15,10 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use crate::certificates;
-use crate::real::{ended, memring};
+use crate::real::{capture, memring};
 
 fn certs(words: &[&str]) -> (Option<i32>, String, String) {
-    ended(memring(&["certs"]).args(words))
+    capture(memring(&["certs"]).args(words))
 }
 
 /// With success, and nothing on standard error.

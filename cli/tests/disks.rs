@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::real::{Node, ended, eventually, memring, signal};
+use crate::real::{Node, capture, eventually, memring, signal};
 
 #[test]
 fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
@@ -13,7 +13,7 @@ fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
     let value = "x".repeat(1000);
     let mut node = Node::start(&arguments);
     eventually("it stores", || {
-        (ended(&mut memring(&["set", "k", &value, "--server", &node.address])).0 == Some(0)).then_some(())
+        (capture(&mut memring(&["set", "k", &value, "--server", &node.address])).0 == Some(0)).then_some(())
     });
     signal("TERM", node.process.0.id());
     assert!(node.process.0.wait().expect("it ends").success());
@@ -22,12 +22,12 @@ fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
     let mut limited = Command::new("sh");
     limited.args(["-c", "trap '' XFSZ; ulimit -f 0; exec timeout 60 \"$0\" \"$@\"", env!("CARGO_BIN_EXE_memring")]);
     let (code, _, log) =
-        ended(limited.args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]).args(arguments));
+        capture(limited.args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]).args(arguments));
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains(&format!("cannot mark the disk file {file} as in use")) && log.contains("delete it"), "{log}");
 
     let node = Node::start(&arguments);
     eventually("the value is back", || {
-        ended(&mut memring(&["get", "k", "--server", &node.address])).1.contains(&value).then_some(())
+        capture(&mut memring(&["get", "k", "--server", &node.address])).1.contains(&value).then_some(())
     });
 }

@@ -5,11 +5,11 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::real::{Node, ended, eventually, memring, nobody};
+use crate::real::{Node, capture, eventually, memring, nobody};
 
 /// What it finds there: node and finding.
 fn found(servers: &[&str]) -> Vec<(String, String)> {
-    let (code, json, stderr) = ended(&mut memring(&["doctor", "--json", "--server", &servers.join(",")]));
+    let (code, json, stderr) = capture(&mut memring(&["doctor", "--json", "--server", &servers.join(",")]));
     let found: Value = serde_json::from_str(&json).unwrap_or_else(|error| panic!("{error}: {json} {stderr}"));
     let text = |finding: &Value, name: &str| finding[name].as_str().expect("text").to_owned();
     let found = found.as_array().expect("a list");
@@ -33,7 +33,7 @@ fn a_healthy_cluster_has_no_findings() {
     let first = Node::start(&["--expect", "2", "--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--expect", "2", "--replicas", "2", "--name", "n2", "--join", &first.peers]);
     eventually("nothing is found", || found(&[&first.address]).is_empty().then_some(()));
-    let (code, text, _) = ended(&mut memring(&["doctor", "--server", &second.address]));
+    let (code, text, _) = capture(&mut memring(&["doctor", "--server", &second.address]));
     assert_eq!((code, text.as_str()), (Some(0), "2 nodes asked, nothing found\n"));
     // Its name in the ring stays.
     let gone = second.address.clone();
@@ -86,13 +86,13 @@ fn the_admin_port_has_the_same_findings() {
     };
     let agree_on = |texts: &[&str]| {
         eventually("both have these findings", || {
-            let printed = ended(&mut memring(&["doctor", "--json", "--server", &first.address])).1;
+            let printed = capture(&mut memring(&["doctor", "--json", "--server", &first.address])).1;
             let printed: Value = serde_json::from_str(&printed).expect("JSON");
             (texts.iter().all(|text| printed.to_string().contains(text)) && printed == served("/api/findings"))
                 .then_some(())
         });
     };
-    ended(&mut memring(&["set", "k", &"x".repeat(2000), "--server", &second.address]));
+    capture(&mut memring(&["set", "k", &"x".repeat(2000), "--server", &second.address]));
     agree_on(&["nodes have different limits for values", "n2 has refused 1 value above 1024 bytes"]);
     // Anybody may read this port, and other settings name files with secrets.
     assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(7));

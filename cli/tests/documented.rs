@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::real::{ended, memring};
+use crate::real::{capture, memring};
 use crate::repository::{files, read, top};
 
 /// A page, without what stands in other pages.
@@ -61,7 +61,7 @@ fn hold(pages: &[Page], wrong: impl Fn(&Code) -> Vec<String>) {
 }
 
 fn help(arguments: &[&str]) -> String {
-    let (_, help, _) = ended(&mut memring(arguments));
+    let (_, help, _) = capture(&mut memring(arguments));
     help
 }
 
@@ -112,7 +112,7 @@ fn flags_in_the_pages_exist() {
 
 #[test]
 fn variables_in_the_pages_exist() {
-    let (_, shown, _) = ended(&mut memring(&["serve", "--check", "--json"]));
+    let (_, shown, _) = capture(&mut memring(&["serve", "--check", "--json"]));
     let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
     let options = shown["options"].as_object().expect("an object").keys();
     let mut variables: BTreeSet<String> =

@@ -6,14 +6,14 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::operator::{cluster, finds, run, sees, stores, three};
-use crate::real::{Node, Process, ended, memring};
+use crate::real::{Node, Process, capture, memring};
 
 #[test]
 fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
     let [first, second] = Node::pair(["n1", "n2"]);
-    let set = ended(&mut memring(&["set", "k", "v", "--server", &second.address]));
+    let set = capture(&mut memring(&["set", "k", "v", "--server", &second.address]));
     assert_eq!(set, (Some(0), "stored\n".to_owned(), String::new()));
-    let (code, lines, stderr) = ended(&mut memring(&["drain", "--json", "--server", &second.address]));
+    let (code, lines, stderr) = capture(&mut memring(&["drain", "--json", "--server", &second.address]));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
     let objects: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let (last, earlier) = objects.split_last().expect("a line");
@@ -22,14 +22,14 @@ fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
     assert!(objects.iter().all(|object| object["node"] == "n2"), "{lines}");
     // Nothing is lost, and the node that was drained forwards.
     for node in [&first, &second] {
-        assert_eq!(ended(&mut memring(&["get", "k", "--server", &node.address])).1, "v");
+        assert_eq!(capture(&mut memring(&["get", "k", "--server", &node.address])).1, "v");
     }
-    let (code, again, _) = ended(&mut memring(&["drain", "--server", &second.address]));
+    let (code, again, _) = capture(&mut memring(&["drain", "--server", &second.address]));
     assert!(code == Some(0) && again.starts_with("drained: ") && again.contains("n2 has left"), "{again}");
-    let (code, _, refused) = ended(&mut memring(&["drain", "--server", &first.address]));
+    let (code, _, refused) = capture(&mut memring(&["drain", "--server", &first.address]));
     assert_eq!((code, refused.lines().count()), (Some(1), 1));
     assert!(refused.starts_with("memring: this is the last node of its ring"), "{refused}");
-    let (code, _, several) = ended(&mut memring(&["drain", "--server", "a,b"]));
+    let (code, _, several) = capture(&mut memring(&["drain", "--server", "a,b"]));
     assert_eq!((code, several.as_str()), (Some(2), "memring: --server: expected one node; drain one node at a time\n"));
     // After its end, a cancelled drain is a join.
     assert_eq!(run(&second, &["drain", "--cancel"]).1, "n2 is a member of the ring, and is not draining\n");

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::real::{Node, ended, eventually, memring, unused_port};
+use crate::real::{Node, capture, eventually, memring, unused_port};
 use crate::text_client::{TextClient, admin_json, ring};
 
 /// The JSON of `memring explain`, whose exit code says whether the key was found.
 fn explain(server: &str, key: &str) -> Value {
-    let (code, json, complaint) = ended(&mut memring(&["explain", key, "--json", "--server", server]));
+    let (code, json, complaint) = capture(&mut memring(&["explain", key, "--json", "--server", server]));
     let explanation: Value = serde_json::from_str(&json).unwrap_or_else(|_| panic!("{complaint}"));
     assert_eq!(code, Some(if explanation["found"] == true { 0 } else { 1 }), "{explanation}");
     explanation
@@ -89,7 +89,7 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
     assert_eq!(client.request("flush_all\r\n"), "OK\r\n");
     await_miss(&writer.address, "flushed");
     assert_reason(queried, "flushed", "flushed", "flushed");
-    let (code, text, _) = ended(&mut memring(&["explain", "flushed", "--server", &queried.address]));
+    let (code, text, _) = capture(&mut memring(&["explain", "flushed", "--server", &queried.address]));
     assert!(code == Some(1) && text.starts_with("flushed: missing (flushed)\n") && text.contains("\nn3  "), "{text}");
 
     client.set("stranded", 0, "value");
@@ -179,7 +179,7 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
     ops.set("shop:cart", 0, "value");
     ops.set("private", 0, "value");
 
-    let (code, text, complaint) = ended(&mut memring(&["explain", "private", "--server", &node.address]));
+    let (code, text, complaint) = capture(&mut memring(&["explain", "private", "--server", &node.address]));
     assert!(code == Some(1) && text.is_empty() && complaint.contains("--user"), "{complaint}");
     assert!(node.get("/api/explain?key=private").starts_with("HTTP/1.0 403"));
     assert!(node.get("/api/node/key?key=private").starts_with("HTTP/1.0 403"));

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::real::{Node, ended, eventually, memring};
+use crate::real::{Node, capture, eventually, memring};
 
 fn folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
@@ -37,7 +37,7 @@ fn a_file_brings_all_items_to_another_cluster() {
     requests.extend_from_slice(b"ms YSBiAA== 1 b q\r\nx\r\n");
     assert_eq!(exchange(&pair[0], &requests), b"");
     let run = |command: &str, node: &Node, more: &[&str]| {
-        ended(memring(&[command, "items.memring", "--server", &node.address]).args(more).current_dir(&folder))
+        capture(memring(&[command, "items.memring", "--server", &node.address]).args(more).current_dir(&folder))
     };
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run("export", &pair[1], &[]), done("1001 exported, 0 gone meanwhile\n"));
@@ -66,7 +66,7 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
     let (node, folder) = (Node::alone(), folder("cut"));
     let requests: String = (0..50).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     exchange(&node, requests.as_bytes());
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &node.address]).current_dir(&folder));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]).current_dir(&folder));
     let items = || run(&["keys"]).1.lines().count();
     assert_eq!((run(&["export", "whole"]).0, items()), (Some(0), 50));
     exchange(&node, b"flush_all\r\n");
@@ -118,7 +118,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
     eventually("all values are written", || (stat("extstore_io_queue") == 0).then_some(()));
     assert_eq!(stat("curr_items"), 3000);
     let (code, out, _) =
-        ended(memring(&["export", "items", "--rate", "0", "--server", &node.address]).current_dir(&folder));
+        capture(memring(&["export", "items", "--rate", "0", "--server", &node.address]).current_dir(&folder));
     assert_eq!((code, out.as_str()), (Some(0), "3000 exported, 0 gone meanwhile\n"));
     assert_eq!(stat("curr_items"), 3000);
     std::fs::remove_dir_all(folder).expect("removed");
@@ -138,7 +138,7 @@ fn a_dash_is_standard_output_and_standard_input() {
     assert_eq!((exported.status.code(), &exported.stderr[..]), (Some(0), &b"100 exported, 0 gone meanwhile\n"[..]));
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0, "no file is left");
 
-    let import = |input: Stdio| ended(memring(&["import", "-", "--server", &target.address]).stdin(input));
+    let import = |input: Stdio| capture(memring(&["import", "-", "--server", &target.address]).stdin(input));
     let pipe = |bytes: &[u8]| {
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         writer.write_all(bytes).expect("it fits the pipe");
@@ -156,7 +156,7 @@ fn a_dash_is_standard_output_and_standard_input() {
     assert_eq!(import(pipe(&exported.stdout)), (Some(0), counted.to_owned(), String::new()));
     assert_eq!(import(pipe(b"")), (Some(1), String::new(), "memring: standard input: the file is empty\n".to_owned()));
 
-    let (code, _, errors) = ended(export().stdout(std::fs::File::create("/dev/full").expect("a device")));
+    let (code, _, errors) = capture(export().stdout(std::fs::File::create("/dev/full").expect("a device")));
     assert!(code == Some(1) && errors.starts_with("memring: standard output: No space left"), "{errors}");
 }
 

@@ -94,9 +94,10 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
 fn a_flush_with_json_prints_an_object_a_line() {
     let node = Node::alone();
     let object = |line: &str| -> serde_json::Value { serde_json::from_str(line).expect("JSON") };
-    let (code, stdout, _) = real::ended(&mut memring(&["flush", "--json", "--server", &node.address]));
+    let (code, stdout, _) = real::capture(&mut memring(&["flush", "--json", "--server", &node.address]));
     assert_eq!((code, object(&stdout)), (Some(0), serde_json::json!({ "flushed": true })));
-    let (code, stdout, _) = real::ended(&mut memring(&["flush", "--over", "2s", "--json", "--server", &node.address]));
+    let (code, stdout, _) =
+        real::capture(&mut memring(&["flush", "--over", "2s", "--json", "--server", &node.address]));
     let objects: Vec<_> = stdout.lines().map(object).collect();
     let (last, earlier) = objects.split_last().expect("a line");
     assert_eq!((code, &last["flushed"]), (Some(0), &true.into()));
@@ -122,7 +123,7 @@ fn what_cannot_be_flushed_is_one_line() {
 fn a_prefix_flush_removes_the_keys_with_the_prefix() {
     let node = Node::alone();
     fill(&node);
-    let flush = |arguments: &[&str]| real::ended(memring(&["flush", "--server", &node.address]).args(arguments));
+    let flush = |arguments: &[&str]| real::capture(memring(&["flush", "--server", &node.address]).args(arguments));
     let done = |text: &str| (Some(0), format!("{text}\n"), String::new());
     assert_eq!(flush(&["--prefix", "key-1"]), done("flushed the keys that start with \"key-1\""));
     assert_eq!(flush(&["--prefix", "key-29", "--json"]), done(r#"{"flushed":true,"prefix":"key-29"}"#));

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use memring_client::{Access, Answer, BinaryPipeline, Connection, Item, Limits};
 use serde_json::Value;
 
-use crate::real::{self, Node, Process, ended, eventually, memring, unused_port};
+use crate::real::{self, Node, Process, capture, eventually, memring, unused_port};
 
 /// A memcached with items of up to 2 MB. None if there is no program.
 pub(crate) fn memcached() -> Option<(Process, String)> {
@@ -161,7 +161,7 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
         done.store(true, Ordering::Relaxed);
         writer.join().expect("it wrote")
     });
-    let (code, output, errors) = ended(&mut import(&source, &node, &folder, &[]));
+    let (code, output, errors) = capture(&mut import(&source, &node, &folder, &[]));
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{output}");
     assert!(output.starts_with("continuing the import that memring-import.json describes\n"), "{output}");
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0, "nothing is left to go on with");
@@ -197,7 +197,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     Client::of(&source).store(keys.into_iter().map(|key| (format!("{key} 1"), &b"x"[..])));
     Client::of(&source).store([("user:large 20000".to_owned(), &large[..])].into_iter());
     Client::of(&node.address).store([("user:2 1".to_owned(), &b"y"[..])].into_iter());
-    let (code, output, errors) = ended(&mut import(&source, &node, &folder, &["--prefix", "user:"]));
+    let (code, output, errors) = capture(&mut import(&source, &node, &folder, &["--prefix", "user:"]));
     assert_eq!(
         (code, output.as_str()),
         (Some(1), "2 copied, 1 already there, 0 gone meanwhile, 1 refused\n"),
@@ -207,7 +207,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     assert_eq!(errors, format!("memring: 1 refused: {why}\n"));
     let mut new = Client::of(&node.address);
     assert_eq!((new.look("page:1"), new.look("user:2").map(|found| found.2)), (None, Some(b"y".to_vec())));
-    let (code, output, _) = ended(&mut import(&source, &node, &folder, &["--json", "--prefix", "user:1"]));
+    let (code, output, _) = capture(&mut import(&source, &node, &folder, &["--json", "--prefix", "user:1"]));
     let counts: BTreeMap<String, Value> = serde_json::from_str(&output).expect("JSON");
     assert_eq!((code, &counts["copied"], &counts["already_there"]), (Some(0), &0.into(), &1.into()));
 }
@@ -216,7 +216,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
 fn a_ring_is_copied_each_item_once() {
     let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), folder("ring"));
     Client::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
-    let (code, output, errors) = ended(&mut import(&pair[1].address, &node, &folder, &[]));
+    let (code, output, errors) = capture(&mut import(&pair[1].address, &node, &folder, &[]));
     let counted = "500 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
     assert_eq!((code, output.as_str(), errors.as_str()), (Some(0), counted, ""));
     let mut new = Client::of(&node.address);
@@ -228,7 +228,7 @@ fn a_ring_is_copied_each_item_once() {
 fn a_source_may_want_a_login_and_tls_of_its_own() {
     let folder = folder("secure");
     let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
-    assert_eq!(ended(&mut memring(&["certs", "create", &path("tls"), "--node", "n1"])).0, Some(0));
+    assert_eq!(capture(&mut memring(&["certs", "create", &path("tls"), "--node", "n1"])).0, Some(0));
     let [cert, key, ca] = ["n1.crt", "n1.key", "ca.crt"].map(|name| path(&format!("tls/{name}")));
     std::fs::write(path("users"), "ann:x\r\nbob:pass word\r\n").expect("written");
     std::fs::write(path("password"), "pass word\n").expect("written");
@@ -238,12 +238,12 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
     let node = Node::start(&["--replicas", "1", "--auth-file", &users]);
     let as_bob = ["--user", "bob", "--password-file", &password];
     let run = |words: &[&str], node: &Node, more: &[&str]| {
-        ended(memring(words).args(["--server", &node.address]).args(as_bob).args(more))
+        capture(memring(words).args(["--server", &node.address]).args(as_bob).args(more))
     };
     assert_eq!(run(&["set", "k", "v", "--ttl", "10m"], &source, &["--ca", &ca]).0, Some(0));
 
     let from_bob = ["--from-user", "bob", "--from-password-file", &password];
-    let import = |more: &[&str]| ended(import(&source.address, &node, &folder, &as_bob).args(more));
+    let import = |more: &[&str]| capture(import(&source.address, &node, &folder, &as_bob).args(more));
     let at = format!("memring: {}: ", source.address);
     for (more, why) in [
         (&[][..], "the server speaks TLS: set --from-tls or --from-ca\n"),
@@ -266,7 +266,7 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
     ] {
         assert_eq!(import(more), (Some(2), String::new(), line.to_owned()));
     }
-    let (code, _, errors) = ended(&mut memring(&["import", "items.memring", "--from-user", "bob"]));
+    let (code, _, errors) = capture(&mut memring(&["import", "items.memring", "--from-user", "bob"]));
     assert!(code == Some(2) && errors.contains("cannot be used with '--from-user <USER>'"), "{errors}");
 }
 
@@ -279,7 +279,7 @@ fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
     ] {
         let Some((_memcached, source)) = memcached_with(option) else { return };
         Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
-        let (code, output, errors) = ended(&mut import(&source, &node, &folder, &["--state", &source]));
+        let (code, output, errors) = capture(&mut import(&source, &node, &folder, &["--state", &source]));
         let expected = format!("memring: {source}: {why}; run the same command again to continue\n");
         assert_eq!((code, output.as_str(), errors), (Some(1), "", expected));
     }
@@ -305,7 +305,7 @@ fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
     };
     let (ended, requests) = std::thread::scope(|scope| {
         let requests = scope.spawn(answer);
-        (ended(&mut import(&source, &node, &folder, &[])), requests.join().expect("it has answered"))
+        (capture(&mut import(&source, &node, &folder, &[])), requests.join().expect("it has answered"))
     });
     let why = "it does not know the command mg: memcached 1.6 or newer is needed";
     assert_eq!(ended, (Some(1), String::new(), format!("memring: {source}: {why}\n")));
@@ -322,12 +322,12 @@ fn what_cannot_be_imported_is_one_line() {
         (&nobody, &[], 1, format!("memring: {nobody}: cannot connect: ")),
         (",", &[], 2, "memring: --from: expected at least one server\n".to_owned()),
     ] {
-        let (ended_with, output, errors) = ended(&mut import(from, &node, &folder, more));
+        let (ended_with, output, errors) = capture(&mut import(from, &node, &folder, more));
         assert_eq!((ended_with, output.as_str(), errors.lines().count()), (Some(code), "", 1), "{from}: {errors}");
         assert!(errors.starts_with(&line), "{from}: {errors}");
     }
     let other = Node::alone();
-    let (code, _, errors) = ended(&mut import(&other.address, &node, &folder, &["--state", "notes.json"]));
+    let (code, _, errors) = capture(&mut import(&other.address, &node, &folder, &["--state", "notes.json"]));
     assert!(code == Some(1) && errors.starts_with("memring: notes.json: not the state of an import"), "{errors}");
 }
 
@@ -355,7 +355,7 @@ fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
     assert!(binary(&source, &adds).iter().all(|answer| *answer == Answer::Stored));
 
     let run =
-        |words: &[&str], node: &Node| ended(memring(words).args(["--server", &node.address]).current_dir(&folder));
+        |words: &[&str], node: &Node| capture(memring(words).args(["--server", &node.address]).current_dir(&folder));
     let copied = (Some(0), "34 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned(), String::new());
     assert_eq!(run(&["import", "--from", &source], &first), copied);
     assert_eq!(run(&["export", "items"], &first).1, "34 exported, 0 gone meanwhile\n");
@@ -390,11 +390,11 @@ fn a_key_on_several_servers_is_copied_only_if_they_agree() {
     let from = format!("{},{first}", second.address);
     let left_out = "memring: 2 left out: several servers hold different values, and any may be outdated\n".to_owned();
     let copied = "3 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned();
-    assert_eq!(ended(&mut import(&from, &node, &folder, &[])), (Some(0), copied, left_out.clone()));
+    assert_eq!(capture(&mut import(&from, &node, &folder, &[])), (Some(0), copied, left_out.clone()));
     let mut new = Client::of(&node.address);
     let found = ["differs", "flags", "same", "first", "second"].map(|key| new.look(key).map(|(_, ttl, _)| ttl > 0));
     assert_eq!(found, [None, None, Some(true), Some(false), Some(false)], "the earlier expiry counts");
-    let exported = ended(memring(&["export", "items", "--server", &from]).current_dir(&folder));
+    let exported = capture(memring(&["export", "items", "--server", &from]).current_dir(&folder));
     assert_eq!(exported, (Some(0), "3 exported, 0 gone meanwhile\n".to_owned(), left_out));
 }
 
@@ -444,7 +444,7 @@ fn temporary_refusals_of_the_source_are_retried() {
     ];
     let (proxy, refusals_left) = refusing_proxy(&source, script);
     let copied = "1 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned();
-    assert_eq!(ended(&mut import(&proxy, &node, &folder, &[])), (Some(0), copied, String::new()));
+    assert_eq!(capture(&mut import(&proxy, &node, &folder, &[])), (Some(0), copied, String::new()));
     assert_eq!(refusals_left(), 0);
 }
 
@@ -453,11 +453,12 @@ fn a_target_that_is_too_small_gets_a_warning() {
     let (source, small) = (Node::alone(), Node::start(&["--replicas", "1", "-t", "1", "-m", "4"]));
     let (value, folder) = ([b'v'; 8000], folder("too-small"));
     Client::of(&source.address).store((0..1000).map(|number| (format!("{number} 8000"), &value[..])));
-    let export = ended(memring(&["export", "items", "--rate", "0", "--server", &source.address]).current_dir(&folder));
+    let export =
+        capture(memring(&["export", "items", "--rate", "0", "--server", &source.address]).current_dir(&folder));
     assert_eq!(export.0, Some(0));
     for from in [&["items"][..], &["--from", &source.address]] {
         let mut import = memring(&["import", "--rate", "0", "--server", &small.address]);
-        let (code, _, errors) = ended(import.args(from).current_dir(&folder));
+        let (code, _, errors) = capture(import.args(from).current_dir(&folder));
         assert!(
             code == Some(0) && errors.starts_with("memring: warning: the target is full and has evicted "),
             "{errors}"
@@ -473,11 +474,11 @@ fn a_lone_node_that_hides_its_ring_is_a_source_and_a_target() {
         let socket = folder.path().join(name).to_string_lossy().into_owned();
         let process = Process::start(memring(&["memcached", "-s", &socket]).stderr(Stdio::null()));
         eventually("it stores", || {
-            (ended(&mut memring(&["set", name, "x", "--server", &socket])).0 == Some(0)).then_some(())
+            (capture(&mut memring(&["set", name, "x", "--server", &socket])).0 == Some(0)).then_some(())
         });
         (process, socket)
     });
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &to]).current_dir(folder.path()));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &to]).current_dir(folder.path()));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run(&["import", "--from", &from]), done("1 copied, 0 already there, 0 gone meanwhile, 0 refused\n"));
     assert_eq!(run(&["export", "items"]), done("2 exported, 0 gone meanwhile\n"));

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::real::{Node, ended, memring, nobody};
+use crate::real::{Node, capture, memring, nobody};
 
 fn object(text: &str) -> Value {
     serde_json::from_str(text).expect("JSON")
@@ -16,7 +16,7 @@ fn what_is_set_is_got_and_deleted() {
     let node = Node::alone();
     // A server that is not there is passed over.
     let servers = format!("{},{}", nobody(), node.address);
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &servers]));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &servers]));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run(&["set", "a", "hällo", "--flags", "7", "--ttl", "1h"]), done("stored\n"));
     assert_eq!(run(&["get", "a"]), done("hällo"));
@@ -36,7 +36,7 @@ fn what_is_set_is_got_and_deleted() {
 #[test]
 fn a_request_may_have_a_level_of_its_own() {
     let node = Node::alone();
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &node.address]));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run(&["set", "a", "1", "--level", "quorum", "--flags", "7"]), done("stored\n"));
     assert_eq!(run(&["get", "a", "a", "--level", "all"]), done("a 1\na 1\n"));
@@ -61,16 +61,16 @@ fn bytes_go_through_as_they_are() {
     assert_eq!(stored, json!({ "key": "raw", "stored": true, "bytes": 5 }));
     let got = memring(&["get", "raw", "--server", &node.address]).output().expect("it runs");
     assert_eq!(got.stdout, bytes);
-    let (_, several, _) = ended(&mut memring(&["get", "raw", "raw", "--server", &node.address]));
+    let (_, several, _) = capture(&mut memring(&["get", "raw", "raw", "--server", &node.address]));
     assert_eq!(several, "raw \\xff\\u{0}\\r\\n\\xfe\n".repeat(2));
-    let (_, shown, _) = ended(&mut memring(&["get", "raw", "--json", "--server", &node.address]));
+    let (_, shown, _) = capture(&mut memring(&["get", "raw", "--json", "--server", &node.address]));
     assert_eq!(object(&shown)["keys"][0]["value_base64"], "/wANCv4=");
 }
 
 #[test]
 fn statistics_of_every_kind_are_shown() {
     let node = Node::alone();
-    let stats = |words: &[&str]| ended(memring(&["stats", "--server", &node.address]).args(words));
+    let stats = |words: &[&str]| capture(memring(&["stats", "--server", &node.address]).args(words));
     let (code, table, _) = stats(&["settings"]);
     assert_eq!(code, Some(0));
     assert!(table.lines().any(|line| line.starts_with("maxbytes ") && line.ends_with(" 67108864")), "{table}");
@@ -101,7 +101,7 @@ fn what_cannot_be_requested_is_one_line() {
         (&["get", "k", "--server", &nobody], 1, format!("memring: {nobody}: cannot connect: ")),
         (&["stats", "--server", ""], 1, "memring: --server: expected at least one server\n".to_owned()),
     ] {
-        let (ended_with, stdout, stderr) = ended(&mut memring(arguments));
+        let (ended_with, stdout, stderr) = capture(&mut memring(arguments));
         assert_eq!(
             (ended_with, stdout.as_str(), stderr.lines().count()),
             (Some(code), "", 1),
@@ -116,7 +116,7 @@ fn a_value_over_the_limit_is_reported_with_the_limit() {
     let mut node = Node::alone();
     let large = ["set", "k", &"v".repeat(20_000), "--server", &node.address];
     for _ in 0..2 {
-        let (code, _, stderr) = ended(&mut memring(&large));
+        let (code, _, stderr) = capture(&mut memring(&large));
         let line =
             "key and value have 20001 bytes, more than the server's limit of 10240 bytes (its -I, --max-item-size)";
         assert_eq!((code, stderr), (Some(1), format!("memring: {line}\n")));
@@ -130,7 +130,7 @@ fn a_value_over_the_limit_is_reported_with_the_limit() {
 #[test]
 fn keys_are_counted_and_touched_and_servers_pinged() {
     let node = Node::alone();
-    let run = |words: &[&str]| ended(memring(words).args(["--server", &node.address]));
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     let missing = (Some(1), String::new(), "memring: n: not found\n".to_owned());
     assert_eq!((run(&["incr", "n"]), run(&["decr", "n"])), (missing.clone(), missing.clone()));
@@ -151,6 +151,6 @@ fn keys_are_counted_and_touched_and_servers_pinged() {
     // Each is asked, also behind one that is gone.
     let gone = Node::alone().address.clone();
     let servers = format!("{gone},{}", node.address);
-    let (code, text, error) = ended(&mut memring(&["ping", "--server", &servers]));
+    let (code, text, error) = capture(&mut memring(&["ping", "--server", &servers]));
     assert_eq!((code, text.lines().count(), error.lines().count()), (Some(1), 1, 1), "{text}{error}");
 }

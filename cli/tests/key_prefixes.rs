@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, ended, eventually, memring, signal, unused_port};
+use crate::real::{Node, capture, eventually, memring, signal, unused_port};
 
 const PREFIX: &str = "blooms:";
 
@@ -178,9 +178,9 @@ fn refuses_what_concerns_other_keys(whole: &str, prefixed: &str) {
 fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
     for number in 0..20 {
         let key = format!("routed-{number}");
-        let (code, _, error) = ended(&mut memring(&["set", &key, "v", "--server", prefixed]));
+        let (code, _, error) = capture(&mut memring(&["set", &key, "v", "--server", prefixed]));
         assert_eq!((code, error.as_str()), (Some(0), ""), "{key}");
-        let (_, value, _) = ended(&mut memring(&["get", &key, "--server", prefixed]));
+        let (_, value, _) = capture(&mut memring(&["get", &key, "--server", prefixed]));
         assert_eq!(value, "v", "{key}");
         let there = say_text(whole, &format!("get {key} {PREFIX}{key}\r\n"));
         assert_eq!(there, format!("VALUE {PREFIX}{key} 0 1\r\nv\r\nEND\r\nMN\r\n"));
@@ -237,7 +237,7 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
     let run = |user: &str, server: &str, words: &[&str]| {
         let mut command = memring(words);
         command.args(["--server", server, "--ca", &file("ca.crt"), "--user", user]);
-        ended(command.args(["--password-file", &file("password")]))
+        capture(command.args(["--password-file", &file("password")]))
     };
     eventually("the node has a ring", || (run("ann", &node.address, &["ring"]).0 == Some(0)).then_some(()));
     assert_eq!(run("bob", &prefixed, &["set", "b1", "v"]), (Some(0), "stored\n".to_owned(), String::new()));

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::real::{Node, ended, memring};
+use crate::real::{Node, capture, memring};
 use crate::terminal::Terminal;
 
 fn store(node: &Node, requests: &str) {
@@ -20,7 +20,7 @@ fn store(node: &Node, requests: &str) {
 #[test]
 fn the_keys_of_all_nodes_are_listed_once() {
     let pair = Node::pair(["a", "b"]);
-    let keys = |words: &[&str]| ended(memring(words).args(["--server", &pair[1].address]));
+    let keys = |words: &[&str]| capture(memring(words).args(["--server", &pair[1].address]));
     let items: String = (0..300).map(|number| format!("ms user:{number} 1 T600\r\nx\r\n")).collect();
     // The last key is `a`, Escape and `[2J`: what clears a terminal.
     store(&pair[0], &format!("{items}ms grün 5\r\nhello\r\nms YRtbMko= 1 b\r\nx\r\n"));
@@ -54,12 +54,12 @@ fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
     store(&node, "ms greeting 1\r\nx\r\nms green 1\r\nx\r\nms morning 1\r\nx\r\n");
     let keys = |pattern: &str| memring(&["keys", pattern, "--server", &node.address]);
     for (pattern, expected) in [("gr*", ["green", "greeting"]), ("*ing", ["greeting", "morning"])] {
-        let (code, listed, errors) = ended(&mut keys(pattern));
+        let (code, listed, errors) = capture(&mut keys(pattern));
         let mut names: Vec<&str> = listed.lines().filter_map(|line| line.split(' ').next_back()).collect();
         names.sort_unstable();
         assert_eq!((code, &names[..], errors.as_str()), (Some(0), &expected[..], ""));
     }
-    let (code, listed, errors) = ended(&mut keys("gree?"));
+    let (code, listed, errors) = capture(&mut keys("gree?"));
     assert!(code == Some(0) && listed.is_empty() && errors.contains("the only wildcard is *"), "{errors}");
     Terminal::run(&keys("m*"), 80, 24).shows(&["SIZE", "TTL", "LAST ACCESS", "KEY", "morning"]);
 }
@@ -70,6 +70,6 @@ fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_reported() {
     store(&first, &(0..100).map(|number| format!("ms {number} 1\r\nx\r\n")).collect::<String>());
     second.process.0.kill().expect("it ran");
     second.process.0.wait().expect("it ended");
-    let (code, listed, errors) = ended(&mut memring(&["keys", "--server", &first.address]));
+    let (code, listed, errors) = capture(&mut memring(&["keys", "--server", &first.address]));
     assert_eq!((code, listed.lines().count(), errors.as_str()), (Some(0), 100, ""));
 }

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::process::Command;
 
-use crate::real::{Node, ended, memring};
+use crate::real::{Node, capture, memring};
 
 const MB: usize = 1 << 20;
 
@@ -116,7 +116,7 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
 
 #[test]
 fn the_allocator_has_the_options_that_come_with_the_program() {
-    let (_, _, output) = ended(memring(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true"));
+    let (_, _, output) = capture(memring(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true"));
     for option in ["opt.oversize_threshold: 16384", "opt.thp: \"never\""] {
         assert!(output.contains(option), "{option}: {output}");
     }

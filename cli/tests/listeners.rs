@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, ended, memring, unused_port};
+use crate::real::{Node, capture, memring, unused_port};
 
 /// Starts a node with a listener behind each of these words, and returns their addresses.
 fn start<const N: usize>(words: [&str; N], arguments: &[&str]) -> (Node, [String; N]) {
@@ -54,7 +54,7 @@ fn without_a_ca_a_listener_that_needs_certificates_refuses_every_client() {
     let (files, options) = certificate();
     let is_served = |address: &String| {
         let mut set = memring(&["set", "k", "v", "--server", address, "--ca", &files.text("ca.crt")]);
-        ended(set.args(["--cert", &files.text("node.crt"), "--key", &files.text("node.key")])).0 == Some(0)
+        capture(set.args(["--cert", &files.text("node.crt"), "--key", &files.text("node.key")])).0 == Some(0)
     };
     for (mode, expected) in [(0, [true, true, false]), (1, [true, true, false]), (2, [true, false, false])] {
         let (mut node, addresses) =
@@ -85,7 +85,7 @@ fn tls_that_would_be_ignored_ends_the_start() {
         (&["serve", "--listen", "mtls:127.0.0.1:0", "--tls-ca", &ca], "mtls needs --tls-cert"),
         (&["serve", "--tls-verify", "require", "--tls-ca", &ca], "--tls-verify needs --tls-cert"),
     ] {
-        let (code, _, error) = ended(&mut memring(arguments));
+        let (code, _, error) = capture(&mut memring(arguments));
         assert!(code.is_some_and(|code| code > 0) && error.contains(why), "{arguments:?}: {error}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use memring_client::{Client, Error, Login, Options};
 use serde_json::Value;
 
-use crate::real::{Node, ended, eventually, memring};
+use crate::real::{Node, capture, eventually, memring};
 
 /// A folder of its own for each test process, with a server's file and one with a password alone.
 struct Folder(PathBuf);
@@ -42,7 +42,7 @@ fn every_command_logs_in_where_the_server_wants_it() {
         command.env("MEMRING_PASSWORD_FILE", &password);
         command
     };
-    eventually("the node has a ring", || (ended(&mut as_bob(&["ring"])).0 == Some(0)).then_some(()));
+    eventually("the node has a ring", || (capture(&mut as_bob(&["ring"])).0 == Some(0)).then_some(()));
     let bench =
         ["bench", "--fill", "--keys", "10", "--operations", "50", "--warm-up", "0s", "--connections", "2", "--json"];
     for words in [
@@ -59,18 +59,18 @@ fn every_command_logs_in_where_the_server_wants_it() {
         &["flush", "--over", "1s"],
         &bench,
     ] {
-        let (code, text, error) = ended(&mut as_bob(words));
+        let (code, text, error) = capture(&mut as_bob(words));
         assert_eq!((code, error.as_str()), (Some(0), ""), "{words:?}: {text}");
         if words[0] == "bench" {
             let output: Value = serde_json::from_str(&text).expect("JSON");
             assert!(!text.contains("unauthenticated") && output.is_object(), "{text}");
         }
     }
-    assert_eq!(ended(&mut as_bob(&["delete", "k"])).0, Some(1), "it was flushed");
-    let refused = ended(&mut as_bob(&["drain"])).2;
+    assert_eq!(capture(&mut as_bob(&["delete", "k"])).0, Some(1), "it was flushed");
+    let refused = capture(&mut as_bob(&["drain"])).2;
     assert!(refused.starts_with("memring: this is the last node of its ring"), "{refused}");
 
-    let run = |words: &[&str]| ended(memring(&["get", "k", "--server", &node.address]).args(words));
+    let run = |words: &[&str]| capture(memring(&["get", "k", "--server", &node.address]).args(words));
     let (code, _, error) = run(&[]);
     assert!(code == Some(1) && error.contains("requires a login: set --user and --password-file"), "{error}");
     let (code, _, error) = run(&["--user", "eve", "--password-file", &password]);
@@ -88,8 +88,8 @@ fn a_password_is_not_left_with_servers_that_want_none() {
     let folder = Folder::new("no-logins");
     let node = Node::alone();
     let login = ["--server", &node.address, "--user", "bob", "--password-file", &folder.path("password")];
-    assert_eq!(ended(memring(&["set", "k", "v"]).args(login)).0, Some(0));
-    let (_, stats, _) = ended(&mut memring(&["stats", "--json", "--server", &node.address]));
+    assert_eq!(capture(memring(&["set", "k", "v"]).args(login)).0, Some(0));
+    let (_, stats, _) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
     let stats: Value = serde_json::from_str(&stats).expect("JSON");
     assert_eq!(stats["total_items"], 1);
 }
@@ -102,25 +102,25 @@ fn a_cluster_is_seen_and_left_by_a_unix_socket_alone() {
     let second = Node::start(&["--name", "n2", "--replicas", "2", "--socket", &two, "--join", &first.peers]);
     assert_eq!(second.address, format!("unix:{two}"));
     eventually("both hold their share", || {
-        let (code, text, _) = ended(&mut memring(&["status", "--server", &one]));
+        let (code, text, _) = capture(&mut memring(&["status", "--server", &one]));
         (code == Some(0) && text.matches(" 100 % ").count() == 2).then_some(())
     });
-    assert_eq!(ended(&mut memring(&["set", "k", "v", "--server", &two])).0, Some(0));
-    assert_eq!(ended(&mut memring(&["get", "k", "--server", &one])).1, "v");
-    let (_, status, _) = ended(&mut memring(&["status", "--json", "--server", &one]));
+    assert_eq!(capture(&mut memring(&["set", "k", "v", "--server", &two])).0, Some(0));
+    assert_eq!(capture(&mut memring(&["get", "k", "--server", &one])).1, "v");
+    let (_, status, _) = capture(&mut memring(&["status", "--json", "--server", &one]));
     let status: Value = serde_json::from_str(&status).expect("JSON");
     let loads =
         status["members"].as_array().expect("members").iter().map(|member| (&member["items"], &member["operations"]));
     assert_eq!(loads.collect::<Vec<_>>(), [(&1.into(), &1.into()), (&1.into(), &1.into())], "{status}");
-    let (code, text, error) = ended(&mut memring(&["drain", "--server", &two]));
+    let (code, text, error) = capture(&mut memring(&["drain", "--server", &two]));
     assert!(code == Some(0) && text.lines().last().is_some_and(|line| line.starts_with("drained: ")), "{text}{error}");
-    assert_eq!(ended(&mut memring(&["get", "k", "--server", &one])).1, "v");
+    assert_eq!(capture(&mut memring(&["get", "k", "--server", &one])).1, "v");
 }
 
 #[test]
 fn a_failed_member_is_an_exit_code() {
     let [first, second] = Node::pair(["n1", "n2"]);
-    let status = || ended(&mut memring(&["status", "--server", &first.address]));
+    let status = || capture(&mut memring(&["status", "--server", &first.address]));
     assert_eq!(status().0, Some(0));
     drop(second);
     let output = eventually("the other one is missed", || Some(status()).filter(|(code, ..)| *code == Some(1)));
@@ -135,7 +135,7 @@ fn a_node_may_take_a_drain_from_operators_alone() {
         (second.get("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
     });
     // The command goes to the admin port then, where it can.
-    let (code, text, error) = ended(&mut memring(&["drain", "--server", &second.address]));
+    let (code, text, error) = capture(&mut memring(&["drain", "--server", &second.address]));
     assert!(code == Some(0) && text.contains("drained: "), "{text}{error}");
 }
 

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, Process, ended, eventually, memring, signal, with_few_files};
+use crate::real::{Node, Process, capture, eventually, memring, signal, with_few_files};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -133,7 +133,7 @@ fn in_the_background_it_listens_when_the_command_ends() {
     let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
     let (socket, pid_file) = (path("socket"), path("pid"));
     let arguments = ["-d", "-P", &pid_file, "-s", &socket, "-C", "-b", "77", "-B", "auto"];
-    let (code, stdout, stderr) = ended(&mut memcached(&arguments));
+    let (code, stdout, stderr) = capture(&mut memcached(&arguments));
     assert_eq!((code, stdout.as_str()), (Some(0), ""), "{stderr}");
     assert!(stderr.starts_with("memring memcached: ignored options: -C\n"), "{stderr}");
     let client = UnixStream::connect(&socket).expect("it listens");
@@ -146,7 +146,7 @@ fn in_the_background_it_listens_when_the_command_ends() {
     let session = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(3));
     assert_eq!(session, Some(node.to_string().as_str()), "{stat}");
     // One that cannot listen says so, and leaves no file of its own behind.
-    let (code, _, stderr) = ended(&mut memcached(&["-d", "-s", &socket, "-P", &path("other")]));
+    let (code, _, stderr) = capture(&mut memcached(&["-d", "-s", &socket, "-P", &path("other")]));
     assert_eq!((code, stderr.lines().count()), (Some(1), 1), "{stderr}");
     assert!(stderr.contains("another process listens there"), "{stderr}");
     assert!(!folder.path().join("other").exists());
@@ -221,10 +221,10 @@ fn root_never_serves_instead_of_the_user() {
     if !can_change_user() {
         return eprintln!("skipped: needs root and setpriv");
     }
-    let (code, _, error) = ended(&mut memcached(&["-u", "no such user", "-l", "127.0.0.1:0"]));
+    let (code, _, error) = capture(&mut memcached(&["-u", "no such user", "-l", "127.0.0.1:0"]));
     assert!(code == Some(2) && error.contains("-u no such user: no such user"), "{error}");
     let mut command = Command::new("setpriv");
     command.args(["--bounding-set=-all", MEMRING, "memcached", "-u", &USER.to_string(), "-l", "127.0.0.1:0"]);
-    let (code, _, error) = ended(&mut command);
+    let (code, _, error) = capture(&mut command);
     assert!(code == Some(1) && error.contains("cannot change to this user"), "{error}");
 }

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::real::{self, Node, ended, memring};
+use crate::real::{self, Node, capture, memring};
 
 /// Two networks, of which the second has the way to the world.
 const TWO_NETWORKS: &str = "link d0 10.9.0.1/24; link d1 10.8.0.1/24; ip route add default via 10.8.0.254 dev d1";
@@ -89,7 +89,7 @@ fn a_node_on_every_address_is_reached_by_both_families_and_by_an_address_without
             ["fd00::a:5", "[fd00::a:5]", "[fd00::a:5]:11211", "::1", "10.9.0.1", "127.0.0.1", "::ffff:10.9.0.1"]
         {
             for command in [&["status"][..], &["stats"], &["set", "k", "v"], &["get", "k"], &["ring"]] {
-                let (code, _, error) = ended(beside(&node, command).args(["--server", server]));
+                let (code, _, error) = capture(beside(&node, command).args(["--server", server]));
                 assert_eq!(
                     (code, error.as_str()),
                     (Some(0), ""),
@@ -98,7 +98,7 @@ fn a_node_on_every_address_is_reached_by_both_families_and_by_an_address_without
             }
         }
         let load = ["bench", "--operations", "10", "--warm-up", "0s", "--connections", "1", "--server", "fd00::a:5"];
-        assert_eq!(ended(&mut beside(&node, &load)).0, Some(0));
+        assert_eq!(capture(&mut beside(&node, &load)).0, Some(0));
     }
 }
 
@@ -117,7 +117,7 @@ fn nodes_of_both_families_meet() {
         let other = Node::run(other.args(["--name", name, "--replicas", "2", "--join", &join]));
         others.push(other);
         real::eventually("all know each other", || {
-            let (_, text, _) = ended(&mut beside(&first, &["status", "--server", &first.address]));
+            let (_, text, _) = capture(&mut beside(&first, &["status", "--server", &first.address]));
             text.contains(&format!("{0} of {0} nodes alive", others.len() + 1)).then_some(())
         });
     }

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::guarded::{Node, serve_plain};
-use crate::real::{ended, eventually, memring};
+use crate::guarded::{TlsNode, serve_plain};
+use crate::real::{capture, eventually, memring};
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
@@ -18,7 +18,7 @@ impl Folder {
     }
 
     fn run(&self, line: &str) -> (Option<i32>, String, String) {
-        ended(Command::new("openssl").args(line.split_whitespace()).current_dir(self.0.path()))
+        capture(Command::new("openssl").args(line.split_whitespace()).current_dir(self.0.path()))
     }
 
     fn openssl(&self, line: &str) {
@@ -48,23 +48,23 @@ impl Folder {
         serve
     }
 
-    fn node(&self, name: &str, ca: &str) -> Node {
-        Node::start("n1", self.0.path(), &mut self.serve(name, ca))
+    fn node(&self, name: &str, ca: &str) -> TlsNode {
+        TlsNode::start("n1", self.0.path(), &mut self.serve(name, ca))
     }
 
     /// The error of `memring ping`, which is empty if it works.
-    fn ping(&self, node: &Node, ca: &str, own: &str, name: &str) -> String {
+    fn ping(&self, node: &TlsNode, ca: &str, own: &str, name: &str) -> String {
         let line = format!(
             "ping --server {} --server-name {name} --ca {ca}.crt --cert {own}.crt --key {own}.key",
             node.clients
         );
-        let (code, _, error) = ended(memring(&line.split(' ').collect::<Vec<_>>()).current_dir(self.0.path()));
+        let (code, _, error) = capture(memring(&line.split(' ').collect::<Vec<_>>()).current_dir(self.0.path()));
         assert_eq!(code == Some(0), error.is_empty(), "{error}");
         error
     }
 
     /// Whether OpenSSL's client gets an answer with this certificate.
-    fn is_served(&self, node: &Node, own: &str, version: &str) -> bool {
+    fn is_served(&self, node: &TlsNode, own: &str, version: &str) -> bool {
         let line = format!("s_client -quiet -{version} -connect {} -cert {own}.crt -key {own}.key", node.clients);
         let mut client = Command::new("openssl");
         client.args(line.split(' ')).current_dir(self.0.path());
@@ -117,7 +117,7 @@ fn an_unsupported_key_is_named_with_its_file_and_a_remedy() {
         folder.self_signed("own", key);
         folder.openssl(&format!("pkey -in own.key -out converted {convert}"));
         std::fs::rename(folder.0.path().join("converted"), folder.0.path().join("own.key")).expect("renamed");
-        let (code, _, error) = ended(folder.serve("own", "own").arg("--check"));
+        let (code, _, error) = capture(folder.serve("own", "own").arg("--check"));
         assert!(code == Some(2) && error.contains(&format!("--tls-key own.key: {why}")), "{key} {convert}: {error}");
     }
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::real::{Node, ended, eventually, memring};
+use crate::real::{Node, capture, eventually, memring};
 
 /// A node with one thread that joins these others, or founds a ring.
 pub(crate) fn node(name: &str, join: &[&Node], options: &[&str]) -> Node {
@@ -50,7 +50,7 @@ pub(crate) fn sees(node: &Node, members: &str) {
 
 /// Runs a command against a node: exit code, standard output and standard error.
 pub(crate) fn run(node: &Node, arguments: &[&str]) -> (Option<i32>, String, String) {
-    ended(memring(arguments).env("MEMRING_SERVER", &node.address))
+    capture(memring(arguments).env("MEMRING_SERVER", &node.address))
 }
 
 /// Waits until a write through this node succeeds.
@@ -72,7 +72,7 @@ pub(crate) fn finds(node: &Node, key: &str, value: &str) {
 /// The findings that this `memring doctor` prints, each with its remedy; or its error, if no node has answered in time.
 pub(crate) fn findings(mut doctor: Command) -> Vec<(String, String)> {
     pause();
-    let (_, json, error) = ended(doctor.arg("--json"));
+    let (_, json, error) = capture(doctor.arg("--json"));
     let Ok(found) = serde_json::from_str::<Vec<Value>>(&json) else { return vec![(error, String::new())] };
     let text = |finding: &Value, name: &str| finding[name].as_str().expect("text").to_owned();
     found.iter().map(|finding| (text(finding, "finding"), text(finding, "remedy"))).collect()

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::real::{Node, ended, memring};
+use crate::real::{Node, capture, memring};
 use crate::repository::{files, read};
 
 fn promised(list: &str) -> Vec<String> {
@@ -19,7 +19,7 @@ fn every_command_and_flag_is_there() {
         let mut words: Vec<&str> = line.split(' ').collect();
         let flag = words.pop_if(|word| word.starts_with('-'));
         let help = helps.entry(words.join(" ")).or_insert_with(|| {
-            let (code, help, _) = ended(memring(&words).arg("--help"));
+            let (code, help, _) = capture(memring(&words).arg("--help"));
             assert_eq!(code, Some(0), "memring {}", words.join(" "));
             help
         });
@@ -44,7 +44,7 @@ fn every_variable_and_configuration_key_counts() {
         let mut by_file = memring(&["serve", "--check", "--json", "--config"]);
         by_file.arg(&file);
         for (command, way) in [(&mut by_variable, &*variable), (&mut by_file, key)] {
-            let (code, shown, refusal) = ended(command);
+            let (code, shown, refusal) = capture(command);
             assert_eq!(code, Some(0), "{way}: {refusal}");
             let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
             assert_ne!(shown["options"][key]["from"], "default", "{way}");

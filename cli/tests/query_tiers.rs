@@ -2,7 +2,7 @@
 //!
 //! The keys are those of the products' own tests, or made as their sources make them. Must not know what a share does.
 
-use crate::real::{ended, memring};
+use crate::real::{capture, memring};
 
 const PAGE: &str = include_str!("../../docs/query-tiers.md");
 const CHART_FOR_TEMPO: &str = include_str!("../../deploy/chart/memring/values/tempo.yaml");
@@ -112,7 +112,7 @@ fn the_shares_for_tempo_fit_its_keys() {
 fn each_port_for_tempo_has_shares_for_its_prefix() {
     let example = example("Ports for Tempo");
     let listen: Vec<&str> = example["listen"].as_array().expect("a list").iter().filter_map(|at| at.as_str()).collect();
-    let (code, shown, error) = ended(&mut memring(&["serve", "--check", "--listen", &listen.join(",")]));
+    let (code, shown, error) = capture(&mut memring(&["serve", "--check", "--listen", &listen.join(",")]));
     assert!(code == Some(0) && shown.contains(&listen.join(",")), "{shown}{error}");
     for (port, prefix) in listen.iter().filter_map(|at| at.split_once(':')?.1.split_once('/')) {
         assert!(CHART_FOR_TEMPO.contains(&format!("port: {port}, prefix: \"{prefix}\"")), "{port}");

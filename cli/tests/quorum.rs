@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::real::{Node, ended, eventually, memring, signal};
+use crate::real::{Node, capture, eventually, memring, signal};
 
 const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -22,7 +22,7 @@ fn ring() -> [Node; 3] {
 }
 
 fn status(node: &Node) -> (Option<i32>, String) {
-    let (code, output, _) = ended(&mut memring(&["status", "--server", &node.address]));
+    let (code, output, _) = capture(&mut memring(&["status", "--server", &node.address]));
     (code, output)
 }
 
@@ -59,7 +59,7 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
 
     signal("TERM", second.process.0.id());
     log_line(&mut second, "waiting for up to");
-    assert_eq!(ended(&mut memring(&["set", "k", "v", "--server", &second.address])).0, Some(0));
+    assert_eq!(capture(&mut memring(&["set", "k", "v", "--server", &second.address])).0, Some(0));
     signal("TERM", second.process.0.id());
     assert!(log_line(&mut first, "1 of 3 nodes is up; quorum lost: writes fail").contains("WARN"));
     assert!(status(&first).1.lines().next().is_some_and(|line| line.contains("quorum lost")));

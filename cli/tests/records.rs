@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_tls::{CIPHERTEXT_BYTES_MAX, ClientFiles, Session, client_config, server_name};
 
 use crate::certificates::Authority;
-use crate::guarded::{Node, TlsCluster, serve, sign, write_key};
+use crate::guarded::{TlsCluster, TlsNode, serve, sign, write_key};
 use crate::real::eventually;
 
 /// A client that chooses its records, and sees those of the node.
@@ -17,7 +17,7 @@ struct Client {
 }
 
 impl Client {
-    fn connect(node: &Node, files: &Authority) -> Self {
+    fn connect(node: &TlsNode, files: &Authority) -> Self {
         let config = client_config(&ClientFiles { ca: Some(files.path("ca.crt")), own: None }).expect("a CA");
         let session = Session::client(config, server_name("localhost").expect("legal")).expect("a client");
         let (mut stream, mut session) = (TcpStream::connect(node.clients).expect("it listens"), session.by_record());
@@ -59,7 +59,7 @@ impl Client {
     }
 }
 
-fn assert_replies_follow_requests(node: &Node, files: &Authority) {
+fn assert_replies_follow_requests(node: &TlsNode, files: &Authority) {
     let mut client = Client::connect(node, files);
     // More than a pipeline holds, and than one write cuts.
     let sets: Vec<_> = (0..600).map(|key| format!("set k{key} 0 0 1\r\nv\r\n")).collect();
@@ -90,7 +90,7 @@ fn a_lone_node_answers_record_by_record() {
     sign(&files, "n1");
     for io in ["auto", "epoll"] {
         let options = ["--io", io, "--replicas", "1", "--max-item-size", "1m"];
-        let node = Node::start("n1", &files.path(""), serve(&files, "n1").args(options));
+        let node = TlsNode::start("n1", &files.path(""), serve(&files, "n1").args(options));
         eventually("it has its ring", || (node.whole_members() == ["n1"]).then_some(()));
         assert_replies_follow_requests(&node, &files);
         let mut client = Client::connect(&node, &files);

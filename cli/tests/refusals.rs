@@ -17,14 +17,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificates::{Authority, ended as long_ago, for_days};
 use crate::guarded::forgery::{self, Forged};
-use crate::guarded::{CLUSTER, Node, TlsCluster, names, serve, serve_plain, sign, write_key};
-use crate::real::{ended, eventually};
+use crate::guarded::{CLUSTER, TlsCluster, TlsNode, names, serve, serve_plain, sign, write_key};
+use crate::real::{capture, eventually};
 
 /// So often is each refused, at least.
 const REFUSALS: u64 = 3;
 
 /// These nodes refuse it again and again, and say so in one line.
-fn assert_refused_once<'a>(nodes: impl IntoIterator<Item = &'a Node>, why: &str) {
+fn assert_refused_once<'a>(nodes: impl IntoIterator<Item = &'a TlsNode>, why: &str) {
     for node in nodes {
         let logged = || -> Vec<String> { node.log().into_iter().filter(|line| line.contains(why)).collect() };
         eventually("it is refused again and again", || {
@@ -44,18 +44,18 @@ impl TlsCluster {
     /// The same of all nodes, whose ring stays as it is.
     fn assert_refuses_once(&self, why: &str) {
         assert_refused_once(&self.nodes, why);
-        eventually("the members are the same", || self.is_whole().then_some(()));
+        eventually("the members are the same", || self.is_healthy().then_some(()));
     }
 }
 
 /// A node that wants to be the fourth.
-fn fourth(cluster: &TlsCluster, serve: &mut Command) -> Node {
+fn fourth(cluster: &TlsCluster, serve: &mut Command) -> TlsNode {
     let join: Vec<String> = cluster.nodes.iter().map(|node| node.peers.to_string()).collect();
-    Node::start("n4", &cluster.files.path(""), serve.args(["--join", &join.join(",")]))
+    TlsNode::start("n4", &cluster.files.path(""), serve.args(["--join", &join.join(",")]))
 }
 
 /// It says why it is not let in.
-fn assert_logs(node: &Node, why: &str) {
+fn assert_logs(node: &TlsNode, why: &str) {
     let is_logged = |line: &String| line.contains("WARN no ring yet: ") && line.contains(why);
     eventually("its log says why", || node.log().iter().any(is_logged).then_some(()));
 }
@@ -80,7 +80,7 @@ fn a_probe_of_the_port_for_nodes_is_no_refusal() {
     write_key(&files, '1');
     sign(&files, "n1");
     for (name, mut serve) in [("n1", serve(&files, "n1")), ("n2", serve_plain("n2"))] {
-        let node = Node::start(name, &files.path(""), &mut serve);
+        let node = TlsNode::start(name, &files.path(""), &mut serve);
         let mut probe = TcpStream::connect(node.peers).expect("it listens");
         probe.shutdown(Shutdown::Write).expect("closed");
         probe.read_to_end(&mut Vec::new()).expect("the node closes too");
@@ -97,7 +97,7 @@ fn a_handshake_that_is_begun_and_left_is_a_refusal() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = Node::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
     // The first bytes of a record of TLS.
     TcpStream::connect(node.peers).and_then(|mut other| other.write_all(&[22, 3, 1])).expect("sent");
     eventually("it is refused", || node.log().into_iter().find(|line| line.contains("refused a node")));
@@ -177,7 +177,7 @@ fn the_certificate_of_one_node_does_not_serve_another() {
     // By mistake nobody gets so far.
     let files = outsider(&cluster);
     copy_certificate(&cluster.files, "n1", &files, "n2");
-    let (code, _, error) = ended(&mut serve(&files, "n2"));
+    let (code, _, error) = capture(&mut serve(&files, "n2"));
     let why = "not the certificate of this node: it needs the DNS names prod.memring and n2.prod.memring";
     assert!(code == Some(1) && error.contains(why), "{error}");
 }
@@ -190,13 +190,13 @@ fn a_node_that_was_killed_is_not_taken_for_another() {
     drop(killed);
     let mut serve = serve(&cluster.files, "n2");
     serve.env("MEMRING_PEER_PORT", port.port().to_string()).args(["--join", &join.to_string()]);
-    cluster.nodes.push(Node::start("n2", &cluster.files.path(""), &mut serve));
-    eventually("it has its place again", || cluster.is_whole().then_some(()));
+    cluster.nodes.push(TlsNode::start("n2", &cluster.files.path(""), &mut serve));
+    eventually("it has its place again", || cluster.is_healthy().then_some(()));
     assert!(cluster.nodes.iter().all(|node| node.tls_stat("refused_peers") == 0));
 }
 
 /// Sends each of these packets to its node until that has refused it.
-fn assert_refused(nodes: &[Node], packets: &[Forged]) {
+fn assert_refused(nodes: &[TlsNode], packets: &[Forged]) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     for (to, packet) in packets {
         let node = nodes.iter().find(|node| node.peers == *to).expect("one of them");
@@ -218,7 +218,7 @@ fn a_packet_that_is_sent_again_is_refused() {
     let again = (cluster.nodes[0].peers, packet[..length].to_vec());
     assert_refused(&cluster.nodes, &vec![again; REFUSALS as usize + 1]);
     assert_refused_once(&cluster.nodes[..1], "its packet does not count: it was received before");
-    eventually("the members are the same", || cluster.is_whole().then_some(()));
+    eventually("the members are the same", || cluster.is_healthy().then_some(()));
 }
 
 /// Forges this by what it knows of the nodes, without a seal and with one of another key.
@@ -234,7 +234,7 @@ fn assert_forgery_refused(forge: impl Fn(&[NodeId], &str, u16) -> Vec<Forged>) {
     let others = || [&cluster.nodes[0], &cluster.nodes[2]];
     assert_refused_once(others(), "it is not sealed: that node has no --gossip-keys");
     assert_refused_once(others(), "it is sealed with a key that is not in --gossip-keys");
-    eventually("the members are the same", || cluster.is_whole().then_some(()));
+    eventually("the members are the same", || cluster.is_healthy().then_some(()));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use memring_tls::{CertificateInfo, Validity};
 
 use crate::certificates::{Authority, ended, for_days};
-use crate::guarded::{CLUSTER, Node, names, serve, serve_plain, sign, write_key};
+use crate::guarded::{CLUSTER, TlsNode, names, serve, serve_plain, sign, write_key};
 use crate::real::eventually;
 
 fn renew(files: &Authority, validity: Validity) {
@@ -14,19 +14,19 @@ fn renew(files: &Authority, validity: Validity) {
 }
 
 /// The answer to `refresh_certs`.
-fn refresh(node: &Node) -> String {
+fn refresh(node: &TlsNode) -> String {
     node.request("refresh_certs\r\nget nothing").concat()
 }
 
-fn has_warned(node: &Node, why: &str) -> bool {
+fn has_warned(node: &TlsNode, why: &str) -> bool {
     node.log().iter().any(|line| line.contains(" WARN ") && line.contains("n1.crt: ") && line.contains(why))
 }
 
-fn uses_its_file(node: &Node, files: &Authority) -> bool {
+fn uses_its_file(node: &TlsNode, files: &Authority) -> bool {
     node.tls_stat("cert_expires") as i64 == CertificateInfo::read(&files.path("n1.crt")).expect("a certificate").expires
 }
 
-fn stats(node: &Node, command: &str) -> BTreeMap<String, String> {
+fn stats(node: &TlsNode, command: &str) -> BTreeMap<String, String> {
     let pair =
         |line: &String| line.strip_prefix("STAT ")?.split_once(' ').map(|(name, value)| (name.into(), value.into()));
     node.request(command).iter().filter_map(pair).collect()
@@ -37,7 +37,7 @@ fn a_certificate_that_others_would_refuse_is_not_taken() {
     let (files, other) = (Authority::new(), Authority::new());
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = Node::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
     let expires = node.tls_stat("cert_expires");
     let assert_refused = |why: &str| {
         assert!(refresh(&node).starts_with("SERVER_ERROR"), "{why}");
@@ -60,7 +60,7 @@ fn a_fault_of_the_certificate_in_use_is_logged_and_holds_no_other_file_back() {
     let files = Authority::new();
     write_key(&files, '1');
     renew(&files, ended());
-    let node = Node::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
     assert!(has_warned(&node, "its certificate has expired"), "{:#?}", node.log());
     let before = stats(&node, "stats tls").remove("gossip_keys");
     write_key(&files, '2');
@@ -74,7 +74,7 @@ fn a_certificate_from_a_clock_that_is_ahead_is_taken_once_it_is_valid() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = Node::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
     assert!(uses_its_file(&node, &files));
     // The CA dates its certificates back by an hour.
     let validity = for_days(3);
@@ -88,7 +88,7 @@ fn statistics_describe_tls_as_memcacheds_do() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = Node::start(
+    let node = TlsNode::start(
         "n1",
         &files.path(""),
         serve(&files, "n1").args(["--tls-verify", "require", "--tls-min-version", "1.3"]),
@@ -111,7 +111,7 @@ fn statistics_describe_tls_as_memcacheds_do() {
     let is_reset = || refresh(&node) == "OK" && number("time_since_server_cert_refresh") == 0;
     eventually("a refresh resets the time", || is_reset().then_some(()));
 
-    let plain = Node::start("n2", &files.path(""), &mut serve_plain("n2"));
+    let plain = TlsNode::start("n2", &files.path(""), &mut serve_plain("n2"));
     assert_eq!(stats(&plain, "stats settings")["ssl_enabled"], "no");
     assert!(!stats(&plain, "stats").contains_key("time_since_server_cert_refresh"));
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::real::{Node, ended, eventually, signal, unused_port};
+use crate::real::{Node, capture, eventually, signal, unused_port};
 
 /// Requests that are sent before their answers are read.
 const BATCH: usize = 16;
@@ -117,7 +117,7 @@ fn stat(node: &Node, name: &str) -> u64 {
 
 /// What a node has sent and received on its open TCP connections, as the kernel counts it.
 fn tcp_bytes(node: &Node) -> u64 {
-    let (_, sockets, _) = ended(Command::new("ss").arg("-tinpHO"));
+    let (_, sockets, _) = capture(Command::new("ss").arg("-tinpHO"));
     let own = sockets.lines().filter(|line| line.contains(&format!("pid={},", node.process.0.id())));
     let count =
         |word: &str| word.strip_prefix("bytes_acked:").or(word.strip_prefix("bytes_received:"))?.parse::<u64>().ok();

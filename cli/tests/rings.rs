@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 
 use serde_json::Value;
 
-use crate::real::{Node, ended, eventually, memring, nobody, unused_port};
+use crate::real::{Node, capture, eventually, memring, nobody, unused_port};
 
 fn view(node: &Node) -> Value {
     let answer = node.get("/api/cluster");
@@ -109,7 +109,7 @@ fn status_doctor_and_a_metric_name_a_split() {
     let named =
         format!("another ring, {}, through late at {}", view(&late)["ring_id"].as_str().expect("an id"), late.peers);
     for command in ["status", "doctor"] {
-        let (code, text, _) = ended(&mut memring(&[command, "--server", &early.address]));
+        let (code, text, _) = capture(&mut memring(&[command, "--server", &early.address]));
         assert!(code == Some(1) && text.contains(&named), "{text}");
     }
 }

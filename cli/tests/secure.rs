@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use memring_client::{Access, Client, Options, Tls};
 
-use crate::real::{Node, ended, eventually, memring};
+use crate::real::{Node, capture, eventually, memring};
 
 /// A folder of certificates, and three nodes that read it.
 struct Cluster {
@@ -22,8 +22,8 @@ impl Cluster {
         let mut own = Self { folder, nodes: Vec::new() };
         let dir = own.path("");
         let create = ["certs", "create", &dir, "--node", "n1", "--node", "n2", "--node", "n3"];
-        assert_eq!(ended(&mut memring(&create)).0, Some(0));
-        assert_eq!(ended(&mut memring(&["certs", "client", &dir, "ann"])).0, Some(0));
+        assert_eq!(capture(&mut memring(&create)).0, Some(0));
+        assert_eq!(capture(&mut memring(&["certs", "client", &dir, "ann"])).0, Some(0));
         for name in ["n1", "n2", "n3"] {
             let join = own.nodes.first().map(|first| first.peers.clone()).unwrap_or_default();
             let mut words = vec!["--name", name, "--join", &join];
@@ -48,7 +48,7 @@ impl Cluster {
     /// A command of a client that has all it needs.
     fn run(&self, words: &[&str], server: &str) -> (Option<i32>, String, String) {
         let own = ["--cert", &self.path("ann.crt"), "--key", &self.path("ann.key")];
-        ended(memring(words).args(["--server", server, "--ca", &self.path("ca.crt")]).args(own))
+        capture(memring(words).args(["--server", server, "--ca", &self.path("ca.crt")]).args(own))
     }
 }
 
@@ -57,9 +57,9 @@ fn plaintext_at_a_tls_node_and_the_reverse_are_reported() {
     let cluster = Cluster::start(&["--tls-verify", "require"]);
     let address = &cluster.nodes[1].address;
     assert_eq!(cluster.run(&["ping"], address).0, Some(0));
-    let (code, _, error) = ended(&mut memring(&["ping", "--server", address, "--ca", &cluster.path("ca.crt")]));
+    let (code, _, error) = capture(&mut memring(&["ping", "--server", address, "--ca", &cluster.path("ca.crt")]));
     assert_eq!((code, error), (Some(1), format!("memring: {address}: the other side asks for a certificate\n")));
-    let (_, _, error) = ended(&mut memring(&["ping", "--server", address]));
+    let (_, _, error) = capture(&mut memring(&["ping", "--server", address]));
     assert!(error.contains("the server speaks TLS: set --tls or --ca"), "{error}");
     let plain = Node::alone();
     let (_, _, error) = cluster.run(&["ping"], &plain.address);
@@ -74,10 +74,10 @@ fn a_drain_on_the_admin_port_shows_a_token() {
     let cluster = Cluster::start(&["--disable-drain", "--admin-token-file", &token]);
     let address = &cluster.nodes[2].address;
     let ca = cluster.path("ca.crt");
-    let (code, _, error) = ended(&mut memring(&["drain", "--server", address, "--ca", &ca]));
+    let (code, _, error) = capture(&mut memring(&["drain", "--server", address, "--ca", &ca]));
     assert!(code == Some(1) && error.contains("it requires a token or a certificate: set --token-file"), "{error}");
     let drain = ["drain", "--server", address, "--ca", &ca, "--token-file", &token];
-    let (code, text, error) = ended(&mut memring(&drain));
+    let (code, text, error) = capture(&mut memring(&drain));
     assert!(code == Some(0) && text.contains("drained: "), "{text}{error}");
 }
 
@@ -101,7 +101,7 @@ async fn certificates_and_gossip_keys_change_and_no_operation_fails() {
     };
     let (dir, address) = (cluster.path(""), cluster.nodes[1].address.clone());
     let before = std::fs::read(Path::new(&dir).join("n1.crt")).expect("it is there");
-    let rotate = move || ended(&mut memring(&["certs", "rotate", &dir, "--server", &address, "--days", "100"]));
+    let rotate = move || capture(&mut memring(&["certs", "rotate", &dir, "--server", &address, "--days", "100"]));
     let (code, text, error) = tokio::task::spawn_blocking(rotate).await.expect("no panic");
     assert_eq!((code, error.as_str()), (Some(0), ""), "{text}");
     assert_eq!(text.matches("all nodes have read the files\n").count(), 3, "{text}");

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use crate::certificates::{Authority, for_days};
 use crate::guarded::write_key;
-use crate::real::{Node, ended, memring, unused_port};
+use crate::real::{Node, capture, memring, unused_port};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -44,7 +44,7 @@ fn a_level_above_the_copies_is_refused_at_the_start() {
 fn a_check_shows_what_would_hold_and_where_it_comes_from() {
     let file = config_file("check", "memory-limit = '128m'\n[[namespace]]\nprefix = 'lock:'\nwrite = 'all'\n");
     let arguments = ["serve", "--check", "--config", &file, "--join", "no-such-host.invalid", "--threads", "2"];
-    let (code, text, _) = ended(memring(&arguments).env("MEMRING_ZONE", "a"));
+    let (code, text, _) = capture(memring(&arguments).env("MEMRING_ZONE", "a"));
     assert_eq!(code, Some(0));
     for line in ["memory-limit = \"128m\"", "zone = \"a\"", "join = \"no-such-host.invalid\"", "# read: quorum"] {
         assert!(text.lines().any(|shown| shown.starts_with(line)), "{line} in {text}");
@@ -52,7 +52,7 @@ fn a_check_shows_what_would_hold_and_where_it_comes_from() {
     assert!(text.ends_with("\n[[namespace]]\nprefix = \"lock:\"\nwrite = \"all\"\n"), "{text}");
     // What is shown is itself a file that says the same.
     std::fs::write(&file, text).expect("written");
-    let (code, json, _) = ended(&mut memring(&["serve", "--check", "--json", "--config", &file]));
+    let (code, json, _) = capture(&mut memring(&["serve", "--check", "--json", "--config", &file]));
     let shown: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     let of = |name: &str| (shown["options"][name]["value"].clone(), shown["options"][name]["from"].clone());
     assert_eq!(code, Some(0));
@@ -70,7 +70,7 @@ fn a_check_of_what_cannot_be_is_one_line() {
         (&["--socket", "/nowhere/socket"], "memring: --socket /nowhere/socket: No such file or directory"),
         (&["--data-dir", "/dev/null/x"], "memring: --data-dir /dev/null/x: "),
     ] {
-        let (code, stdout, stderr) = ended(memring(&["serve", "--check"]).args(arguments));
+        let (code, stdout, stderr) = capture(memring(&["serve", "--check"]).args(arguments));
         assert_eq!((code, stdout.as_str(), stderr.lines().count()), (Some(2), "", 1), "{stderr}");
         assert!(stderr.starts_with(line), "{stderr}");
     }
@@ -103,7 +103,7 @@ fn a_check_fails_for_the_reason_that_the_start_fails_for() {
     ] {
         for command in [&["serve", "--check"][..], &["serve"]] {
             let ports = ["MEMRING_PORT", "MEMRING_PEER_PORT", "MEMRING_ADMIN_PORT"].map(|name| (name, "0"));
-            let (code, _, error) = ended(memring(command).args(arguments).envs(ports));
+            let (code, _, error) = capture(memring(command).args(arguments).envs(ports));
             assert!(code.is_some_and(|code| code > 0) && error.contains(why), "{command:?} {arguments:?}: {error}");
         }
     }
@@ -115,12 +115,12 @@ fn a_check_passes_beside_the_node_that_it_is_to_replace() {
     let data = folder.path().join("data").to_string_lossy().into_owned();
     let (disk, socket) = (format!("{data}/values:64m"), format!("{data}/socket"));
     let files = ["--data-dir", &data, "--disk", &disk, "--socket", &socket];
-    let (code, _, error) = ended(memring(&["serve", "--check"]).args(files));
+    let (code, _, error) = capture(memring(&["serve", "--check"]).args(files));
     assert_eq!((code, error.as_str()), (Some(0), ""), "the start creates the folder");
     let node = Node::start(&files);
     let port = node.admin.rsplit(':').next().expect("a port");
     let (code, text, error) =
-        ended(memring(&["serve", "--check", "--peer-port", "0", "--admin-port", port]).args(files));
+        capture(memring(&["serve", "--check", "--peer-port", "0", "--admin-port", port]).args(files));
     assert_eq!((code, error.as_str()), (Some(0), ""));
     assert!(text.starts_with(&format!("# {} is in use", node.admin)), "{text}");
 }
@@ -128,7 +128,7 @@ fn a_check_passes_beside_the_node_that_it_is_to_replace() {
 #[test]
 fn a_check_names_the_lines_of_a_repeated_user() {
     let file = config_file("users", "# users\nu:p\nu:p:role=read-only\n");
-    let (code, _, error) = ended(&mut memring(&["serve", "--check", "--auth-file", &file]));
+    let (code, _, error) = capture(&mut memring(&["serve", "--check", "--auth-file", &file]));
     assert!(code == Some(0) && error.contains("line 3: repeats the user and password of line 2"), "{error}");
     std::fs::remove_file(file).expect("removed");
 }
@@ -139,7 +139,7 @@ fn a_check_writes_nothing() {
     std::fs::create_dir_all(&folder).expect("a folder");
     let at = |name: &str| folder.join(name).to_string_lossy().into_owned();
     let (code, _, error) =
-        ended(memring(&["serve", "--check", "--data-dir", &at("a/b"), "--socket"]).arg(at("socket")));
+        capture(memring(&["serve", "--check", "--data-dir", &at("a/b"), "--socket"]).arg(at("socket")));
     assert_eq!((code, error.as_str()), (Some(0), ""));
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0);
     std::fs::remove_dir_all(folder).expect("removed");
@@ -160,7 +160,7 @@ fn a_value_that_fills_pages_is_not_repeated_whole() {
         &["set", "k", "v", "--ttl", &long],
         &[&long],
     ] {
-        let (code, text, error) = ended(&mut memring(words));
+        let (code, text, error) = capture(&mut memring(words));
         assert!(code.is_some_and(|code| code > 0) && text.is_empty(), "{}: {code:?}", words[0]);
         assert!(error.lines().count() == 1 && error.len() < 600, "{}: {} bytes", words[0], error.len());
     }
@@ -171,7 +171,7 @@ fn a_variable_that_means_nothing_is_named() {
     let mut check = memring(&["serve", "--check"]);
     check.env("MEMRING_MEMORY", "1g").env("MEMRING_PORT_11211_TCP", "tcp://10.0.0.1:11211").env("MEMRING_SERVER", "a");
     let line = "memring: MEMRING_MEMORY in the environment is not an option; did you mean MEMRING_MEMORY_LIMIT?\n";
-    let (code, _, error) = ended(&mut check);
+    let (code, _, error) = capture(&mut check);
     assert_eq!((code, error.as_str()), (Some(0), line));
 }
 
@@ -190,7 +190,7 @@ fn blanks_at_the_ends_of_variables_are_no_part_of_them() {
         ("DATA_DIR", &data),
     ] {
         for written in [format!("{value}\r"), format!(" {value}\t\r\n")] {
-            let (code, text, error) = ended(memring(&["serve", "--check"]).env(format!("MEMRING_{name}"), &written));
+            let (code, text, error) = capture(memring(&["serve", "--check"]).env(format!("MEMRING_{name}"), &written));
             assert_eq!((code, error.as_str()), (Some(0), ""), "{name}={written:?}");
             assert!(text.contains(&format!(" = \"{value}\" ")), "{name}={written:?}: {text}");
         }

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::real::{Node, ended, eventually, memring};
+use crate::real::{Node, capture, eventually, memring};
 
 fn request(node: &Node, command: &str) -> String {
     let mut stream = TcpStream::connect(&node.address).expect("a connection");
@@ -33,7 +33,7 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
         (sum.contains("STAT nodes_answered 2\r\n") && sum.contains("STAT curr_items 2\r\n")).then_some(())
     });
     eventually("the last namespace has the items of both", || {
-        let (_, status, _) = ended(&mut memring(&["status", "--json", "--server", &first.address]));
+        let (_, status, _) = capture(&mut memring(&["status", "--json", "--server", &first.address]));
         let status: serde_json::Value = serde_json::from_str(&status).ok()?;
         let last = status["namespaces"].as_array()?.iter().find(|row| row["prefix"] == prefix(255))?;
         (last["items"] == 2).then_some(())

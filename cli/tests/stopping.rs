@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::real::{Node, ended, memring, signal};
+use crate::real::{Node, capture, memring, signal};
 
 /// What a new client of a node meets.
 #[derive(PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ fn memcached_s_graceful_stop_keeps_the_items() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path().to_str().expect("text");
     let start = || Node::start(&["--replicas", "1", "--name", "n1", "--data-dir", folder]);
-    let item = |node: &Node, words: &[&str]| ended(memring(words).args(["--server", &node.address]));
+    let item = |node: &Node, words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let mut node = start();
     assert_eq!(item(&node, &["set", "k", "kept"]).0, Some(0));
     signal("USR1", node.process.0.id());
@@ -94,7 +94,7 @@ fn values_on_disks_outlast_a_planned_stop_and_no_crash_of_a_node_that_is_alone()
     stop(node);
     let node = start(&swapped, &["--data-dir", &data]);
     assert_eq!(hits(&node), 1499);
-    assert_eq!(ended(&mut memring(&["status", "--admin", &node.admin])).0, Some(0));
+    assert_eq!(capture(&mut memring(&["status", "--admin", &node.admin])).0, Some(0));
     drop(node);
     assert_eq!(hits(&start(&disks, &[])), 0);
     std::fs::write(folder.path().join("one"), "something else".repeat(1 << 20)).expect("written");

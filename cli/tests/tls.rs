@@ -10,7 +10,7 @@ use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::AsyncReadExt;
 
 use crate::certificates::{self, Authority, ended as long_ago};
-use crate::real::{Node, ended, memring};
+use crate::real::{Node, capture, memring};
 
 /// Passes on to `target` what comes by TLS: where. Its thread ends with the test's process.
 fn before(target: &str, config: &Arc<ServerConfig>) -> String {
@@ -46,7 +46,7 @@ fn before_until(target: &str, config: &Arc<ServerConfig>, bytes_max: u64) -> Str
 }
 
 fn run(words: &[&str], server: &str, flags: &[&str]) -> (Option<i32>, String, String) {
-    ended(memring(words).args(["--server", server]).args(flags))
+    capture(memring(words).args(["--server", server]).args(flags))
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn every_client_command_speaks_tls() {
         assert!(expected.is_none_or(|expected| text == expected), "{words:?}: {text}");
     }
     // By the environment, as in a pod.
-    let by_environment = |name: &str, value: &str| ended(memring(&["ping", "--server", &server]).env(name, value));
+    let by_environment = |name: &str, value: &str| capture(memring(&["ping", "--server", &server]).env(name, value));
     assert_eq!(by_environment("MEMRING_CA", trusting[1]).0, Some(0));
     assert_eq!(by_environment("MEMRING_TLS", "1").0, Some(1), "the system does not trust this CA");
     let (_, _, error) = by_environment("MEMRING_TLS", "false");
@@ -174,7 +174,7 @@ fn a_hook_finds_its_own_node_by_the_environment_alone() {
     let [cert, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|name| authority.text(name));
     let environment = [("MEMRING_TLS_CERT", &*cert), ("MEMRING_TLS_KEY", &key), ("MEMRING_TLS_CA", &ca)];
     let expected = "prestop: no StatefulSet is set: assuming a restart";
-    assert_eq!(ended(&mut prestop(&admin, &environment)), (Some(0), format!("{expected}\n"), String::new()));
+    assert_eq!(capture(&mut prestop(&admin, &environment)), (Some(0), format!("{expected}\n"), String::new()));
     let mut log = node.log.by_ref().map(|line| line.expect("text"));
     assert!(log.any(|line| line.contains(expected)), "the node heard of it");
 }

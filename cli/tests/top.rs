@@ -11,7 +11,7 @@ use std::process::Command;
 use ratatui::widgets::Widget;
 use screen::Screen;
 
-use crate::real::{self, Node, ended, memring, signal, unused_port};
+use crate::real::{self, Node, capture, memring, signal, unused_port};
 use crate::terminal::Terminal;
 
 const UP: &str = "\x1b[A";
@@ -39,7 +39,7 @@ fn a_person_watches_sorts_looks_into_a_node_and_leaves() {
     let text = terminal.shows(&["memring: 2 of 2 nodes alive", "NAME▲", "OPS/S", "P99", "EVICT/S", "q quit"]);
     assert!(text.find("\nn1 ") < text.find("\nn2 ") && line(&text, "n2").contains("alive"), "{text}");
     terminal.shows_so("gets without a hit", |text| {
-        let (code, ..) = ended(&mut memring(&["get", "nobody", "--server", &first.address]));
+        let (code, ..) = capture(&mut memring(&["get", "nobody", "--server", &first.address]));
         assert_eq!(code, Some(1));
         text.contains("hits   0.0%")
     });
@@ -210,23 +210,23 @@ fn a_terminal_that_has_only_lines_gets_one_table() {
 #[test]
 fn without_a_terminal_there_is_one_table() {
     let [first, _second] = Node::pair(["n1", "n2"]);
-    let (code, table, complaint) = ended(&mut top(&first.address));
+    let (code, table, complaint) = capture(&mut top(&first.address));
     assert_eq!((code, complaint.as_str()), (Some(0), ""));
     assert_eq!(table.lines().count(), 3, "{table}");
     assert!(
         table.starts_with("NAME  STATE  ITEMS") && line(&table, "n2").starts_with("n2    alive      0 "),
         "{table}"
     );
-    let (code, json, _) = ended(top(&first.address).arg("--json"));
+    let (code, json, _) = capture(top(&first.address).arg("--json"));
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!((code, &json["nodes"][1]["name"], &json["nodes"][1]["items"]), (Some(0), &"n2".into(), &0.into()));
     assert_eq!(json["nodes"][0]["operations_per_s"], 0.0);
 
     let nobody = real::nobody();
-    let (code, table, complaint) = ended(top(&nobody).arg("--once"));
+    let (code, table, complaint) = capture(top(&nobody).arg("--once"));
     assert_eq!((code, table.as_str(), complaint.lines().count()), (Some(1), "", 1));
     assert!(complaint.starts_with(&format!("memring: {nobody}: ")), "{complaint}");
-    let (code, _, complaint) = ended(&mut memring(&["top", "--interval", "5ms"]));
+    let (code, _, complaint) = capture(&mut memring(&["top", "--interval", "5ms"]));
     assert!(code == Some(2) && complaint.contains("expected a time from 100ms to 1h"), "{complaint}");
 }
 
@@ -238,7 +238,7 @@ fn disks_have_a_column() {
     let terminal = Terminal::run(&top(&node.address), 100, 24);
     let text = terminal.shows(&["DISK", "disk 0B/"]);
     assert_eq!(line(&text, "n1").matches('/').count(), 2, "{text}");
-    let json: serde_json::Value = serde_json::from_str(&ended(top(&node.address).arg("--json")).1).expect("JSON");
+    let json: serde_json::Value = serde_json::from_str(&capture(top(&node.address).arg("--json")).1).expect("JSON");
     assert!(json["nodes"][0]["disk_limit_bytes"].as_u64() > Some(32 << 20), "{json}");
 }
 

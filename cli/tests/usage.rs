@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::Stdio;
 
-use crate::real::{Node, Process, ended, eventually, memring, unused_port};
+use crate::real::{Node, Process, capture, eventually, memring, unused_port};
 
 fn output(words: &[&str]) -> String {
-    let (code, output, errors) = ended(&mut memring(words));
+    let (code, output, errors) = capture(&mut memring(words));
     assert_eq!((code, errors.as_str()), (Some(0), ""), "{words:?}");
     output
 }
@@ -69,9 +69,9 @@ fn client_commands_take_a_port() {
     let port = port_of(&node);
     output(&["set", "key", "value", "-p", port]);
     assert!(output(&["get", "key", "--server", "127.0.0.1", "--port", port]).starts_with("value"));
-    let (code, _, _) = ended(memring(&["get", "key", "-p", port]).env("MEMRING_SERVER", &other.address));
+    let (code, _, _) = capture(memring(&["get", "key", "-p", port]).env("MEMRING_SERVER", &other.address));
     assert_eq!(code, Some(0), "the flag overrides the environment");
-    let (code, _, error) = ended(&mut memring(&["flush", "-p", port, "--server", &other.address]));
+    let (code, _, error) = capture(&mut memring(&["flush", "-p", port, "--server", &other.address]));
     assert!(code == Some(2) && error.contains("conflicts with the server"), "{error}");
     for command in ["status", "doctor", "top", "bench", "drain", "ring", "keys", "export", "import", "stats", "ping"] {
         assert!(output(&[command, "--help"]).contains("-p, --port <PORT>"), "{command}");
@@ -81,7 +81,7 @@ fn client_commands_take_a_port() {
 #[test]
 fn an_unknown_group_of_statistics_lists_the_groups() {
     let node = Node::alone();
-    let (code, _, error) = ended(&mut memring(&["stats", "setings", "-p", port_of(&node)]));
+    let (code, _, error) = capture(&mut memring(&["stats", "setings", "-p", port_of(&node)]));
     assert_eq!(code, Some(1));
     let groups = error.trim_end().strip_prefix("memring: the server has no group \"setings\"; memring has ");
     let groups: Vec<&str> = groups.expect(&error).split(", ").collect();
@@ -102,9 +102,9 @@ fn stats_prints_dumps() {
     assert_eq!(run(&["stats", "cachedump", class, "0"]), "ITEM user:1 [5 b; 0 s]\n");
     assert_eq!(run(&["stats", "cachedump", class, "0", "--json"]), "{\"user:1\":\"[5 b; 0 s]\"}\n");
     assert_eq!(run(&["stats", "detail", "dump"]), "PREFIX user get 0 hit 0 set 1 del 0\n");
-    let (code, _, error) = ended(&mut memring(&["stats", "cachedump", "-p", port_of(&node)]));
+    let (code, _, error) = capture(&mut memring(&["stats", "cachedump", "-p", port_of(&node)]));
     assert!(code == Some(2) && error.contains("CLASS LIMIT"), "{error}");
-    let (code, _, error) = ended(&mut memring(&["stats", "cachedump", "9999", "0", "-p", port_of(&node)]));
+    let (code, _, error) = capture(&mut memring(&["stats", "cachedump", "9999", "0", "-p", port_of(&node)]));
     assert!(code == Some(1) && error.contains("Illegal slab id"), "{error}");
 }
 
@@ -116,7 +116,7 @@ fn status_shows_the_disks_of_the_members_that_have_some() {
     assert!(!output(&["status", "-p", port_of(&first)]).contains("DISK"));
     let _second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disk", &disk]);
     let status = eventually("the disk of the other member is shown", || {
-        Some(ended(&mut memring(&["status", "-p", port_of(&first)])).1).filter(|status| status.contains("DISK"))
+        Some(capture(&mut memring(&["status", "-p", port_of(&first)])).1).filter(|status| status.contains("DISK"))
     });
     let cell = |name: &str| {
         let row = status.lines().find(|row| row.starts_with(&format!("{name}  "))).expect("a row");

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::real::{Node, ended, eventually, memring, nobody, unused_port};
+use crate::real::{Node, capture, eventually, memring, nobody, unused_port};
 
 /// More than any answer takes that waits for nobody.
 const AT_ONCE: Duration = Duration::from_millis(500);
@@ -62,7 +62,7 @@ fn a_node_whose_join_addresses_are_all_itself_says_so() {
 fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
     let mut node = Node::start(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
     until_logged(&node, "nothing listens");
-    let (code, text, _) = ended(&mut memring(&["status", "--server", &node.address]));
+    let (code, text, _) = capture(&mut memring(&["status", "--server", &node.address]));
     assert!(
         code == Some(1) && text.contains("no ring yet: 1 of 2 ") && text.contains("; nothing listens at "),
         "{text}"

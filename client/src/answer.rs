@@ -135,9 +135,9 @@ impl PartialAnswer {
 /// An answer that refuses any request.
 pub(crate) fn refusal(line: ReplyLine<'_>) -> Option<Answer> {
     match line {
-        ReplyLine::Error(words) => Some(Answer::Refused(text_or(words, "ERROR"))),
-        ReplyLine::ClientError(words) => Some(Answer::Refused(text_or(words, "CLIENT_ERROR"))),
-        ReplyLine::ServerError(words) => Some(Answer::Failed(text_or(words, "SERVER_ERROR"))),
+        ReplyLine::Error(message) => Some(Answer::Refused(text_or(message, "ERROR"))),
+        ReplyLine::ClientError(message) => Some(Answer::Refused(text_or(message, "CLIENT_ERROR"))),
+        ReplyLine::ServerError(message) => Some(Answer::Failed(text_or(message, "SERVER_ERROR"))),
         _ => None,
     }
 }

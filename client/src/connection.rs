@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use crate::access::Access;
 use crate::answer::{Answer, PartialAnswer};
 use crate::binary::{self, BinaryPipeline};
-use crate::error::{Error, late};
+use crate::error::{Error, timed_out};
 use crate::login::Login;
 use crate::negotiate::{self, Protocol};
 use crate::pipeline::{AnswerForm, Pipeline};
@@ -87,7 +87,8 @@ impl Connection {
             }
             Err(failure)
         };
-        let connected = timeout(limits.deadline, connect).await.unwrap_or_else(|_elapsed| Err(late(limits.deadline)));
+        let connected =
+            timeout(limits.deadline, connect).await.unwrap_or_else(|_elapsed| Err(timed_out(limits.deadline)));
         match connected {
             Ok(stream) => Ok(Self::new(stream, Protocol::Text, server, limits)),
             Err(error) => Err(Error::Connect(error).of_server(&server)),

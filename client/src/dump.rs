@@ -45,7 +45,7 @@ pub struct Dump {
     /// The first line, if it is no OK.
     first: Option<Bytes>,
     limits: Limits,
-    has_ended: bool,
+    is_finished: bool,
 }
 
 impl Connection {
@@ -59,7 +59,7 @@ impl Connection {
             return Err(Error::InvalidRequest("the binary protocol cannot list keys"));
         }
         let (stream, server, limits) = self.into_stream().ok_or(Error::OutOfStep)?;
-        let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
+        let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, is_finished: false };
         let mut refused = String::new();
         for request in REQUESTS {
             dump.send(request).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
@@ -70,8 +70,8 @@ impl Connection {
                 dump.first = Some(line).filter(|_| is_listed);
                 return Ok(dump);
             }
-            if let Some(words) = line.strip_prefix(b"SERVER_ERROR ") {
-                return Err(Error::Failed(String::from_utf8_lossy(words).into_owned()));
+            if let Some(message) = line.strip_prefix(b"SERVER_ERROR ") {
+                return Err(Error::Failed(String::from_utf8_lossy(message).into_owned()));
             }
             refused = String::from_utf8_lossy(&line).into_owned();
             if !line.starts_with(b"BADCLASS") {
@@ -93,7 +93,7 @@ impl Connection {
         let mut request = Pipeline::new();
         request.stats(arguments)?;
         let (stream, server, limits) = self.into_stream().ok_or(Error::OutOfStep)?;
-        let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, has_ended: false };
+        let mut dump = Dump { stream, server, received: BytesMut::new(), first: None, limits, is_finished: false };
         dump.send(&request.into_only().0).await.map_err(|error| Error::Broken(error).of_server(&dump.server))?;
         let (mut lines, mut bytes) = (Vec::new(), 0);
         while bytes <= limits.answer_bytes_max {
@@ -102,8 +102,8 @@ impl Connection {
             match text.split_once(' ').unwrap_or((&text, "")) {
                 ("END", _) => return Ok(lines),
                 ("ERROR", "") => return Err(Error::Refused("ERROR".to_owned())),
-                ("ERROR" | "CLIENT_ERROR", words) => return Err(Error::Refused(words.to_owned())),
-                ("SERVER_ERROR", words) => return Err(Error::Failed(words.to_owned())),
+                ("ERROR" | "CLIENT_ERROR", message) => return Err(Error::Refused(message.to_owned())),
+                ("SERVER_ERROR", message) => return Err(Error::Failed(message.to_owned())),
                 _ => bytes += size_of::<Bytes>() + line.len(),
             }
             lines.push(line);
@@ -119,7 +119,7 @@ impl Dump {
     ///
     /// [`Error::Failed`] if the server has not listed all: ask again later.
     pub async fn next(&mut self) -> Result<Option<Listed>, Error> {
-        if self.has_ended {
+        if self.is_finished {
             return Ok(None);
         }
         let line = match self.first.take() {
@@ -127,13 +127,13 @@ impl Dump {
             None => self.line().await?,
         };
         if &line[..] == b"END" {
-            self.has_ended = true;
+            self.is_finished = true;
             return Ok(None);
         }
-        if let Some(words) = line.strip_prefix(b"ERROR ") {
-            return Err(Error::Failed(String::from_utf8_lossy(words).into_owned()));
+        if let Some(message) = line.strip_prefix(b"ERROR ") {
+            return Err(Error::Failed(String::from_utf8_lossy(message).into_owned()));
         }
-        let listed = Listed::read(&line);
+        let listed = Listed::parse(&line);
         listed.map(Some).ok_or_else(|| Error::OutOfProtocol(line[..line.len().min(60)].escape_ascii().to_string()))
     }
 
@@ -170,7 +170,7 @@ impl Dump {
 
 impl Listed {
     /// Reads `key=a%20b exp=-1 la=17 cas=3 fetch=no cls=1 size=65 flags=0 `. Other words are ignored.
-    fn read(line: &[u8]) -> Option<Self> {
+    fn parse(line: &[u8]) -> Option<Self> {
         let (mut listed, mut has_expiry) = (Self::default(), false);
         for word in line.split(|byte| *byte == b' ').filter(|word| !word.is_empty()) {
             let equals = word.iter().position(|byte| *byte == b'=')?;
@@ -204,10 +204,10 @@ mod tests {
             cas: 7,
             bytes: 65,
         };
-        assert_eq!(Listed::read(line), Some(listed));
-        assert_eq!(Listed::read(b"key=a exp=-1 la=1").map(|listed| listed.expires), Some(None));
+        assert_eq!(Listed::parse(line), Some(listed));
+        assert_eq!(Listed::parse(b"key=a exp=-1 la=1").map(|listed| listed.expires), Some(None));
         for wrong in [&b""[..], b"key=a", b"key= exp=-1", b"key=%2 exp=-1", b"key=a exp=x", b"exp=-1", b"VALUE a 0 1"] {
-            assert_eq!(Listed::read(wrong), None, "{}", wrong.escape_ascii());
+            assert_eq!(Listed::parse(wrong), None, "{}", wrong.escape_ascii());
         }
     }
 }

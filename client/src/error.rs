@@ -130,8 +130,8 @@ fn server_suffix(error: &io::Error) -> String {
 }
 
 /// Why no connection was made in this time.
-pub(crate) fn late(within: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {within:?}"))
+pub(crate) fn timed_out(timeout: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {timeout:?}"))
 }
 
 /// The same error once more.
@@ -256,7 +256,7 @@ mod tests {
         for (error, expected) in [
             (Error::Connect(refused()), "cannot connect to 10.0.0.1:11211: connection refused"),
             (
-                Error::Connect(late(Duration::from_millis(250))),
+                Error::Connect(timed_out(Duration::from_millis(250))),
                 "cannot connect to 10.0.0.1:11211: no answer within 250ms",
             ),
             (Error::Broken(refused()), "the connection to 10.0.0.1:11211 broke: connection refused"),

@@ -108,13 +108,13 @@ impl Login {
         answer: &Answer,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ) -> Result<bool, Error> {
-        if !matches!(answer, Answer::Refused(words) if words == UNAUTHENTICATED) {
+        if !matches!(answer, Answer::Refused(message) if message == UNAUTHENTICATED) {
             // This server would store the password as a value.
             return Ok(false);
         }
         match text_round_trip(stream, &self.request).await? {
-            Answer::Refused(words) => Err(Error::Refused(words)),
-            Answer::Failed(words) => Err(Error::Failed(words)),
+            Answer::Refused(message) => Err(Error::Refused(message)),
+            Answer::Failed(message) => Err(Error::Failed(message)),
             _ => Ok(true),
         }
     }

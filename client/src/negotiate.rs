@@ -58,7 +58,7 @@ pub(crate) async fn open_either(
 ) -> Result<(Stream, Protocol), Error> {
     let greeted = open(server, access, deadline, async |stream| {
         match (text_round_trip(stream, TEXT_GREETING).await?, &access.login) {
-            (Answer::Refused(words), _) if words == TOO_MANY_CONNECTIONS => Err(Error::Refused(words)),
+            (Answer::Refused(message), _) if message == TOO_MANY_CONNECTIONS => Err(Error::Refused(message)),
             (answer, Some(login)) => login.after_version(&answer, stream).await.map(drop),
             (_, None) => Ok(()),
         }

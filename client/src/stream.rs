@@ -15,7 +15,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use crate::address::{socket_path, with_port};
-use crate::error::{Error, late};
+use crate::error::{Error, timed_out};
 use crate::tls::Tls;
 
 /// Connected.
@@ -30,13 +30,14 @@ pub(crate) enum Stream {
 impl Stream {
     /// Connects to a server as [`with_port`] reads it, or to a socket by its path. That may take so long, and TLS again so
     /// long.
-    pub(crate) async fn connect(server: &str, tls: Option<&Tls>, within: Duration) -> Result<Self, Error> {
-        let connected = timeout(within, Self::plain(server)).await.unwrap_or_else(|_elapsed| Err(late(within)));
+    pub(crate) async fn connect(server: &str, tls: Option<&Tls>, limit: Duration) -> Result<Self, Error> {
+        let connected =
+            timeout(limit, Self::connect_plaintext(server)).await.unwrap_or_else(|_elapsed| Err(timed_out(limit)));
         match (connected.map_err(|error| Error::Connect(error).of_server(server))?, tls) {
-            (Self::Tcp(stream), Some(tls)) => match timeout(within, tls.secure(stream, server)).await {
+            (Self::Tcp(stream), Some(tls)) => match timeout(limit, tls.handshake(stream, server)).await {
                 Ok(secured) => secured.map(|stream| Self::Tls(Box::new(stream))),
                 Err(_elapsed) => {
-                    let why = format!("no answer to the TLS handshake within {within:?}; does it speak TLS?");
+                    let why = format!("no answer to the TLS handshake within {limit:?}; does it speak TLS?");
                     Err(Error::Tls { at: server.to_owned(), why })
                 }
             },
@@ -44,7 +45,7 @@ impl Stream {
         }
     }
 
-    async fn plain(server: &str) -> io::Result<Self> {
+    async fn connect_plaintext(server: &str) -> io::Result<Self> {
         match socket_path(server) {
             #[cfg(unix)]
             Some(path) => UnixStream::connect(path).await.map(Self::Unix),

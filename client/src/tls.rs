@@ -36,11 +36,11 @@ pub struct Tls {
     expected: Option<String>,
     /// The hosts that people named.
     hosts: Vec<String>,
-    read: Arc<Mutex<Read>>,
+    loaded: Arc<Mutex<LoadedConfig>>,
 }
 
 /// What was read, and from what.
-struct Read {
+struct LoadedConfig {
     config: Arc<ClientConfig>,
     stamps: Vec<FileStamp>,
 }
@@ -87,18 +87,18 @@ impl Tls {
     }
 
     fn of(files: ClientFiles, expected: Option<String>, hosts: Vec<String>) -> Result<Self, Error> {
-        let read = Read { stamps: stamps(&files), config: read(&files, &hosts).map_err(file_error)? };
-        Ok(Self { files, expected, hosts, read: Arc::new(Mutex::new(read)) })
+        let loaded = LoadedConfig { stamps: stamps(&files), config: load(&files, &hosts).map_err(file_error)? };
+        Ok(Self { files, expected, hosts, loaded: Arc::new(Mutex::new(loaded)) })
     }
 
     /// What the files say now. Where they say nothing, perhaps as somebody is writing them, it is what they said before.
     fn config(&self) -> Arc<ClientConfig> {
         let stamps = stamps(&self.files);
-        let mut last = self.read.lock();
+        let mut last = self.loaded.lock();
         if last.stamps != stamps
-            && let Ok(config) = read(&self.files, &self.hosts)
+            && let Ok(config) = load(&self.files, &self.hosts)
         {
-            *last = Read { config, stamps };
+            *last = LoadedConfig { config, stamps };
         }
         Arc::clone(&last.config)
     }
@@ -115,15 +115,15 @@ impl Tls {
     }
 
     /// Shakes hands with a server, which was named so. How long that may take is the caller's to say.
-    pub(crate) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
         server: &str,
     ) -> Result<SecureStream<S>, Error> {
-        let wrong = |why: String| Error::Tls { at: server.to_owned(), why };
+        let tls_error = |why: String| Error::Tls { at: server.to_owned(), why };
         SecureStream::establish(stream, self.session(server)?).await.map_err(|error| match TlsError::of(&error) {
-            Some(error) => wrong(error.to_string()),
-            None => wrong(format!("{error}; does it speak TLS?")),
+            Some(error) => tls_error(error.to_string()),
+            None => tls_error(format!("{error}; does it speak TLS?")),
         })
     }
 }
@@ -141,7 +141,7 @@ impl PartialEq for Tls {
     }
 }
 
-fn read(files: &ClientFiles, hosts: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
+fn load(files: &ClientFiles, hosts: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     // What no certificate can name is told when it is dialled.
     cluster_config(files, hosts.iter().filter_map(|host| server_name(host).ok()).collect())
 }

@@ -46,8 +46,8 @@ impl<'a> Tracer<'a> {
         }
     }
 
-    fn keys<'k>(self, keys: impl Iterator<Item = &'k [u8]>) -> Keys<'k> {
-        Keys { keys: keys.collect(), shown: self.settings.traces_keys }
+    fn keys<'k>(self, keys: impl Iterator<Item = &'k [u8]>) -> TracedKeys<'k> {
+        TracedKeys { keys: keys.collect(), shown: self.settings.traces_keys }
     }
 
     /// A client's command.
@@ -148,7 +148,7 @@ impl<'a> Tracer<'a> {
                 format!("order a {} of {key}, {} copies", name_of(&write.mutation), write.copies)
             }
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
-            Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.wants.len()),
+            Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.ranges.len()),
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::Recovery(_) => "recovery".to_owned(),
             Request::Touch(_) => "keep a new expiry".to_owned(),
@@ -169,12 +169,12 @@ impl<'a> Tracer<'a> {
 }
 
 /// Keys in the form in which a line shows them.
-struct Keys<'k> {
+struct TracedKeys<'k> {
     keys: Vec<&'k [u8]>,
     shown: bool,
 }
 
-impl Display for Keys<'_> {
+impl Display for TracedKeys<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (number, key) in self.keys.iter().take(KEYS_MAX).enumerate() {
             let blank = if number == 0 { "" } else { " " };
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn keys_are_logged_as_tokens_by_default() {
-        let keys = |shown| Keys { keys: vec![b"a", b"b c\n", b"", b"d", b"e", b"f"], shown }.to_string();
+        let keys = |shown| TracedKeys { keys: vec![b"a", b"b c\n", b"", b"d", b"e", b"f"], shown }.to_string();
         assert_eq!(keys(false).matches('#').count(), KEYS_MAX);
         assert!(keys(false).ends_with(" and 2 more") && !keys(false).contains("b c"));
         assert!(keys(true).contains(&format!("#{:016x}=\"b c\\n\"", Token::of(b"b c\n").0)));

@@ -6,7 +6,7 @@ mod store_world;
 
 use bytes::Bytes;
 use memring_engine::store::{ApplyOutcome, CurrentEntry, EntryChange, Store, StoreConfig, UpdateOutcome};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 use proptest::collection::vec;
@@ -84,7 +84,7 @@ fn item(second: u64, len: usize) -> Entry {
     let slot = Slot::new(1).expect("a slot");
     let version = Version { ballot: Ballot::new(1, slot), stamp: Stamp::at(at(second).0, slot) };
     let value = Bytes::from(vec![second as u8; len]);
-    let item = Item { value, flags: 0, cas: version.stamp.0, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let item = Item { value, flags: 0, cas: version.stamp.0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     Entry { version, body: Body::Item(item) }
 }
 
@@ -153,7 +153,7 @@ fn without_eviction_a_store_that_says_it_fits_is_within_its_limit() {
     for number in 0..12 {
         store.apply(at(0), &name(&format!("{number}")), None, &item(0, 65_000));
     }
-    let fits = store.fit(at(0), usize::MAX);
+    let fits = store.shrink_to_limit(at(0), usize::MAX);
     let stats = store.stats();
     assert!(!fits || stats.used_bytes <= stats.limit_maxbytes, "{stats:?}");
 }

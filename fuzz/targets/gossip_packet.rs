@@ -33,7 +33,7 @@ fn check(envelope: &Envelope, bytes: &[u8]) {
     assert!(sealed.len() <= bytes.len(), "a packet grew");
     assert_eq!(envelope.open(&sealed).as_ref(), Ok(&packet));
     if let Packet::Gossip(body) = packet
-        && let Ok(summary) = GossipSummary::read(body)
+        && let Ok(summary) = GossipSummary::parse(body)
     {
         assert!(summary.mentioned.len() <= body.len(), "more members than bytes");
     }

@@ -10,9 +10,9 @@ pub use crate::expiry::{Expiry, RELATIVE_EXPTIME_MAX, UnixMillis, WallOffset, ex
 
 /// What meta commands note on an item beside its value (protocol.txt, "Meta Get"): the same on every copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Marks(u8);
+pub struct ItemMarks(u8);
 
-impl Marks {
+impl ItemMarks {
     /// Nothing noted.
     pub const NONE: Self = Self(0);
     /// Invalidated: to be served until it is fetched anew, which one client is asked to do.
@@ -71,7 +71,7 @@ pub struct Item {
     /// When it ends.
     pub expiry: Expiry,
     /// What meta commands noted on it.
-    pub marks: Marks,
+    pub marks: ItemMarks,
 }
 
 /// What a version of a key says.
@@ -122,7 +122,7 @@ impl Entry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ValueRef<'a> {
     /// Bytes of something larger: whoever keeps them copies them.
-    Part(&'a [u8]),
+    Borrowed(&'a [u8]),
     /// Bytes that may be kept by reference.
     Shared(&'a Bytes),
 }
@@ -133,7 +133,7 @@ impl std::ops::Deref for ValueRef<'_> {
     #[inline]
     fn deref(&self) -> &[u8] {
         match self {
-            Self::Part(bytes) => bytes,
+            Self::Borrowed(bytes) => bytes,
             Self::Shared(bytes) => bytes,
         }
     }
@@ -143,7 +143,7 @@ impl ValueRef<'_> {
     /// To be kept: copied only if it must be.
     pub fn to_bytes(self) -> Bytes {
         match self {
-            Self::Part(bytes) => Bytes::copy_from_slice(bytes),
+            Self::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
             Self::Shared(bytes) => bytes.clone(),
         }
     }
@@ -161,7 +161,7 @@ pub struct ItemRef<'a> {
     /// When it ends.
     pub expiry: Expiry,
     /// What meta commands noted on it.
-    pub marks: Marks,
+    pub marks: ItemMarks,
 }
 
 /// A [`Body`] whose value lies elsewhere.
@@ -189,7 +189,7 @@ impl<'a> EntryRef<'a> {
         if let BodyRef::Item(item) = &mut entry.body
             && let ValueRef::Shared(bytes) = item.value
         {
-            item.value = ValueRef::Part(bytes);
+            item.value = ValueRef::Borrowed(bytes);
         }
         entry
     }

@@ -107,7 +107,7 @@ impl GossipSummary {
     }
 
     /// Reads a gossip body up to the rumours.
-    pub fn read(mut body: &[u8]) -> Result<Self, CodecError> {
+    pub fn parse(mut body: &[u8]) -> Result<Self, CodecError> {
         let header: foca::Header<NodeId> = decode_limited::<PACKET_BYTES_MAX, _>(&mut body)?;
         let mut mentioned = Vec::new();
         if header.message != foca::Message::Broadcast && body.len() >= 2 {

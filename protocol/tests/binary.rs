@@ -2,8 +2,8 @@
 //! memcached itself are in `tests/e2e/binary.py`.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, parse, plain};
-use memring_protocol::entry::{Expiry, Item, Marks};
+use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, parse, parse_fast};
+use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::text::{ErrorReply, Response, TextLimits};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 100, get_line_bytes_max: 1024 };
@@ -68,7 +68,7 @@ fn requests_become_the_commands_that_text_has_for_them() {
 #[test]
 fn answers_have_these_bytes() {
     let item =
-        Item { value: Bytes::from_static(b"val"), flags: 5, cas: 258, expiry: Expiry::NEVER, marks: Marks::NONE };
+        Item { value: Bytes::from_static(b"val"), flags: 5, cas: 258, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let hit = || Response::Values { with_cas: true, values: vec![(Bytes::from_static(b"key"), item.clone())] };
     let miss = || Response::Values { with_cas: true, values: Vec::new() };
     let meta = |line: &str, value: Option<&'static [u8]>| {
@@ -134,9 +134,9 @@ fn answers_have_these_bytes() {
 #[test]
 fn the_short_way_answers_as_the_long_one() {
     let get = request(0x0c, 0, b"", b"key", b"");
-    let Some(memring_protocol::binary::FastRequest::Get(found)) = plain(&get) else { panic!("a get") };
+    let Some(memring_protocol::binary::FastRequest::Get(found)) = parse_fast(&get) else { panic!("a get") };
     let item =
-        Item { value: Bytes::from_static(b"val"), flags: 5, cas: 258, expiry: Expiry::NEVER, marks: Marks::NONE };
+        Item { value: Bytes::from_static(b"val"), flags: 5, cas: 258, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let values = [Vec::new(), vec![(Bytes::from_static(b"key"), item.clone())]];
     for values in values {
         let (mut short, mut long) = (BytesMut::new(), BytesMut::new());
@@ -150,5 +150,5 @@ fn the_short_way_answers_as_the_long_one() {
         BinaryResponder::of(&get).expect("a request").encode_around(&response, &mut long, usize::MAX, |_, _| {});
         assert_eq!(short, long);
     }
-    assert!(plain(&[&get[..], b"more"].concat()).is_none() && plain(&get[..get.len() - 1]).is_none());
+    assert!(parse_fast(&[&get[..], b"more"].concat()).is_none() && parse_fast(&get[..get.len() - 1]).is_none());
 }

@@ -3,10 +3,10 @@
 //! What the bytes are is `frame_golden`'s.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     DecodedFrame, ExpiryFormat, FRAGMENT_FIELDS_BYTES, FragmentedMessage, FrameDecoder, FrameError, HEADER_BYTES,
-    Leave, decode, encode, encode_or_fragment, put_credit,
+    SendCredit, decode, encode, encode_or_fragment, put_credit,
 };
 use memring_protocol::key::Key;
 use memring_protocol::limits::{
@@ -64,13 +64,13 @@ proptest! {
             while let Some(taken) = streams.decode(&mut input).expect("as sent") {
                 match taken {
                     DecodedFrame::Started(id, bytes) => {
-                        prop_assert!(bytes > UNFRAGMENTED_BYTES_MAX && streams.go_on(id));
+                        prop_assert!(bytes > UNFRAGMENTED_BYTES_MAX && streams.grant(id));
                         queue.iter_mut().filter(|(message, _)| message.id() == id).for_each(|(_, go)| *go = true);
                     }
                     DecodedFrame::Message(message) if long.contains(&message) => arrived.push(message),
                     DecodedFrame::Message(message) => seen_small.push(message),
-                    DecodedFrame::Part(_) => {}
-                    DecodedFrame::Leave(..) | DecodedFrame::Context(..) => prop_assert!(false, "nobody has said that"),
+                    DecodedFrame::Partial(_) => {}
+                    DecodedFrame::Credit(..) | DecodedFrame::Context(..) => prop_assert!(false, "nobody has said that"),
                 }
             }
             wire = input;
@@ -116,8 +116,8 @@ fn a_large_value_is_copied_neither_into_fragments_nor_out_of_what_they_make() {
         assert!(length <= FRAGMENT_FRAME_BYTES_MAX);
         fragment.iter().for_each(|part| wire.put_slice(part));
         match streams.decode(&mut wire).expect("as sent").expect("whole") {
-            DecodedFrame::Started(id, bytes) => assert!(bytes == message.body_len() && streams.go_on(id)),
-            DecodedFrame::Part(_) => {}
+            DecodedFrame::Started(id, bytes) => assert!(bytes == message.body_len() && streams.grant(id)),
+            DecodedFrame::Partial(_) => {}
             DecodedFrame::Message(Message::Request(_, Request::Replicate(got))) => {
                 let Some(Entry { body: Body::Item(item), .. }) = got.entry else { panic!("an item was sent") };
                 assert_eq!(item.value, value);
@@ -157,7 +157,7 @@ fn a_reply_of_many_values_goes_in_fragments_too() {
         put(&mut message_in_pieces, &mut wire);
         last = streams.decode(&mut wire).expect("as sent");
         if let Some(DecodedFrame::Started(id, _)) = last {
-            assert!(streams.go_on(id));
+            assert!(streams.grant(id));
         }
     }
     assert_eq!(last, Some(DecodedFrame::Message(message)));
@@ -177,7 +177,7 @@ fn nothing_half_received_costs_more_than_was_sent_before_there_is_leave() {
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
     assert!(matches!(streams.decode(&mut one_more), Ok(Some(DecodedFrame::Started(..)))));
     // Room for a gigabyte is address space until its bytes come.
-    assert!(streams.go_on(RequestId(1)) && !streams.go_on(RequestId(1)) && streams.expects_fragments());
+    assert!(streams.grant(RequestId(1)) && !streams.grant(RequestId(1)) && streams.expects_fragments());
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
 }
 
@@ -208,7 +208,7 @@ fn fragments_that_no_node_sends_end_the_link() {
         let mut streams = FrameDecoder::default();
         if after_opening {
             assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))));
-            assert!(streams.go_on(RequestId(7)));
+            assert!(streams.grant(RequestId(7)));
         }
         let error = streams.decode(&mut bytes).expect_err(name);
         assert!(error.is_fatal(), "{name}: {error}");
@@ -220,21 +220,24 @@ fn fragments_that_no_node_sends_end_the_link() {
     // A message that is no such message.
     let mut streams = FrameDecoder::default();
     assert!(
-        matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))) && streams.go_on(RequestId(7))
+        matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))) && streams.grant(RequestId(7))
     );
     assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 900)).is_err());
 }
 
 #[test]
 fn a_leave_comes_back_and_a_malformed_one_ends_the_link() {
-    for (leave, of_reply) in
-        [(Leave::Granted, false), (Leave::Denied, false), (Leave::Granted, true), (Leave::Denied, true)]
-    {
+    for (leave, of_reply) in [
+        (SendCredit::Granted, false),
+        (SendCredit::Denied, false),
+        (SendCredit::Granted, true),
+        (SendCredit::Denied, true),
+    ] {
         let mut bytes = BytesMut::new();
         put_credit(RequestId(5), of_reply, leave, &mut bytes);
         assert_eq!(
             FrameDecoder::default().decode(&mut bytes.clone()),
-            Ok(Some(DecodedFrame::Leave(RequestId(5), leave)))
+            Ok(Some(DecodedFrame::Credit(RequestId(5), leave)))
         );
         bytes[HEADER_BYTES] = 3;
         assert!(FrameDecoder::default().decode(&mut bytes).is_err());
@@ -267,7 +270,7 @@ fn fragment(frame_kind: u8, id: u64, kind: u8, body_len: usize, at: usize, lengt
 }
 
 fn entry(value: &Bytes) -> Entry {
-    let (value, marks) = (value.clone(), Marks::NONE);
+    let (value, marks) = (value.clone(), ItemMarks::NONE);
     Entry {
         version: Version::default(),
         body: Body::Item(Item { value, flags: 1, cas: 2, expiry: Expiry::NEVER, marks }),

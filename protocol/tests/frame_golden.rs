@@ -4,10 +4,10 @@
 //! Must not compute what it expects.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{
-    AckBatch, ExpiryFormat, Leave, Preamble, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
+    AckBatch, ExpiryFormat, Preamble, SendCredit, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
     encode_unfragmented, put_credit,
 };
 use memring_protocol::key::{Key, Partition, Token};
@@ -16,10 +16,10 @@ use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
     ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
-    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List,
-    Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, Message,
+    Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
     ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
-    Resend, StoreMode, StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
+    Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -59,7 +59,10 @@ fn requests_have_these_bytes() {
     );
     check_request(replicate(None, None), "0e00000001030000 090000000000000000036b657900");
     let wants = vec![FetchRange { partition: partition(), digest: 5, cursor: 300 }];
-    check_request(Request::Fetch(FetchRequest { epoch: Epoch(9), wants }), "0900000001040000 0901fb341205fb2c01");
+    check_request(
+        Request::Fetch(FetchRequest { epoch: Epoch(9), ranges: wants }),
+        "0900000001040000 0901fb341205fb2c01",
+    );
     check_request(
         Request::Control(ControlRequest::Ping(status())),
         "1f00000001050000 00026e31fb221109fbe803fd000000000100000001060107fbe803010508fa",
@@ -261,7 +264,7 @@ fn anti_entropy_messages_have_these_bytes() {
     let sender = Slot::new(3).expect("legal");
     let request_for =
         |what| Request::AntiEntropy(AntiEntropyRequest { epoch: Epoch(9), sender, latest: Stamp(6), query: what });
-    let list = List {
+    let list = VersionList {
         partition: partition(),
         buckets: 1,
         first: 2,
@@ -315,7 +318,7 @@ fn acknowledgements_in_one_frame_have_these_bytes() {
 #[test]
 fn fragments_and_leaves_have_these_bytes() {
     let value = Bytes::from(vec![b'v'; UNFRAGMENTED_BYTES_MAX + 1]);
-    let item = Item { value, flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let item = Item { value, flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let entry = Entry { version: version(), body: Body::Item(item) };
     let replicate = Replicate {
         epoch: Epoch(9),
@@ -348,9 +351,9 @@ fn fragments_and_leaves_have_these_bytes() {
         }
     }
     for (of_reply, leave, expected) in [
-        (false, Leave::Granted, "0100000001870000010203040506070801"),
-        (false, Leave::Denied, "0100000001870000010203040506070802"),
-        (true, Leave::Granted, "0100000001070000010203040506070801"),
+        (false, SendCredit::Granted, "0100000001870000010203040506070801"),
+        (false, SendCredit::Denied, "0100000001870000010203040506070802"),
+        (true, SendCredit::Granted, "0100000001070000010203040506070801"),
     ] {
         let mut bytes = BytesMut::new();
         put_credit(ID, of_reply, leave, &mut bytes);
@@ -490,7 +493,7 @@ fn version() -> Version {
 }
 
 fn item() -> Item {
-    let marks = Marks::STALE.with(Marks::BINARY_KEY);
+    let marks = ItemMarks::STALE.with(ItemMarks::BINARY_KEY);
     Item { value: Bytes::from_static(b"value"), flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks }
 }
 
@@ -529,7 +532,7 @@ fn status() -> NodeStatus {
 #[test]
 fn requests_without_values() {
     let (epoch, version) = (Epoch(9), |stamp| Version { ballot: Ballot(3), stamp: Stamp(stamp) });
-    let (fetch, known) = (FetchRequest { epoch, wants: Vec::new() }, vec![(7, version(4))]);
+    let (fetch, known) = (FetchRequest { epoch, ranges: Vec::new() }, vec![(7, version(4))]);
     check_request(
         Request::Refetch(Box::new(RefetchRequest { fetch, known, until: Some(8) })),
         "08000000010c0000 0900010703040108",
@@ -569,8 +572,9 @@ fn recovery_requests_and_their_answers() {
         (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
     let ring = RingId(2);
     let saved = Some(Provenance { ring, complete_since: UnixMillis(3), counted_until: UnixMillis(4) });
-    let request =
-        |wants| Request::Recovery(Box::new(RecoveryRequest::Delta(DeltaRequest { epoch: Epoch(9), saved, wants })));
+    let request = |wants| {
+        Request::Recovery(Box::new(RecoveryRequest::Delta(DeltaRequest { epoch: Epoch(9), saved, queries: wants })))
+    };
     let held = HeldEntries { equal_buckets: 1, first: 2, until: None, fingerprints: vec![6], evicted: version };
     check_request(
         request(vec![(partition(7), DeltaQuery::Buckets(vec![5])), (partition(8), DeltaQuery::Entries(held))]),

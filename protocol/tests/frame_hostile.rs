@@ -112,10 +112,10 @@ fn check_hostile_streams(bytes: &[u8]) {
         match streams.decode(&mut buffer) {
             Ok(Some(DecodedFrame::Started(id, bytes))) => {
                 assert!(bytes <= MESSAGE_BYTES_MAX);
-                if id.0 % 2 == 0 { assert!(streams.go_on(id)) } else { streams.deny(id) }
+                if id.0 % 2 == 0 { assert!(streams.grant(id)) } else { streams.deny(id) }
             }
             Ok(Some(DecodedFrame::Message(message))) => assert!(encode(&message, &mut BytesMut::new()).is_ok()),
-            Ok(Some(DecodedFrame::Part(_) | DecodedFrame::Leave(..) | DecodedFrame::Context(..))) => {}
+            Ok(Some(DecodedFrame::Partial(_) | DecodedFrame::Credit(..) | DecodedFrame::Context(..))) => {}
             Ok(None) => break,
             Err(error) if error.is_fatal() => break,
             Err(_) => {}

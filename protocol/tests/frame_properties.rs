@@ -4,7 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::flush::FlushState;
 use memring_protocol::frame::{
     ExpiryFormat, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, WIRE_VERSION, decode, decode_preamble,
@@ -17,8 +17,8 @@ use memring_protocol::limits::{
 };
 use memring_protocol::message::{
     AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ControlReply, ControlRequest,
-    CopyDifference, FetchRange, FetchReply, FetchRequest, FetchedPartition, List, Message, Mutation, NewValue,
-    PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, StoreMutation, Watermark,
+    CopyDifference, FetchRange, FetchReply, FetchRequest, FetchedPartition, Message, Mutation, NewValue, PromiseReply,
+    ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, StoreMutation, VersionList, Watermark,
     WriteRequest,
 };
 use memring_protocol::ring::Epoch;
@@ -135,7 +135,7 @@ fn lists_of_reads_stop_at_their_limit_in_both_directions() {
 fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
     let partition = Partition::new(1).expect("legal");
     let want = FetchRange { partition, digest: 0, cursor: 0 };
-    let fetch = |count| FetchRequest { epoch: Epoch(1), wants: vec![want.clone(); count] };
+    let fetch = |count| FetchRequest { epoch: Epoch(1), ranges: vec![want.clone(); count] };
     check_list(
         &|count| request(Request::Fetch(fetch(count))),
         FETCH_PARTITIONS_MAX,
@@ -166,7 +166,7 @@ fn lists_of_partitions_stop_at_their_limit_in_both_directions() {
 fn anti_entropy_lists_stop_at_their_limit_in_both_directions() {
     let (partition, sender) = (Partition::new(1).expect("legal"), Slot::new(1).expect("legal"));
     let request_for = |what| AntiEntropyRequest { epoch: Epoch(1), sender, latest: Stamp(1), query: what };
-    let list = |entries| List {
+    let list = |entries| VersionList {
         partition,
         buckets: 1,
         first: 0,
@@ -235,7 +235,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
     // Long lists of short entries pass the limit without one long value.
     let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
     let value = Bytes::from(vec![b'v'; FRAME_BYTES_MAX / 2]);
-    let item = Item { value, flags: 0, cas: 0, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let item = Item { value, flags: 0, cas: 0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let half = ReadResult::Found(Entry { version: Version::default(), body: Body::Item(item) }, AccessInfo::default());
     let entries = vec![(Key::copy_from(b"k").expect("legal"), tombstone); FRAME_BYTES_MAX / 19 + 1];
     for message in [too_long, fetch_reply(Vec::new(), entries), reply(Reply::Read(vec![half.clone(), half]))] {

@@ -10,7 +10,7 @@
 //! A failure prints its seed; `MEMRING_SEED=<seed> MEMRING_CASES=1` runs that case alone.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::entry::{Expiry, Item, Marks};
+use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::text::{
     Command, Direction, ErrorReply, Keys, ParseStep, ReplyLine, ReplyStep, Response, StoreVerb, TextLimits,
     encode_arithmetic, encode_delete, encode_flush_all, encode_get, encode_get_and_touch, encode_quit, encode_stats,
@@ -387,7 +387,7 @@ fn response(seeded: &mut Seeded) -> Response {
             let values = (0..seeded.below(4)).map(|_| {
                 let (flags, cas) = (seeded.number() as u32, seeded.number());
                 let value = Bytes::from(seeded.bytes(40));
-                let item = Item { value, flags, cas, expiry: Expiry::NEVER, marks: Marks::NONE };
+                let item = Item { value, flags, cas, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
                 (Bytes::from(seeded.key()), item)
             });
             Response::Values { values: values.collect(), with_cas: seeded.is_one_in(2) }

@@ -198,7 +198,7 @@ async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: 
         Ok(None) => return,
         Err(error) => return refuse(&acceptor, from, &error),
     };
-    let mut stream = match secure(stream, first, &acceptor.tls).await {
+    let mut stream = match negotiate_tls(stream, first, &acceptor.tls).await {
         Ok(stream) => stream,
         Err(error) => return refuse(&acceptor, from, &error),
     };
@@ -257,7 +257,7 @@ enum PeerStream {
 }
 
 /// Shakes hands if this node's links are secure. While plain ones are allowed, the first byte tells which one it is.
-async fn secure(stream: TcpStream, first: u8, tls: &TlsAcceptor) -> io::Result<PeerStream> {
+async fn negotiate_tls(stream: TcpStream, first: u8, tls: &TlsAcceptor) -> io::Result<PeerStream> {
     let Some(session) = tls.security.peer_session() else { return Ok(PeerStream::Plain(stream)) };
     if tls.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
         return Ok(PeerStream::Plain(stream));

@@ -11,9 +11,9 @@
 //! ```
 
 mod explain;
+mod fan_out;
 mod findings;
 mod live;
-mod others;
 mod page;
 mod profile;
 mod ring;
@@ -40,7 +40,7 @@ use tokio::sync::Semaphore;
 
 use crate::acceptor::TlsAcceptor;
 use crate::admin_door::{AdminClient, AdminListener};
-use crate::attending::Progress;
+use crate::attending::RestoreProgress;
 use crate::clock::Clock;
 use crate::context::ServerContext;
 use crate::control::ControlHandle;
@@ -51,7 +51,7 @@ use crate::metrics::Metrics;
 use crate::profile::Profiler;
 use crate::security::Security;
 
-pub(crate) use self::others::fan_out_limit;
+pub(crate) use self::fan_out::fan_out_limit;
 
 /// What may be asked without TLS where that is allowed. `/` and `*` are only probes then.
 const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/metrics"];
@@ -67,7 +67,7 @@ pub(crate) struct Admin {
     /// When each event loop last turned, in microseconds of the monotonic clock.
     pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
     pub(crate) stopping: Arc<AtomicBool>,
-    pub(crate) restore_progress: Arc<Progress>,
+    pub(crate) restore_progress: Arc<RestoreProgress>,
     pub(crate) control: ControlHandle,
     pub(crate) metrics: Metrics,
     /// Limits how often other nodes are asked for visitors.

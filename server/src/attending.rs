@@ -22,9 +22,9 @@ const LOG_EVERY: u32 = 10;
 
 /// How much of the items is back, for those who ask whether the node has started.
 #[derive(Debug)]
-pub(crate) struct Progress(AtomicU8);
+pub(crate) struct RestoreProgress(AtomicU8);
 
-impl Progress {
+impl RestoreProgress {
     /// Nothing is being read.
     const NONE: u8 = u8::MAX;
 
@@ -74,14 +74,14 @@ impl FileJob {
 }
 
 /// The thread that waits, and what it does meanwhile.
-pub(crate) struct Waiting<'a> {
+pub(crate) struct JobRunner<'a> {
     pub(crate) clock: Clock,
     /// Of loops that do not run: this thread turns in their place.
     pub(crate) heartbeats: &'a [Arc<AtomicU64>],
     pub(crate) signals: &'a mut Signals,
 }
 
-impl Waiting<'_> {
+impl JobRunner<'_> {
     /// Waits for items to be saved.
     pub(crate) async fn save(&mut self, work: impl FnOnce(&FileJob) + Send + 'static) {
         let report = |percent, should_log: bool| {
@@ -97,7 +97,7 @@ impl Waiting<'_> {
     /// Waits for items to be read back. False if the node is to stop instead.
     pub(crate) async fn restore(
         &mut self,
-        progress: &Progress,
+        progress: &RestoreProgress,
         work: impl FnOnce(&FileJob) + Send + 'static,
     ) -> io::Result<bool> {
         let report = |percent, should_log: bool| {
@@ -108,7 +108,7 @@ impl Waiting<'_> {
         };
         report(0, false);
         let outcome = self.run(work, report).await;
-        progress.0.store(Progress::NONE, Ordering::Relaxed);
+        progress.0.store(RestoreProgress::NONE, Ordering::Relaxed);
         outcome
     }
 
@@ -119,7 +119,7 @@ impl Waiting<'_> {
         report: impl Fn(u8, bool),
     ) -> io::Result<bool> {
         let job = Arc::new(FileJob::new(self.clock));
-        let (working, mut ended) = mpsc::channel::<()>(1);
+        let (working, mut finished) = mpsc::channel::<()>(1);
         let shared = Arc::clone(&job);
         threads::spawn("items".to_owned(), move || {
             work(&shared);
@@ -128,7 +128,7 @@ impl Waiting<'_> {
         let (mut beats, mut beat) = (0, tokio::time::interval(HEARTBEAT));
         loop {
             tokio::select! {
-                _ = ended.recv() => return Ok(!job.is_cancelled()),
+                _ = finished.recv() => return Ok(!job.is_cancelled()),
                 stop = self.signals.next() => {
                     tracing::info!("{stop}");
                     // Whoever asks twice does not wait for a disk that hangs.

@@ -154,15 +154,15 @@ async fn poll_clock(thread: Rc<ControlLoop>) {
 /// Hands values that were read from disks to the engine for ever.
 pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerContext>) {
     let Some(disks) = &context.disks else { return };
-    let (number, called) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
-    let call = Arc::clone(&called);
+    let (number, notified) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
+    let call = Arc::clone(&notified);
     disks.register(number, Box::new(move || call.notify_one()));
     let receive = async {
         loop {
             for (read, loaded) in disks.take_completed(number) {
                 thread.call(|control, now, fx| control.on_disk_read(now, read, &loaded, fx));
             }
-            called.notified().await;
+            notified.notified().await;
         }
     };
     tokio::join!(receive, disks.expire_reads());

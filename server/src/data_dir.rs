@@ -31,10 +31,10 @@ impl DataDir {
             access(&lock, Access::WRITE_OK)?;
         }
         // The nearest folder that is there.
-        for folder in path.ancestors() {
-            let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-            match std::fs::metadata(folder) {
-                Ok(found) if found.is_dir() => return may_write(folder),
+        for directory in path.ancestors() {
+            let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
+            match std::fs::metadata(directory) {
+                Ok(found) if found.is_dir() => return may_write(directory),
                 Ok(_) => return Err(io::ErrorKind::NotADirectory.into()),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -66,16 +66,16 @@ impl DataDir {
     }
 
     /// A folder of this name in it, made if need be.
-    pub(crate) fn folder(&self, name: &str) -> io::Result<PathBuf> {
-        let folder = self.path.join(name);
-        std::fs::create_dir_all(&folder)?;
-        Ok(folder)
+    pub(crate) fn subdirectory(&self, name: &str) -> io::Result<PathBuf> {
+        let directory = self.path.join(name);
+        std::fs::create_dir_all(&directory)?;
+        Ok(directory)
     }
 }
 
 /// Whether this process may make files in a folder.
-pub(crate) fn may_write(folder: &Path) -> io::Result<()> {
-    Ok(access(folder, Access::WRITE_OK | Access::EXEC_OK)?)
+pub(crate) fn may_write(directory: &Path) -> io::Result<()> {
+    Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
 }
 
 fn lock_file(path: &Path) -> io::Result<File> {
@@ -94,7 +94,7 @@ mod tests {
         assert!(!top.path().join("a").exists(), "a check makes nothing");
         let first = DataDir::open(&path).expect("can be made");
         assert!(first.is_new());
-        assert!(first.folder("hints").expect("can be made").is_dir());
+        assert!(first.subdirectory("hints").expect("can be made").is_dir());
         assert_eq!(DataDir::open(&path).expect_err("taken").to_string(), "another process uses this folder");
         DataDir::check(&path).expect("that it is taken does not make it a bad one");
         drop(first);

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
-use memring_engine::worker::{FastAnswer, Node};
+use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::ReplicateRef;
@@ -221,7 +221,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 }
 
-impl<S: EffectHandler> EventLoop<Node, S> {
+impl<S: EffectHandler> EventLoop<Worker, S> {
     /// [`Node::answer_together`]: has no effects and sets no timers.
     pub(crate) fn answer_together<'c>(
         &self,
@@ -252,7 +252,7 @@ impl<S: EffectHandler> EventLoop<Node, S> {
 
     /// See [`Self::hold_asks`].
     pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
-        self.call_at(now, |node, now, fx| node.release_queries(now, fx), |_effects| {});
+        self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
     }
 
     /// [`Node::answers_alone`].

@@ -14,7 +14,7 @@ use memring_engine::state::Counter;
 use parking_lot::Mutex;
 
 use crate::client_socket::{Endpoint, KeyPrefix};
-use crate::registry::{Entry, Registry};
+use crate::registry::{ConnectionEntry, Registry};
 
 /// A counter that any thread may add to, for what happens rarely.
 #[derive(Debug, Default)]
@@ -172,7 +172,7 @@ impl Connections {
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
-    entry: Arc<Entry>,
+    entry: Arc<ConnectionEntry>,
     /// What goes before the keys that it names.
     pub(crate) prefix: Option<KeyPrefix>,
     /// The protocol of its listener, if that has one of its own.
@@ -181,7 +181,7 @@ pub(crate) struct ConnectionPermit {
 
 impl ConnectionPermit {
     /// Its place in the registry.
-    pub(crate) fn entry(&self) -> &Arc<Entry> {
+    pub(crate) fn entry(&self) -> &Arc<ConnectionEntry> {
         &self.entry
     }
 }
@@ -202,7 +202,7 @@ pub(crate) struct Traffic {
     read: Counter,
     written: Counter,
     started: Counter,
-    ended: Counter,
+    finished: Counter,
 }
 
 impl Traffic {
@@ -221,14 +221,14 @@ impl Traffic {
 
     /// So many requests wait no more.
     pub(crate) fn count_finished(&self, requests: usize) {
-        self.ended.add(requests as u64);
+        self.finished.add(requests as u64);
     }
 
     /// Requests that wait for others.
     pub(crate) fn in_flight(&self) -> u64 {
         // Another thread may end some between the two readings.
-        let ended = self.ended.value();
-        self.started.value().saturating_sub(ended)
+        let finished = self.finished.value();
+        self.started.value().saturating_sub(finished)
     }
 
     /// Read and written.

@@ -41,7 +41,7 @@ impl HintDisk {
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
-        let files = SegmentFiles { folder: dir.folder(DIRECTORY)?, is_listed: false, is_failing: false };
+        let files = SegmentFiles { directory: dir.subdirectory(DIRECTORY)?, is_listed: false, is_failing: false };
         threads::spawn("hint-disk".to_owned(), move || serve(files, &requests, &answers))?;
         Ok((Self { calls }, responses))
     }
@@ -82,7 +82,7 @@ pub(crate) async fn save(thread: &Rc<ControlLoop>, shared: &Shared) {
 }
 
 struct SegmentFiles {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Whether it is known which segments there are: what is written before might be appended to one of another life.
     is_listed: bool,
     /// Whether the last write failed: a disk that stays full is told of once.
@@ -93,7 +93,7 @@ impl SegmentFiles {
     fn perform(&mut self, call: HintDiskCall) -> HintDiskResult {
         match call {
             HintDiskCall::List => {
-                let segments = log_error(&self.folder, list(&self.folder));
+                let segments = log_error(&self.directory, list(&self.directory));
                 self.is_listed = segments.is_some();
                 HintDiskResult::Listed(segments.unwrap_or_default())
             }
@@ -129,7 +129,7 @@ impl SegmentFiles {
     }
 
     fn path(&self, id: SegmentId) -> PathBuf {
-        self.folder.join(id.file_name())
+        self.directory.join(id.file_name())
     }
 }
 
@@ -138,9 +138,9 @@ fn log_error<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
     outcome.map_err(|error| tracing::warn!("{}: {error}", path.display())).ok()
 }
 
-fn list(folder: &Path) -> io::Result<Vec<(SegmentId, u64)>> {
+fn list(directory: &Path) -> io::Result<Vec<(SegmentId, u64)>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let id = entry.file_name().to_str().and_then(SegmentId::from_file_name);
         if let Some(id) = id {
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn calls_are_performed_on_files() {
         let top = tempfile::tempdir().expect("a folder");
-        let mut files = SegmentFiles { folder: top.path().to_owned(), is_listed: false, is_failing: false };
+        let mut files = SegmentFiles { directory: top.path().to_owned(), is_listed: false, is_failing: false };
         let (id, none) = (SegmentId(7), SegmentId(8));
         let target = NodeName::new("n2").expect("a legal name");
         let header = SegmentHeader { ring: RingId(1), target, created: UnixMillis(5) }.to_bytes();
@@ -202,7 +202,7 @@ mod tests {
         let mut perform = |call| files.perform(call);
         assert_eq!(perform(HintDiskCall::List), HintDiskResult::Listed(Vec::new()));
         assert_eq!(perform(HintDiskCall::Append(id, header[..10].to_vec().into())), HintDiskResult::Appended(id, true));
-        assert_eq!(perform(HintDiskCall::Scan(id)), HintDiskResult::Scanned(id, Err(SegmentError::Cut)));
+        assert_eq!(perform(HintDiskCall::Scan(id)), HintDiskResult::Scanned(id, Err(SegmentError::Truncated)));
         assert_eq!(perform(HintDiskCall::Append(id, header[10..].to_vec().into())), HintDiskResult::Appended(id, true));
         assert_eq!(perform(HintDiskCall::List), HintDiskResult::Listed(vec![(id, header.len() as u64)]));
         let HintDiskResult::Scanned(_, Ok(found)) = perform(HintDiskCall::Scan(id)) else { panic!("a whole one") };

@@ -67,7 +67,7 @@ pub(crate) struct Joiner {
     shared: Arc<Shared>,
     problems: Arc<JoinProblems>,
     /// Where this node listens for others.
-    listens: SocketAddr,
+    listen_address: SocketAddr,
     /// What it says first on a link.
     preamble: Bytes,
     security: Arc<Security>,
@@ -96,7 +96,7 @@ impl Joiner {
             thread: Rc::clone(thread),
             shared: Arc::clone(shared),
             problems: Arc::clone(problems),
-            listens: listener.local_addr().map_err(|error| error.to_string())?,
+            listen_address: listener.local_addr().map_err(|error| error.to_string())?,
             preamble: preamble(shared.settings(), 0),
             security: Arc::clone(security),
             targets: config.join.clone(),
@@ -229,7 +229,7 @@ impl Joiner {
 
     /// See [`unreachable`].
     fn unreachable_from_here(&self, address: SocketAddr) -> Option<String> {
-        unreachable(self.listens.ip(), self.shared.settings().peer.ip(), address.ip())
+        unreachable(self.listen_address.ip(), self.shared.settings().peer.ip(), address.ip())
     }
 
     /// Whether this node hears of that one; with a place in a ring it need not ask.

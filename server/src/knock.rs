@@ -25,7 +25,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
 /// A preamble and a refusal are shorter; a stranger's first words are enough.
-const WORDS_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
+const RESPONSE_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
 
 /// Who is there.
 #[derive(Debug)]
@@ -67,12 +67,12 @@ pub(crate) async fn probe(at: SocketAddr, own_preamble: &[u8], cluster: &str, se
 }
 
 async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, own_preamble: &[u8], cluster: &str) -> ProbeResult {
-    let mut words = BytesMut::with_capacity(WORDS_BYTES_MAX);
+    let mut response = BytesMut::with_capacity(RESPONSE_BYTES_MAX);
     // Who speaks text waits for the end of a line; a node passes over what is no whole frame.
     for message in [own_preamble, b"\r\n"] {
         // Whoever has closed may have said why.
         let _ = stream.write_all(message).await;
-        let reading = read_response(&mut stream, &mut words, cluster);
+        let reading = read_response(&mut stream, &mut response, cluster);
         match tokio::time::timeout(STEP_TIMEOUT, reading).await {
             Ok(Some(result)) => return result,
             Ok(None) => break,
@@ -85,32 +85,32 @@ async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, own_preamble:
 /// Reads until it can be told; `None` if the other side ends before.
 async fn read_response(
     stream: &mut (impl AsyncRead + Unpin),
-    words: &mut BytesMut,
+    response: &mut BytesMut,
     cluster: &str,
 ) -> Option<ProbeResult> {
     loop {
-        if let Some(result) = classify(words, cluster) {
+        if let Some(result) = classify(response, cluster) {
             return Some(result);
         }
-        let count = if words.len() < WORDS_BYTES_MAX { stream.read_buf(words).await } else { Ok(0) };
+        let count = if response.len() < RESPONSE_BYTES_MAX { stream.read_buf(response).await } else { Ok(0) };
         match count {
             Ok(1..) => {}
             // Over TLS 1.3 it looks at this node's certificate after this node has looked at its own.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => return Some(ProbeResult::TlsFailed(error)),
             // Nodes with TLS, and those of earlier releases, turn others away without a word.
-            Ok(0) | Err(_) => return words.is_empty().then_some(ProbeResult::OtherCluster(None)),
+            Ok(0) | Err(_) => return response.is_empty().then_some(ProbeResult::OtherCluster(None)),
         }
     }
 }
 
 /// Who begins so; `None` while that cannot be told.
-fn classify(words: &[u8], cluster: &str) -> Option<ProbeResult> {
-    let mut words = BytesMut::from(words);
-    let preamble = match decode_preamble(&mut words) {
+fn classify(response: &[u8], cluster: &str) -> Option<ProbeResult> {
+    let mut response = BytesMut::from(response);
+    let preamble = match decode_preamble(&mut response) {
         Ok(preamble) => preamble?,
-        Err(_) if words.starts_with(TLS_ALERT) => return Some(ProbeResult::RequiresTls),
-        Err(_) if words.starts_with(b"HTTP/") => return Some(ProbeResult::Http),
-        Err(_) if words.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) => {
+        Err(_) if response.starts_with(TLS_ALERT) => return Some(ProbeResult::RequiresTls),
+        Err(_) if response.starts_with(b"HTTP/") => return Some(ProbeResult::Http),
+        Err(_) if response.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace()) => {
             return Some(ProbeResult::Memcached);
         }
         Err(_) => return Some(ProbeResult::Unknown),
@@ -119,7 +119,7 @@ fn classify(words: &[u8], cluster: &str) -> Option<ProbeResult> {
         Ok(()) => Some(ProbeResult::Node(preamble.sender, preamble.generation)),
         Err(error @ PreambleError::WireVersion { .. }) => Some(ProbeResult::OtherVersion(error)),
         // What it is called comes next.
-        Err(PreambleError::Cluster(_)) => match frame::decode(&mut words) {
+        Err(PreambleError::Cluster(_)) => match frame::decode(&mut response) {
             Ok(None) => None,
             Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { from, message })))) => {
                 let RingMessage::OtherCluster { cluster } = message else { return Some(ProbeResult::Unknown) };

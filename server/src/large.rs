@@ -70,7 +70,7 @@ impl LargeValueBudget {
 
     /// Room to receive a value of so many bytes, when its turn has come. `None` never comes: nobody closes the semaphore.
     pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
-        let _waiting = Waiting::of(&self);
+        let _waiting = WaiterGuard::of(&self);
         let permit = Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()?;
         Some(self.receive_permit(bytes, permit))
     }
@@ -132,16 +132,16 @@ impl Drop for ReceivePermit {
 }
 
 /// One who waits, as long as it does.
-struct Waiting<'a>(&'a AtomicUsize);
+struct WaiterGuard<'a>(&'a AtomicUsize);
 
-impl<'a> Waiting<'a> {
+impl<'a> WaiterGuard<'a> {
     fn of(large: &'a LargeValueBudget) -> Self {
         large.waiting.fetch_add(1, Ordering::Relaxed);
         Self(&large.waiting)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
-use memring_engine::worker::{Causes, Node};
+use memring_engine::worker::{Causes, Worker};
 use memring_protocol::frame::{Acknowledgements, CompareRequestRef};
 use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 
@@ -69,7 +69,7 @@ pub(crate) trait Machine: 'static {
     }
 }
 
-impl Machine for Node {
+impl Machine for Worker {
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>) {
         Self::on_peer_request(self, now, link, id, request, fx);
     }

@@ -29,7 +29,7 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     if !listen.is_unspecified() {
         return Ok(listen);
     }
-    let best_source = best_route_source(ways(config, listen).await);
+    let best_source = best_route_source(routes(config, listen).await);
     if let Some(address) = best_source.filter(|address| !address.is_loopback()) {
         return Ok(address);
     }
@@ -53,38 +53,38 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
 }
 
 /// A place to join, and the address of this host that it would see packets come from.
-struct Way {
+struct Route {
     to: IpAddr,
     from: IpAddr,
 }
 
 /// The ways to all nodes to join whose names can be looked up in time.
-async fn ways(config: &Config, listen: IpAddr) -> Vec<Way> {
+async fn routes(config: &Config, listen: IpAddr) -> Vec<Route> {
     let end = Instant::now() + LOOKUP_TIME_MAX;
     let look_up = |host: String| {
         tokio::spawn(async move { lookup_host((host, 0)).await.map(|found| found.collect::<Vec<SocketAddr>>()) })
     };
     // All at once: one that hangs is not to hide the others.
     let lookups: Vec<_> = config.join.iter().map(|target| look_up(target.host.clone())).collect();
-    let mut ways = Vec::new();
+    let mut routes = Vec::new();
     for lookup in lookups {
         let found = timeout_at(end, lookup).await.ok().and_then(Result::ok).and_then(Result::ok);
         let addresses = found.into_iter().flatten().map(|address| address.ip().to_canonical());
-        ways.extend(addresses.filter_map(|to| Some(Way { to, from: source_address(listen, to).ok()? })));
+        routes.extend(addresses.filter_map(|to| Some(Route { to, from: source_address(listen, to).ok()? })));
     }
-    ways
+    routes
 }
 
 /// Where this host comes from on its way to another one. The list of nodes to join often names this host too, and by whatever
 /// address its own name has here: that counts only if there is no other.
-fn best_route_source(ways: Vec<Way>) -> Option<IpAddr> {
-    let rank = |way: &Way| match way {
-        Way { from, .. } if from.is_loopback() => 2,
-        Way { to, from } if to == from => 1,
+fn best_route_source(routes: Vec<Route>) -> Option<IpAddr> {
+    let rank = |route: &Route| match route {
+        Route { from, .. } if from.is_loopback() => 2,
+        Route { to, from } if to == from => 1,
         _ => 0,
     };
     // The first of the best.
-    ways.into_iter().min_by_key(rank).map(|way| way.from)
+    routes.into_iter().min_by_key(rank).map(|route| route.from)
 }
 
 /// The address that packets to anywhere would come from: anywhere is an address set aside for documentation.
@@ -144,11 +144,11 @@ mod tests {
 
     #[test]
     fn the_way_to_another_host_counts_before_the_own_name() {
-        let way = |(to, from): &(&str, &str)| Way {
+        let route = |(to, from): &(&str, &str)| Route {
             to: to.parse().expect("an address"),
             from: from.parse().expect("an address"),
         };
-        for (ways, address) in [
+        for (routes, address) in [
             (&[][..], None),
             (&[("10.9.0.2", "10.9.0.1")], Some("10.9.0.1")),
             (&[("127.0.1.1", "127.0.0.1"), ("10.9.0.2", "10.9.0.1")], Some("10.9.0.1")),
@@ -157,7 +157,7 @@ mod tests {
             (&[("127.0.1.1", "127.0.0.1")], Some("127.0.0.1")),
         ] {
             let expected = address.map(|address| address.parse::<IpAddr>().expect("an address"));
-            assert_eq!(best_route_source(ways.iter().map(way).collect()), expected, "{ways:?}");
+            assert_eq!(best_route_source(routes.iter().map(route).collect()), expected, "{routes:?}");
         }
     }
 

@@ -58,7 +58,7 @@ pub(crate) struct Quota {
 
 /// A limit that a client is under.
 #[derive(Clone, Debug)]
-pub(crate) struct Share {
+pub(crate) struct AppliedLimit {
     rule: Arc<Rule>,
     quota: Arc<Quota>,
 }
@@ -103,7 +103,7 @@ impl RateLimits {
     }
 
     /// Those that this client is under. Without logins there is no user, and on a Unix socket no address.
-    pub(crate) fn limits_for(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<Share> {
+    pub(crate) fn limits_for(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<AppliedLimit> {
         let apply = |rule: &Arc<Rule>| {
             let user = match &rule.limit.users {
                 LimitScope::All => None,
@@ -116,7 +116,7 @@ impl RateLimits {
                 LimitScope::Only(network) => network.contains(address?).then_some(None)?,
             };
             let quota = rule.quotas.lock().get_or_insert(now, (user, address), || Quota::of(&rule.limit));
-            Some(Share { rule: Arc::clone(rule), quota })
+            Some(AppliedLimit { rule: Arc::clone(rule), quota })
         };
         let rules = self.rules.lock().clone();
         rules.iter().filter_map(apply).collect()
@@ -143,7 +143,7 @@ impl Forgettable for Quota {
     }
 }
 
-impl Share {
+impl AppliedLimit {
     /// What the keys begin with that it is about.
     pub(crate) fn prefix(&self) -> &[u8] {
         &self.rule.limit.prefix

@@ -20,13 +20,13 @@ const LISTED_MAX: usize = 32 * 1024;
 /// All entries, bounded by the connections that are admitted.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    entries: Mutex<BTreeMap<u64, Arc<Entry>>>,
+    entries: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
     last: AtomicU64,
 }
 
 /// One connection or listener.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct ConnectionEntry {
     number: u64,
     from: Endpoint,
     to: Option<Endpoint>,
@@ -40,7 +40,7 @@ pub(crate) struct Entry {
 /// What a connection is doing, in memcached's words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
-pub(crate) enum State {
+pub(crate) enum ConnectionState {
     /// A listener.
     Listening,
     /// Waits for a command.
@@ -59,39 +59,39 @@ pub(crate) enum State {
     Watch,
 }
 
-const STATES: [(State, &str); 8] = [
-    (State::Listening, "conn_listening"),
-    (State::Read, "conn_read"),
-    (State::Command, "conn_parse_cmd"),
-    (State::DataBlock, "conn_nread"),
-    (State::Swallow, "conn_swallow"),
-    (State::Write, "conn_mwrite"),
-    (State::InFlight, "conn_io_pending"),
-    (State::Watch, "conn_watch"),
+const STATES: [(ConnectionState, &str); 8] = [
+    (ConnectionState::Listening, "conn_listening"),
+    (ConnectionState::Read, "conn_read"),
+    (ConnectionState::Command, "conn_parse_cmd"),
+    (ConnectionState::DataBlock, "conn_nread"),
+    (ConnectionState::Swallow, "conn_swallow"),
+    (ConnectionState::Write, "conn_mwrite"),
+    (ConnectionState::InFlight, "conn_io_pending"),
+    (ConnectionState::Watch, "conn_watch"),
 ];
 
 impl Registry {
     /// Adds a client, with the end it came from and the end it came to.
-    pub(crate) fn add_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<Entry> {
-        self.add(from, Some(to), State::Read, now)
+    pub(crate) fn add_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<ConnectionEntry> {
+        self.add(from, Some(to), ConnectionState::Read, now)
     }
 
     /// Adds a listener; it stays.
     pub(crate) fn add_listener(&self, at: Endpoint, now: Mono) {
-        self.add(at, None, State::Listening, now);
+        self.add(at, None, ConnectionState::Listening, now);
     }
 
-    fn add(&self, from: Endpoint, to: Option<Endpoint>, state: State, now: Mono) -> Arc<Entry> {
+    fn add(&self, from: Endpoint, to: Option<Endpoint>, state: ConnectionState, now: Mono) -> Arc<ConnectionEntry> {
         let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let (state, last_command) = (AtomicU8::new(state as u8), AtomicU64::new(now.0));
         let is_binary = AtomicBool::new(false);
-        let entry = Arc::new(Entry { number, from, to, state, last_command, is_binary });
+        let entry = Arc::new(ConnectionEntry { number, from, to, state, last_command, is_binary });
         self.entries.lock().insert(number, Arc::clone(&entry));
         entry
     }
 
     /// Removes an entry.
-    pub(crate) fn remove(&self, entry: &Entry) {
+    pub(crate) fn remove(&self, entry: &ConnectionEntry) {
         self.entries.lock().remove(&entry.number);
     }
 
@@ -102,7 +102,7 @@ impl Registry {
     }
 }
 
-impl Entry {
+impl ConnectionEntry {
     /// The connection's number in the process: never used twice, and so no other connection's in any log.
     pub(crate) fn number(&self) -> u64 {
         self.number
@@ -113,7 +113,7 @@ impl Entry {
         &self.from
     }
 
-    pub(crate) fn set_state(&self, state: State) {
+    pub(crate) fn set_state(&self, state: ConnectionState) {
         self.state.store(state as u8, Ordering::Relaxed);
     }
 
@@ -172,7 +172,7 @@ mod tests {
         let stays = registry.add_client(tcp("[::1]:2"), tcp("[::1]:11211"), at(1));
         registry.remove(&gone);
         stays.record_command(at(3));
-        stays.set_state(State::Command);
+        stays.set_state(ConnectionState::Command);
         let lines: Vec<String> = registry.lines(at(5)).iter().map(|(name, value)| format!("{name} {value}")).collect();
         assert_eq!(
             lines,

@@ -29,7 +29,7 @@ pub use self::preflight::check_start;
 use self::workers::{control_loop, start_workers};
 use crate::acceptor::{self, ClientAcceptor, Dispatcher, PeerAcceptor, TlsAcceptor};
 use crate::admin::{self, Admin};
-use crate::attending::Progress;
+use crate::attending::RestoreProgress;
 use crate::backlog::Backlog;
 use crate::client_socket::ClientListener;
 use crate::clock::Clock;
@@ -78,7 +78,7 @@ pub fn serve(config: &Config) -> ExitCode {
 }
 
 /// The same; calls `listens` as soon as clients can come.
-pub fn serve_and_notify(config: &Config, listens: impl FnOnce()) -> ExitCode {
+pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     log::start(config);
     let fitted = cgroup::fit(config);
     let config = fitted.as_ref().unwrap_or(config);
@@ -99,7 +99,7 @@ pub fn serve_and_notify(config: &Config, listens: impl FnOnce()) -> ExitCode {
     let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
         // Closed last: to give the memory of many items back takes a while, in which nobody is to be refused.
         let mut listeners = Vec::new();
-        let outcome = runtime.block_on(run(config, identity, data_dir, listens, &mut listeners));
+        let outcome = runtime.block_on(run(config, identity, data_dir, on_listening, &mut listeners));
         // A name that is being looked up must not hold the process.
         runtime.shutdown_background();
         outcome
@@ -131,7 +131,7 @@ struct Process {
     /// By which workers are told to look at the phase, and at the rate limits.
     wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
     stopping: Arc<AtomicBool>,
-    restore_progress: Arc<Progress>,
+    restore_progress: Arc<RestoreProgress>,
     join_problems: Arc<JoinProblems>,
 }
 
@@ -142,7 +142,7 @@ async fn run(
     config: &Config,
     identity: Identity,
     dir: Option<DataDir>,
-    listens: impl FnOnce(),
+    on_listening: impl FnOnce(),
     listeners: &mut Listeners,
 ) -> Result<(), String> {
     let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
@@ -180,7 +180,7 @@ async fn run(
     listeners.extend(clients.into_iter().map(Rc::new));
     process.accept_clients(config, listeners, &dispatcher, &tls);
     let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
-    listens();
+    on_listening();
     tokio::task::spawn_local(acceptor::accept_peers(
         peers,
         PeerAcceptor::new(&process.shared, dispatcher, &control, tls),
@@ -257,7 +257,7 @@ impl Process {
             phase: watch::Sender::new(Phase::Serving),
             wakers: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
-            restore_progress: Arc::new(Progress::new()),
+            restore_progress: Arc::new(RestoreProgress::new()),
             join_problems,
         })
     }

@@ -19,7 +19,7 @@ pub(crate) fn spawn<T: Send + 'static>(
 }
 
 /// Does the same work on so many threads, or as many as can be had, and returns when all of it is done.
-pub(crate) fn together(name: &str, count: u16, work: impl Fn() + Sync) {
+pub(crate) fn run_parallel(name: &str, count: u16, work: impl Fn() + Sync) {
     std::thread::scope(|scope| {
         for number in 1..count {
             let thread = std::thread::Builder::new().name(format!("{name}-{number}"));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use memring_engine::report::StatusFormatter;
 use memring_engine::state::Shared;
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_tls::Session;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
@@ -72,17 +72,17 @@ impl WorkerThread {
         let stopwatch = LatencyRecorder::new(self.latencies.take());
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
         let clients = Clients::new(self.shared.settings().item_bytes_max, traffic, stopwatch, context, self.number);
-        let mut node = Node::new(Arc::clone(&self.shared), self.number);
-        node.set_status_formatter(Arc::clone(&self.status_text));
-        let thread = EventLoop::new(node, clients, parts);
+        let mut worker = Worker::new(Arc::clone(&self.shared), self.number);
+        worker.set_status_formatter(Arc::clone(&self.status_text));
+        let thread = EventLoop::new(worker, clients, parts);
         if let Some(uring_setup) = self.uring_setup.take() {
             // Nobody listens if the start has failed already.
             let _ = uring_setup.send(thread.reactor.enable_uring());
         }
-        let ended = self.serve(&thread);
+        let result = self.serve(&thread);
         // What they own has the loop, which has them.
         thread.reactor.drop_tasks();
-        ended
+        result
     }
 
     fn serve(&mut self, thread: &Rc<WorkerLoop>) -> io::Result<()> {
@@ -106,7 +106,7 @@ impl WorkerThread {
     fn deliver_disk_reads(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
         for (read, loaded) in disks.take_completed(self.number.into()) {
-            thread.call(|node, now, fx| node.on_disk_read(now, read, &loaded, fx));
+            thread.call(|worker, now, fx| worker.on_disk_read(now, read, &loaded, fx));
         }
     }
 

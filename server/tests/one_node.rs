@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::time::Duration;
 
-use memring_server::config::{Config, IoBackend, Repeated};
+use memring_server::config::{Config, IoBackend, MemcachedCompatSettings};
 
 use crate::node::{OneNode, pause};
 
@@ -128,7 +128,7 @@ fn a_connection_ends_after_what_it_is_owed() {
 
 #[test]
 fn a_client_of_another_protocol_is_closed_at_once() {
-    let repeated = Repeated { protocol: "ascii", ..Repeated::default() };
+    let repeated = MemcachedCompatSettings { protocol: "ascii", ..MemcachedCompatSettings::default() };
     let node = OneNode::start(Config { compat: repeated, ..Config::default() });
     let mut get = b"\x80\x00\x00\x03\0\0\0\0\0\0\0\x03".to_vec();
     get.extend([0; 12]);

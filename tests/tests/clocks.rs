@@ -24,7 +24,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 }
 
 fn make_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_whole(&ALL)), "not whole");
+    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(&ALL)), "not whole");
 }
 
 /// Three nodes of which one's clock is off.
@@ -104,7 +104,7 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
         cluster.run_for(seconds(6));
         cluster.network.heal();
         let four = [0, 1, 2, 3];
-        assert!(cluster.run_until(seconds(90), |cluster| cluster.is_whole(&four)), "not whole");
+        assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(&four)), "not whole");
         assert_together(&cluster, TOGETHER_MS);
     }
 }
@@ -326,7 +326,7 @@ fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
         cluster.run_for(seconds(1));
         cluster.skew_ms[off] = 500;
         cluster.start(off);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&[0, 1])), "no ring with good clocks");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&[0, 1])), "no ring with good clocks");
         assert_eq!(cluster.call(off, "set key 0 0 1\r\nv"), Some(Response::Stored));
     }
 }

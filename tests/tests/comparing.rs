@@ -88,7 +88,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
             assert_eq!(get(&mut cluster, 0, "get", &KEYS), of_first(&KEYS), "seed {seed}, without node {lost}");
             cluster.start(lost);
             let all = [0, 1, 2];
-            assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)), "seed {seed}");
+            assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)), "seed {seed}");
         }
         for paused in [1, 2] {
             cluster.pause(paused);

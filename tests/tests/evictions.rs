@@ -39,7 +39,7 @@ fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
 
 fn get(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> Option<String> {
     let answer = cluster.call(node, &format!("mg {key} v L{level}")).expect("an answer");
-    let value = MetaAnswer::read(&answer).expect("no error").value?;
+    let value = MetaAnswer::parse(&answer).expect("no error").value?;
     Some(String::from_utf8_lossy(&value).into_owned())
 }
 
@@ -74,7 +74,7 @@ fn ring_with_an_outdated_copy(seed: u64) -> (Cluster, [usize; 3]) {
 fn restart(cluster: &mut Cluster, node: usize) {
     cluster.crash(node);
     cluster.start(node);
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&ALL)));
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&ALL)));
 }
 
 /// Stores twice the memory of a node in values that nobody reads.
@@ -116,7 +116,7 @@ fn says_absent(response: &Response) -> bool {
     match response {
         Response::NotFound | Response::NotStored => true,
         Response::Values { values, .. } => values.is_empty(),
-        other => MetaAnswer::read(other).is_some_and(|answer| ["NF", "EN"].contains(&answer.code.as_str())),
+        other => MetaAnswer::parse(other).is_some_and(|answer| ["NF", "EN"].contains(&answer.code.as_str())),
     }
 }
 

@@ -54,7 +54,7 @@ fn assert_flushed(cluster: &mut Cluster, nodes: &[usize], after: &str) {
 }
 
 fn make_whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_whole(nodes)), "not whole again");
+    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(nodes)), "not whole again");
 }
 
 /// When the node has heard of a flush up to the same stamp as another.

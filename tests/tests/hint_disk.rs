@@ -88,7 +88,7 @@ fn restart_of_a_holder(seed: u64, end: impl Fn(&mut Cluster, usize)) -> (u64, u6
     cluster.start(holder);
     cluster.run_for(seconds(3));
     cluster.network.heal();
-    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
     cluster.run_for(seconds(5));
     assert_eq!(cluster.differing(&ALL), 0, "seed {seed}: copies differ");
     let items = ALL.map(|node| cluster.stat(node, "curr_items").expect("it answers"));
@@ -166,7 +166,7 @@ fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
         stop(&mut cluster, first);
         cluster.network.heal();
         cluster.start(first);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         cluster.run_for(seconds(5));
         assert_eq!(sum(&mut cluster, &ALL, "hints_on_disk"), 0, "seed {seed}: not delivered");
         for node in ALL {

@@ -125,7 +125,7 @@ fn a_level_above_the_live_copies_is_a_server_error_for_writes_and_a_miss_or_an_e
 fn a_ring_with_fewer_nodes_than_copies_cannot_meet_a_number_above_them() {
     let mut cluster = Cluster::new(ClusterOptions { expect: Some(1), ..ClusterOptions::default() }, 3);
     cluster.start(0);
-    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_whole(&[0])), "no ring of one");
+    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0])), "no ring of one");
     for (line, answer) in [
         ("ms key 1 L2\r\nv", "SERVER_ERROR quorum not reached (0 of 2)"),
         ("mg key v L2", "SERVER_ERROR quorum not reached"),

@@ -32,7 +32,7 @@ fn common_node_list(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
 }
 
 fn whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(nodes)), "no whole ring of {nodes:?}");
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(nodes)), "no whole ring of {nodes:?}");
 }
 
 #[test]

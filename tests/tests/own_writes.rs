@@ -177,7 +177,7 @@ fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
         cluster.start(victim);
         work(&mut cluster, COMMANDS / 3);
         let all: Vec<usize> = (0..NODES).collect();
-        assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)), "it is back");
+        assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)), "it is back");
         work(&mut cluster, COMMANDS / 3);
     });
 }

@@ -63,7 +63,7 @@ fn stop(cluster: &mut Cluster, nodes: &[usize]) {
 fn start(cluster: &mut Cluster, nodes: &[usize]) {
     nodes.iter().for_each(|node| cluster.start(*node));
     let running: Vec<usize> = (0..cluster.size()).filter(|node| cluster.is_running(*node)).collect();
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&running)));
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&running)));
 }
 
 fn copied(cluster: &mut Cluster, node: usize) -> u64 {

@@ -44,7 +44,7 @@ fn pending(cluster: &Cluster, node: usize) -> usize {
 }
 
 fn make_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_whole(&ALL)), "not whole again");
+    assert!(cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&ALL)), "not whole again");
 }
 
 #[test]

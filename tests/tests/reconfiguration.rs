@@ -158,7 +158,7 @@ fn a_ring_of_two_takes_writes_while_one_node_restarts() {
         }
         set_all(&mut cluster, 1 - node, value);
         cluster.start(node);
-        assert!(cluster.run_until(seconds(10), |cluster| cluster.is_whole(&[0, 1])));
+        assert!(cluster.run_until(seconds(10), |cluster| cluster.is_healthy(&[0, 1])));
         assert_eq!(count(&mut cluster, node, value), KEYS);
     }
 }
@@ -169,7 +169,7 @@ fn restarted_with(from: u8, to: u8, last: Option<u8>, nodes: usize) -> Cluster {
     cluster.given_replicas.fill(Some(to));
     (cluster.given_replicas[0], cluster.given_replicas[nodes - 1]) = (Some(from), last);
     (0..nodes).for_each(|node| cluster.start(node));
-    assert!(cluster.run_until(seconds(20), |cluster| cluster.is_whole(&Vec::from_iter(0..nodes))));
+    assert!(cluster.run_until(seconds(20), |cluster| cluster.is_healthy(&Vec::from_iter(0..nodes))));
     set_all(&mut cluster, 1, 'a');
     stop(&mut cluster, 0, seconds(10));
     cluster.given_replicas[0] = Some(to);

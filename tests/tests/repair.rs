@@ -226,7 +226,7 @@ fn a_deleted_key_does_not_return_from_a_replica_that_missed_the_delete() {
         for other in &others {
             cluster.crash(*other);
             cluster.start(*other);
-            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         }
         for (node, key) in (0..40).flat_map(|key| ALL.map(|node| (node, key))) {
             assert_eq!(value(&mut cluster, node, &format!("key-{key}")), None, "key-{key} through node {node}");

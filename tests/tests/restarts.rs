@@ -37,7 +37,7 @@ fn with_copies(replicas: u8) -> ClusterOptions {
 
 fn whole(cluster: &mut Cluster, nodes: &[usize]) {
     let settled = |cluster: &Cluster| {
-        cluster.is_whole(nodes)
+        cluster.is_healthy(nodes)
             && nodes.iter().all(|node| cluster.shared(*node).is_some_and(|shared| shared.is_settled()))
     };
     let is_settled = cluster.run_until(seconds(90), settled);

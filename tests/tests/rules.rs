@@ -42,7 +42,7 @@ fn without_hints() -> ClusterOptions {
 }
 
 fn whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_whole(nodes)), "nodes {nodes:?} are not whole");
+    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(nodes)), "nodes {nodes:?} are not whole");
 }
 
 /// Waits until a node would ask these again, which it has not heard for a while.
@@ -141,7 +141,7 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
         // The copies of the partition differ, so who takes it over has to look at each key.
         cluster.network.split(&[third], &[first, second]);
         let alone = format!("ms {} 1 Lone\r\nn", neighbour_of(key));
-        assert!(cluster.call(third, &alone).and_then(|answer| MetaAnswer::read(&answer)).is_some());
+        assert!(cluster.call(third, &alone).and_then(|answer| MetaAnswer::parse(&answer)).is_some());
         cluster.network.heal();
         in_touch(cluster);
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
@@ -391,7 +391,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
         let set_all = |cluster: &mut Cluster, key: &str, value: &str| {
             cluster
                 .call(0, &format!("ms {key} 1 Lall\r\n{value}"))
-                .and_then(|answer| MetaAnswer::read(&answer))
+                .and_then(|answer| MetaAnswer::parse(&answer))
                 .is_some()
         };
         assert!(keys.iter().all(|key| set_all(&mut cluster, key, "a")));
@@ -408,7 +408,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
             cluster.run_for(millis(5));
             for key in &acknowledged {
                 let seen =
-                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
+                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::parse(&answer));
                 let value = seen.and_then(|seen| seen.value);
                 assert_ne!(value.as_deref(), Some(&b"a"[..]), "{key}, seed {seed}: what all have taken is not there");
             }
@@ -427,7 +427,7 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
         cluster.thaw(third);
         in_touch(cluster);
         let alone = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::read(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::parse(&answer));
             answer.expect("a home answers by itself").value.is_some()
         };
         assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
@@ -543,7 +543,7 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
             let done = cluster.take_answers();
             assert!(done.len() == sets.len() && done.iter().all(|answer| answer.response == Response::Stored));
             let copies = replicas.map(|replica| cluster.call(replica, &format!("mg {key} v Lone")));
-            let seen = copies.map(|copy| copy.and_then(|answer| MetaAnswer::read(&answer)));
+            let seen = copies.map(|copy| copy.and_then(|answer| MetaAnswer::parse(&answer)));
             let last =
                 |copy: &Option<MetaAnswer>| copy.as_ref().is_some_and(|copy| copy.value.as_deref() == Some(b"c"));
             assert!(seen.iter().all(last), "{key}: {seen:?}");
@@ -609,7 +609,7 @@ fn of_many_readers_of_a_stale_item_one_wins_whoever_orders() {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
         assert!(cluster.call(second, &format!("md {key} I")).is_some());
         let read = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaAnswer::read(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaAnswer::parse(&answer));
             answer.is_some_and(|answer| answer.won)
         };
         let mut won = 0;
@@ -662,7 +662,7 @@ fn a_member_that_is_gone_for_good_is_replaced() {
         cluster.run_for(minutes(2) - seconds(5));
         assert_eq!(members(&cluster, staying[0]), 4, "it might have come back");
         let is_out =
-            |cluster: &Cluster| staying.iter().all(|node| members(cluster, *node) == 3) && cluster.is_whole(&staying);
+            |cluster: &Cluster| staying.iter().all(|node| members(cluster, *node) == 3) && cluster.is_healthy(&staying);
         assert!(cluster.run_until(seconds(40), is_out), "it is still a member");
         assert_eq!(members(&cluster, gone), 4, "one of four has changed the ring");
         for key in &keys {

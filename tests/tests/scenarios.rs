@@ -69,7 +69,7 @@ fn simultaneous_starts_end_as_one_ring() {
             cluster.start(node);
             cluster.run_for(Duration::from_millis(seed * 7919 % 400));
         }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "no whole ring after a minute");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "no whole ring after a minute");
         assert_serves(&mut cluster, &ALL);
     });
 }
@@ -86,7 +86,10 @@ fn names_that_enter_dns_late_end_in_one_ring() {
             ALL.iter().all(|node| cluster.shared(*node).is_some_and(|shared| !shared.is_ready())),
             "one founded alone"
         );
-        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_whole(&ALL)), "no whole ring half a minute later");
+        assert!(
+            cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)),
+            "no whole ring half a minute later"
+        );
         assert_serves(&mut cluster, &ALL);
     });
 }
@@ -101,7 +104,7 @@ fn a_founder_that_starts_anew_returns_to_its_ring() {
         cluster.crash(0);
         cluster.run_for(seconds(seed % 5));
         cluster.start(0);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole after a minute");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole after a minute");
         assert_eq!(cluster.view(0).expect("it runs").ring_id, ring);
         assert_serves(&mut cluster, &ALL);
     });
@@ -147,7 +150,7 @@ fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
                 assert_ne!(state_of(&cluster, lonely, *member), "failed", "the lonely node judges alone");
             }
         }
-        assert!(cluster.run_until(seconds(20), |cluster| cluster.is_whole(&ALL)), "not whole after the heal");
+        assert!(cluster.run_until(seconds(20), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
     });
     let verdicts = verdicts.into_inner();
     let count = seeds(200);
@@ -168,7 +171,7 @@ fn two_of_three_restart_together_and_the_third_keeps_the_data() {
         for node in ALL.into_iter().filter(|node| *node != survivor) {
             cluster.start(node);
         }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         assert_serves(&mut cluster, &ALL);
         assert_eq!(count_keys(&mut cluster, (survivor + 1) % 3, 60), 60);
     });
@@ -186,7 +189,7 @@ fn all_restart_and_serve_again_from_nothing() {
         for node in ALL {
             cluster.start(node);
         }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         assert_eq!(count_keys(&mut cluster, 0, 20), 0);
         assert_serves(&mut cluster, &ALL);
     });
@@ -212,7 +215,7 @@ fn one_dead_and_one_restarting_wait_for_the_dead_and_then_do_without() {
         assert_serves(&mut cluster, &[restarting, steady]);
         assert_eq!(count_keys(&mut cluster, restarting, 60), 60);
         cluster.start(dead);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole with the dead back");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole with the dead back");
         assert_eq!(count_keys(&mut cluster, dead, 60), 60);
     });
 }
@@ -227,7 +230,7 @@ fn a_node_that_returns_empty_holds_everything_when_it_is_synced() {
             cluster.crash(victim);
             cluster.run_for(seconds(7));
             cluster.start(victim);
-            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         }
         cluster.crash((seed as usize + 2) % 3);
         cluster.run_for(seconds(1));
@@ -256,7 +259,7 @@ fn hints_over_their_limit_are_dropped_and_counted_and_no_write_fails() {
         assert!(stat(&mut cluster, "hint_bytes") <= 2_000);
         assert!(stat(&mut cluster, "hints_dropped") > 0);
         cluster.start(2);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "not whole again");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
         assert_eq!(count_keys(&mut cluster, 2, 60), 60);
     });
 }
@@ -269,12 +272,12 @@ fn nodes_join_and_leave_one_at_a_time_and_nothing_is_lost() {
         for node in ALL {
             cluster.start(node);
         }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "no ring of three");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "no ring of three");
         write_keys(&mut cluster, 60);
         cluster.start(3);
         cluster.start(4);
         let five = [0, 1, 2, 3, 4];
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&five)), "no ring of five");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&five)), "no ring of five");
         for node in five {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -304,7 +307,7 @@ fn a_node_that_returns_cut_off_and_sleeps_founds_no_ring_of_its_own() {
         cluster.network.heal();
         cluster.run_for(seconds(8));
         cluster.thaw(node);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)), "it is in a ring of its own");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "it is in a ring of its own");
     });
 }
 
@@ -315,7 +318,7 @@ fn a_node_that_comes_back_with_another_weight_has_its_share_and_nothing_is_lost(
         let all = [0, 1, 2, 3];
         let mut cluster = Cluster::new(options, seed);
         all.iter().for_each(|node| cluster.start(*node));
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&all)), "no ring of four");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&all)), "no ring of four");
         write_keys(&mut cluster, 60);
         for weight in [25, 400] {
             cluster.crash(3);
@@ -323,7 +326,7 @@ fn a_node_that_comes_back_with_another_weight_has_its_share_and_nothing_is_lost(
             cluster.start(3);
             let weighs = |cluster: &Cluster| {
                 let view = cluster.view(0);
-                view.is_some_and(|view| view.members[3].weight == f64::from(weight) / 100.0) && cluster.is_whole(&all)
+                view.is_some_and(|view| view.members[3].weight == f64::from(weight) / 100.0) && cluster.is_healthy(&all)
             };
             assert!(cluster.run_until(seconds(60), weighs), "it does not weigh {weight}");
             for node in all {
@@ -373,7 +376,7 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
             matches!(cluster.call(lonely, "get fast:key"), Some(Response::Values { values, .. }) if values.len() == 1)
         );
         cluster.network.heal();
-        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_whole(&ALL)), "not whole after the heal");
+        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
         cluster.run_for(seconds(2));
         let seen = cluster.call(others[0], "get fast:key");
         assert!(
@@ -462,7 +465,10 @@ fn a_hint_whose_value_has_gone_hides_no_copy() {
         cluster.network.heal();
         cluster.network.split(&[behind], &[leaver]);
         cluster.drain(leaver);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&others)), "the ring still has five members");
+        assert!(
+            cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&others)),
+            "the ring still has five members"
+        );
         cluster.network.heal();
         cluster.run_for(seconds(5));
         for node in others {
@@ -484,15 +490,18 @@ fn what_a_leaver_held_outlives_a_crash_after_it_left() {
             assert_eq!(cluster.call([leaver, steady][key % 2], &line), Some(Response::Stored), "key {key}");
         }
         cluster.network.heal();
-        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_whole(&ALL)), "not whole after the heal");
+        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
         cluster.drain(leaver);
         let rest = [behind, steady];
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&rest)), "the ring still has three members");
+        assert!(
+            cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&rest)),
+            "the ring still has three members"
+        );
         cluster.crash(leaver);
         cluster.crash(steady);
         cluster.run_for(seconds(1));
         cluster.start(steady);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&rest)), "not whole again");
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&rest)), "not whole again");
         for node in rest {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -512,7 +521,10 @@ fn a_leaver_that_dies_on_its_way_out_holds_nobody_up() {
         let leaving = |cluster: &Cluster| rest.iter().all(|node| epoch(cluster, *node) > before);
         assert!(cluster.run_until(seconds(10), leaving), "nobody has heard that it leaves");
         cluster.crash(leaver);
-        assert!(cluster.run_until(seconds(10), |cluster| cluster.is_whole(&rest)), "the ring still has three members");
+        assert!(
+            cluster.run_until(seconds(10), |cluster| cluster.is_healthy(&rest)),
+            "the ring still has three members"
+        );
         for node in rest {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -530,7 +542,7 @@ fn store(value: &'static [u8]) -> Command<'static> {
 
 /// Sends one reader's `mg` and returns what it was told.
 fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaAnswer> {
-    cluster.call(node, line).and_then(|response| MetaAnswer::read(&response))
+    cluster.call(node, line).and_then(|response| MetaAnswer::parse(&response))
 }
 
 #[test]
@@ -549,7 +561,7 @@ fn a_lone_reader_never_has_to_wait_for_another() {
                 assert!(answer.won && answer.stale && !answer.lost, "round {round}: {answer:?}");
             }
             cluster.network.heal();
-            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_whole(&ALL)));
+            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)));
         }
     });
 }

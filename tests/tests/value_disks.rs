@@ -34,7 +34,7 @@ fn put_away(cluster: &mut Cluster) {
 }
 
 fn until_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&ALL)));
+    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&ALL)));
 }
 
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
@@ -149,7 +149,7 @@ fn a_read_that_does_not_count_leaves_the_value_on_disk() {
         put_away(&mut cluster);
         for node in ALL {
             let answer = cluster.call(node, &format!("mg key v u L{level}")).expect("an answer");
-            let value = MetaAnswer::read(&answer).and_then(|answer| answer.value).expect("a hit");
+            let value = MetaAnswer::parse(&answer).and_then(|answer| answer.value).expect("a hit");
             assert!(value.starts_with(b"value "));
         }
         assert_eq!(on_disk(&mut cluster), u64::from(replicas));

@@ -74,8 +74,8 @@ fn expected(kind: &str, text: &[u8]) -> String {
     format!("expected -----BEGIN {kind}-----, but {found}")
 }
 
-fn contains(text: &[u8], words: &[u8]) -> bool {
-    text.windows(words.len()).any(|window| window == words)
+fn contains(text: &[u8], needle: &[u8]) -> bool {
+    text.windows(needle.len()).any(|window| window == needle)
 }
 
 fn describe(error: &Error) -> String {

@@ -86,7 +86,7 @@ pub struct GossipSeal {
     secret: hmac::Key,
     senders: BTreeMap<SenderId, ReplayWindow>,
     /// Counts what was heard, so that the sender that was silent longest can be forgotten.
-    heard: u64,
+    received: u64,
     held: BTreeMap<SenderId, (u64, Vec<u8>)>,
 }
 
@@ -95,7 +95,7 @@ pub struct GossipSeal {
 struct ReplayWindow {
     highest: u64,
     bitmap: u64,
-    heard: u64,
+    last_used: u64,
 }
 
 impl ReplayWindow {
@@ -132,7 +132,7 @@ impl GossipSeal {
             secret: hmac::Key::new(hmac::HMAC_SHA256, secret),
             // It hears itself, too: membership asks at its own address whether another process is there. Each word counts once.
             senders: BTreeMap::from([(sender, ReplayWindow::default())]),
-            heard: 0,
+            received: 0,
             held: BTreeMap::new(),
         }
     }
@@ -185,9 +185,9 @@ impl GossipSeal {
         sequence: u64,
         payload: &[u8],
     ) -> Result<OpenedPacket, OpenError> {
-        self.heard += 1;
+        self.received += 1;
         if let Some(window) = self.senders.get_mut(&sender) {
-            window.heard = self.heard;
+            window.last_used = self.received;
             return if window.admit(sequence) {
                 Ok(OpenedPacket::Gossip(Some(payload.to_vec())))
             } else {
@@ -226,14 +226,15 @@ impl GossipSeal {
             return Ok(OpenedPacket::Gossip(None));
         }
         if self.senders.len() >= SENDERS_MAX
-            && let Some(silent) = self.senders.iter().min_by_key(|(_, window)| window.heard).map(|(&sender, _)| sender)
+            && let Some(silent) =
+                self.senders.iter().min_by_key(|(_, window)| window.last_used).map(|(&sender, _)| sender)
         {
             self.senders.remove(&silent);
         }
         let held = self.held.remove(&sender).filter(|(held, _)| sequence.saturating_sub(*held) <= SINCE_HELD_MAX);
         // The packet that was held may have been sent after this answer. It has come.
         let highest = held.as_ref().map_or(sequence, |(held, _)| sequence.max(*held));
-        self.senders.insert(sender, ReplayWindow { highest, bitmap: u64::MAX, heard: self.heard });
+        self.senders.insert(sender, ReplayWindow { highest, bitmap: u64::MAX, last_used: self.received });
         Ok(OpenedPacket::Gossip(held.map(|(_, payload)| payload)))
     }
 
@@ -273,10 +274,10 @@ impl GossipSeal {
     }
 
     fn proof(&self, period: u64, from: SocketAddr, sender: &SenderId) -> [u8; PROOF_BYTES] {
-        let mut words = [&period.to_be_bytes()[..], sender].concat();
-        words.extend_from_slice(from.to_string().as_bytes());
+        let mut input = [&period.to_be_bytes()[..], sender].concat();
+        input.extend_from_slice(from.to_string().as_bytes());
         let mut proof = [0; PROOF_BYTES];
-        proof.copy_from_slice(&hmac::sign(&self.secret, &words).as_ref()[..PROOF_BYTES]);
+        proof.copy_from_slice(&hmac::sign(&self.secret, &input).as_ref()[..PROOF_BYTES]);
         proof
     }
 }

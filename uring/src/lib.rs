@@ -23,7 +23,7 @@ pub use ring::Ring;
 
 /// What has happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Happened {
+pub enum RingEvent {
     /// A socket can be read, or will never be.
     Readable(usize),
     /// A socket takes bytes again.

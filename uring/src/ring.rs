@@ -15,7 +15,7 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
 use crate::buffers::{BUFFERS, BufferRing, GROUP};
 use crate::socket_state::{ReceiveState, SocketState};
 use crate::writes::{WriteArena, WriteSlice};
-use crate::{Happened, WriteResult};
+use crate::{RingEvent, WriteResult};
 
 /// Requests that one system call takes; more need another.
 const ENTRIES: u32 = 1024;
@@ -149,7 +149,7 @@ impl Ring {
         match (count, state.error) {
             (1.., _) => Ok(Some(count)),
             (0, Some(error)) => Err(io::Error::from_raw_os_error(error)),
-            (0, None) => Ok(state.has_ended.then_some(0)),
+            (0, None) => Ok(state.is_eof.then_some(0)),
         }
     }
 
@@ -192,7 +192,7 @@ impl Ring {
             state.wants_write = true;
             return WriteResult::Busy;
         }
-        let slice = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.begin(bytes) };
+        let slice = if bytes.len() > WRITE_BYTES_MAX { None } else { self.writes.allocate(bytes) };
         let Some(slice) = slice else { return WriteResult::Declined };
         state.write = Some(slice);
         let (bytes, fd) = (self.writes.bytes(slice), Fd(state.fd));
@@ -268,37 +268,37 @@ impl Ring {
     }
 
     /// The next thing that has happened.
-    pub fn next_event(&mut self) -> Option<Happened> {
+    pub fn next_event(&mut self) -> Option<RingEvent> {
         loop {
             let completion = self.io.completion().next()?;
             let (id, result, flags) = (completion.user_data(), completion.result(), completion.flags());
             let index = (id >> 32) as usize;
-            let happened = match id & 0xff {
+            let event = match id & 0xff {
                 RECEIVE => self.received(id, result, flags),
                 SEND => self.sent(id, result),
                 READABLE if self.request_id(READABLE, index) == id => {
                     self.sockets[index].awaits_readable = false;
-                    Some(Happened::Readable(index))
+                    Some(RingEvent::Readable(index))
                 }
                 WRITABLE if self.request_id(WRITABLE, index) == id => {
                     self.sockets[index].awaits_writable = false;
-                    Some(Happened::Writable(index))
+                    Some(RingEvent::Writable(index))
                 }
                 OTHERS => {
                     if !cqueue::more(flags) {
                         self.watch_others();
                     }
-                    Some(Happened::Others)
+                    Some(RingEvent::Others)
                 }
                 _ => None,
             };
-            if happened.is_some() {
-                return happened;
+            if event.is_some() {
+                return event;
             }
         }
     }
 
-    fn received(&mut self, id: u64, result: i32, flags: u32) -> Option<Happened> {
+    fn received(&mut self, id: u64, result: i32, flags: u32) -> Option<RingEvent> {
         let index = (id >> 32) as usize;
         let filled = cqueue::buffer_select(flags).map(|buffer| self.buffers.filled(buffer, result.max(0) as usize));
         if self.request_id(RECEIVE, index) != id {
@@ -310,7 +310,7 @@ impl Ring {
             (1.., Some(filled)) => state.filled = Some(filled),
             (0, filled) => {
                 filled.into_iter().for_each(|filled| self.buffers.recycle(filled));
-                state.has_ended = true;
+                state.is_eof = true;
             }
             _ if result == -libc::ENOBUFS => {
                 // A retry fails if completions that were not taken yet hold buffers. It keeps its turn.
@@ -323,10 +323,10 @@ impl Ring {
             _ => state.error = Some(-result),
         }
         state.receive = ReceiveState::Idle;
-        Some(Happened::Readable(index))
+        Some(RingEvent::Readable(index))
     }
 
-    fn sent(&mut self, id: u64, result: i32) -> Option<Happened> {
+    fn sent(&mut self, id: u64, result: i32) -> Option<RingEvent> {
         let index = (id >> 32) as usize;
         if self.request_id(SEND, index) != id {
             let orphaned = self.orphaned_writes.remove(&id);
@@ -337,9 +337,9 @@ impl Ring {
         state.write.take().into_iter().for_each(|slice| self.writes.release(slice));
         if result < 0 {
             state.error = Some(-result);
-            return Some(Happened::Readable(index));
+            return Some(RingEvent::Readable(index));
         }
-        std::mem::take(&mut state.wants_write).then_some(Happened::Writable(index))
+        std::mem::take(&mut state.wants_write).then_some(RingEvent::Writable(index))
     }
 
     fn receive(&mut self, index: usize) {

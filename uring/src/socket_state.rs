@@ -16,7 +16,7 @@ pub(crate) struct SocketState {
     pub(crate) held: Vec<u8>,
     pub(crate) receive: ReceiveState,
     /// No more will arrive.
-    pub(crate) has_ended: bool,
+    pub(crate) is_eof: bool,
     pub(crate) error: Option<i32>,
     /// The write that the kernel has not taken.
     pub(crate) write: Option<WriteSlice>,
@@ -30,7 +30,7 @@ pub(crate) struct SocketState {
 impl SocketState {
     /// Whether a read finds something without asking the kernel.
     pub(crate) fn has_result(&self) -> bool {
-        self.filled.is_some() || !self.held.is_empty() || self.has_ended || self.error.is_some()
+        self.filled.is_some() || !self.held.is_empty() || self.is_eof || self.error.is_some()
     }
 }
 

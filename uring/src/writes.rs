@@ -35,7 +35,7 @@ pub(crate) struct WriteArena {
 
 impl WriteArena {
     /// Copies the bytes of a write; `None` if there is no room, or they are too many for that.
-    pub(crate) fn begin(&mut self, bytes: &[u8]) -> Option<WriteSlice> {
+    pub(crate) fn allocate(&mut self, bytes: &[u8]) -> Option<WriteSlice> {
         let fits = |block: &WriteBlock| block.bytes.capacity() - block.bytes.len() >= bytes.len();
         if !self.blocks.get(self.current).is_some_and(fits) {
             self.current = match self.blocks.iter().position(fits) {

@@ -11,7 +11,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
@@ -69,7 +69,7 @@ fn key(number: usize) -> String {
 
 /// A node of a ring of one.
 struct LoneNode {
-    node: Node,
+    node: Worker,
     out: BytesMut,
 }
 
@@ -87,7 +87,7 @@ impl LoneNode {
             effects.clear();
             now = moment(now.mono.0 + 10_000);
         }
-        Self { node: Node::new(shared, 0), out: BytesMut::with_capacity(REPLY_BYTES_MAX) }
+        Self { node: Worker::new(shared, 0), out: BytesMut::with_capacity(REPLY_BYTES_MAX) }
     }
 
     /// A write by the way that every command may take.

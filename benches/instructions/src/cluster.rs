@@ -13,7 +13,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, BorrowedMessage, decode_borrowed};
 use memring_protocol::message::{Message, Reply, Request};
@@ -39,7 +39,7 @@ pub(crate) const COORDINATOR: usize = 0;
 struct Machines {
     shared: Arc<Shared>,
     control: Control,
-    node: Node,
+    node: Worker,
 }
 
 /// Three nodes, and the bytes between the coordinator and each of the others.
@@ -302,7 +302,7 @@ fn machines(node: usize) -> Machines {
         seed: node as u64,
         ..Settings::single_node(name)
     });
-    Machines { control: Control::new(Arc::clone(&shared)), node: Node::new(Arc::clone(&shared), 0), shared }
+    Machines { control: Control::new(Arc::clone(&shared)), node: Worker::new(Arc::clone(&shared), 0), shared }
 }
 
 fn members_up(shared: &Shared) -> usize {

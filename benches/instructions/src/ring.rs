@@ -12,7 +12,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
@@ -37,7 +37,7 @@ const LINK_BYTES: usize = 1 << 20;
 struct BenchNode {
     shared: Arc<Shared>,
     control: Control,
-    worker: Node,
+    worker: Worker,
 }
 
 /// One way of the link between two workers.
@@ -91,7 +91,11 @@ impl Ring {
     pub(crate) fn founded() -> Self {
         let new_node = |node| {
             let shared = Shared::new(settings(node));
-            BenchNode { control: Control::new(Arc::clone(&shared)), worker: Node::new(Arc::clone(&shared), 0), shared }
+            BenchNode {
+                control: Control::new(Arc::clone(&shared)),
+                worker: Worker::new(Arc::clone(&shared), 0),
+                shared,
+            }
         };
         let way = || Way {
             bytes: BytesMut::with_capacity(LINK_BYTES),

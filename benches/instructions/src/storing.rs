@@ -5,7 +5,7 @@
 use std::hint::black_box;
 
 use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 
@@ -122,8 +122,8 @@ fn read(store: &Store, key: KeyRef<'_>, reply: &mut Vec<u8>) {
 fn write(store: &Store, key: KeyRef<'_>, number: usize, value: &[u8]) {
     let stamp = Stamp(Stamp::at(NOW.0, slot()).0 + ((number as u64) << 10));
     let version = Version { ballot: Ballot::new(1, slot()), stamp };
-    let value = ValueRef::Part(value);
-    let item = ItemRef { value, flags: 0, cas: stamp.0, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let value = ValueRef::Borrowed(value);
+    let item = ItemRef { value, flags: 0, cas: stamp.0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let entry = EntryRef { version, body: BodyRef::Item(item) };
     let (updated, ()) = store.update(NOW, key, |_| (EntryChange::Write(entry), ()));
     assert_eq!(updated, UpdateOutcome::Put);

@@ -8,12 +8,12 @@ use std::time::Duration;
 use crate::clock::{Deadline, Stopwatch};
 use crate::items::{KEY_BYTES, Sizes};
 use crate::policies::{Belady, Lru, Policy, S3Fifo};
+use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
 use crate::report::{Table, percent, points};
 use crate::servers::{Contestant, Settings};
 use crate::traces::{GENERATORS, Scale, Trace};
 use crate::wire::{Client, Stored};
-use crate::words::ServerProtocol;
 
 /// Keys that one get asks for, before the sets of those that missed: so few that what a step misses twice hardly counts.
 const STEP_KEYS: usize = 32;

@@ -21,13 +21,13 @@ mod items;
 mod memory;
 mod memory_report;
 mod policies;
+mod protocols;
 mod recorded;
 mod report;
 mod servers;
 mod speed;
 mod traces;
 mod wire;
-mod words;
 mod zipf;
 
 use std::io::Result;
@@ -130,11 +130,11 @@ fn request(order: &Order) -> speed::Request {
 
 /// Only a whole run is worth keeping.
 fn page(order: &Order) -> String {
-    let is_whole = !order.is_quick && order.only.is_empty() && !order.syscalls_alone;
-    if !is_whole && !order.page.is_empty() {
+    let is_complete = !order.is_quick && order.only.is_empty() && !order.syscalls_alone;
+    if !is_complete && !order.page.is_empty() {
         eprintln!("side-by-side: {} stays as it is: this is not the whole run", order.page);
     }
-    if is_whole { order.page.clone() } else { String::new() }
+    if is_complete { order.page.clone() } else { String::new() }
 }
 
 /// What to type for the same tables, on any machine.
@@ -170,8 +170,8 @@ fn order_in(mut words: impl Iterator<Item = String>) -> Option<Order> {
             _ => return None,
         }
     }
-    let is_whole = !order.memring.is_empty() && !order.memcached.is_empty();
-    (["speed", "memory", "hits"].contains(&order.what.as_str()) && is_whole).then_some(order)
+    let is_complete = !order.memring.is_empty() && !order.memcached.is_empty();
+    (["speed", "memory", "hits"].contains(&order.what.as_str()) && is_complete).then_some(order)
 }
 
 #[cfg(test)]

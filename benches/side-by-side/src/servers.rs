@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::clock::{Deadline, pause};
-use crate::words::ServerProtocol;
+use crate::protocols::ServerProtocol;
 
 /// A server answers within this time of its start, or never.
 const READY_TIME_MAX: Duration = Duration::from_secs(20);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::clock::Deadline;
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
-use crate::words::{ServerProtocol, decimal};
+use crate::protocols::{ServerProtocol, decimal};
 
 /// A server that says nothing for so long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -274,7 +274,7 @@ mod tests {
     use super::{Client, Held, Replies, Store, Stored};
     use crate::clock::Deadline;
     use crate::items::Sizes;
-    use crate::words::ServerProtocol;
+    use crate::protocols::ServerProtocol;
 
     /// Gives its bytes a few at a time.
     struct Dribble<'a>(&'a [u8]);

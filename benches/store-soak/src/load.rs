@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 
@@ -54,7 +54,7 @@ impl Writer {
         self.last = self.last.next(slot());
         let version = Version { ballot: Ballot::new(1, slot()), stamp: self.last };
         let value = self.block.slice(..bytes);
-        Entry { version, body: Body::Item(Item { value, flags: 0, cas: self.last.0, expiry, marks: Marks::NONE }) }
+        Entry { version, body: Body::Item(Item { value, flags: 0, cas: self.last.0, expiry, marks: ItemMarks::NONE }) }
     }
 }
 

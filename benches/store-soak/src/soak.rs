@@ -193,7 +193,7 @@ impl Soak {
             phase.is_lowering = true;
         }
         let begin = moment();
-        let fits = self.store.fit(now, FIT_RECORDS);
+        let fits = self.store.shrink_to_limit(now, FIT_RECORDS);
         let took = begin.elapsed();
         let (evicted, moved) = self.work(&mut phase.counted);
         phase.fits.add(took, &mut phase.timeout, evicted, moved);

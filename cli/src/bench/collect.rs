@@ -4,31 +4,31 @@
 
 use std::collections::BTreeMap;
 
+use super::recorder::IntervalStats;
 use super::report::SecondRow;
-use super::tally::Interval;
 
 /// The whole so far.
 #[derive(Debug)]
 pub(super) struct Collector {
     threads: usize,
     has_due_times: bool,
-    total: Interval,
+    total: IntervalStats,
     /// By second: how many threads have told it, and what.
-    partial: BTreeMap<u32, (usize, Interval)>,
+    partial: BTreeMap<u32, (usize, IntervalStats)>,
     series: Vec<SecondRow>,
     last_answer: u64,
 }
 
 impl Collector {
     pub(super) fn new(threads: usize, has_due_times: bool) -> Self {
-        let total = Interval::new(has_due_times);
+        let total = IntervalStats::new(has_due_times);
         Self { threads, has_due_times, total, partial: BTreeMap::new(), series: Vec::new(), last_answer: 0 }
     }
 
     /// A thread has told a second: the second's row, if it was the last to tell it.
-    pub(super) fn on_interval(&mut self, second: u32, interval: &Interval) -> Option<&SecondRow> {
+    pub(super) fn on_interval(&mut self, second: u32, interval: &IntervalStats) -> Option<&SecondRow> {
         self.total.add(interval);
-        let (seen, sum) = self.partial.entry(second).or_insert_with(|| (0, Interval::new(self.has_due_times)));
+        let (seen, sum) = self.partial.entry(second).or_insert_with(|| (0, IntervalStats::new(self.has_due_times)));
         sum.add(interval);
         *seen += 1;
         if *seen < self.threads {
@@ -40,12 +40,12 @@ impl Collector {
     }
 
     /// A thread has ended.
-    pub(super) fn on_ended(&mut self, last_answer: u64) {
+    pub(super) fn on_finished(&mut self, last_answer: u64) {
         self.last_answer = self.last_answer.max(last_answer);
     }
 
     /// All of it, the series in order, and when the last answer came.
-    pub(super) fn finish(mut self) -> (Interval, Vec<SecondRow>, u64) {
+    pub(super) fn finish(mut self) -> (IntervalStats, Vec<SecondRow>, u64) {
         let rest = std::mem::take(&mut self.partial);
         self.series.extend(rest.into_iter().map(|(second, (_, sum))| SecondRow::new(second, &sum)));
         self.series.sort_by_key(|row| row.second);
@@ -57,9 +57,9 @@ impl Collector {
 mod tests {
     use super::*;
 
-    fn sets(count: u64) -> Interval {
-        let mut interval = Interval::new(false);
-        interval.tally.sets = count;
+    fn sets(count: u64) -> IntervalStats {
+        let mut interval = IntervalStats::new(false);
+        interval.counts.sets = count;
         interval
     }
 
@@ -70,10 +70,10 @@ mod tests {
         assert!(collector.on_interval(1, &sets(10)).is_none());
         assert_eq!(collector.on_interval(0, &sets(2)).map(|row| row.second), Some(1));
         // The other thread had ended before the second second was over.
-        collector.on_ended(7);
-        collector.on_ended(5);
+        collector.on_finished(7);
+        collector.on_finished(5);
         let (total, series, last_answer) = collector.finish();
-        assert_eq!((total.tally.sets, last_answer), (13, 7));
+        assert_eq!((total.counts.sets, last_answer), (13, 7));
         let seconds: Vec<u32> = series.iter().map(|row| row.second).collect();
         assert_eq!(seconds, [1, 2]);
     }

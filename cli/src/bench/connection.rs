@@ -11,9 +11,9 @@ use memring_client::raw::{BinaryResponse, BinaryResponseStep, Status};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
-use super::replies::{OutOfStep, Replies};
-use super::tally::{ErrorKind, Recorder};
-use super::wire::{Security, Wire};
+use super::recorder::{FailureKind, LoadRecorder};
+use super::replies::{ProtocolViolation, ReplyMatcher};
+use super::wire::{LoadTransport, TlsState};
 use super::workload::Workload;
 
 /// Requests that may wait for their replies on one connection: more are held back until some have come, and are late.
@@ -38,23 +38,23 @@ const LOGGED_IN: &[u8] = b"STORED\r\n";
 const LOGIN_RESPONSE_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
-enum State {
-    Up(Wire),
+enum ConnectionState {
+    Up(LoadTransport),
     /// Since this time.
-    Dialing(Wire, u64),
+    Dialing(LoadTransport, u64),
     /// Until this time. The next one needs what the last one had.
-    Down(u64, Option<Box<Security>>),
+    Down(u64, Option<Box<TlsState>>),
 }
 
 /// A socket that is connected, and logged in where that is wanted.
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(super) struct ConnectedSocket {
     pub(super) stream: std::net::TcpStream,
     pub(super) address: SocketAddr,
     /// What the server there wants to be told first; the answer is `STORED`.
     pub(super) login: Option<Bytes>,
     /// With TLS, after the handshake.
-    pub(super) security: Option<Security>,
+    pub(super) security: Option<TlsState>,
 }
 
 /// One connection.
@@ -65,16 +65,16 @@ pub(super) struct LoadConnection {
     /// The answer to a login has not come yet.
     is_logging_in: bool,
     token: Token,
-    state: State,
+    state: ConnectionState,
     workload: Workload,
-    replies: Replies,
+    replies: ReplyMatcher,
     unsent: BytesMut,
     received: BytesMut,
 }
 
 impl LoadConnection {
     pub(super) fn new(
-        Socket { stream, address, login, security }: Socket,
+        ConnectedSocket { stream, address, login, security }: ConnectedSocket,
         workload: Workload,
         token: Token,
         registry: &Registry,
@@ -83,13 +83,13 @@ impl LoadConnection {
         stream.set_nonblocking(true)?;
         let mut stream = TcpStream::from_std(stream);
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
-        let (replies, unsent, received) = (Replies::new(workload.is_binary()), BytesMut::new(), BytesMut::new());
-        let state = State::Up(Wire { stream, security: security.map(Box::new) });
+        let (replies, unsent, received) = (ReplyMatcher::new(workload.is_binary()), BytesMut::new(), BytesMut::new());
+        let state = ConnectionState::Up(LoadTransport { stream, security: security.map(Box::new) });
         Ok(Self { address, login, is_logging_in: false, token, state, workload, replies, unsent, received })
     }
 
     pub(super) fn is_up(&self) -> bool {
-        matches!(self.state, State::Up(_))
+        matches!(self.state, ConnectionState::Up(_))
     }
 
     /// Whether another request may be sent now.
@@ -109,46 +109,46 @@ impl LoadConnection {
     }
 
     /// Sends what the socket takes.
-    pub(super) fn flush(&mut self, now: u64, recorder: &mut Recorder) {
-        while let (State::Up(wire), false) = (&mut self.state, self.unsent.is_empty()) {
+    pub(super) fn flush(&mut self, now: u64, recorder: &mut LoadRecorder) {
+        while let (ConnectionState::Up(wire), false) = (&mut self.state, self.unsent.is_empty()) {
             match wire.write(&self.unsent) {
-                Ok(0) => return self.break_off(ErrorKind::Lost, now, recorder),
+                Ok(0) => return self.disconnect(FailureKind::Lost, now, recorder),
                 Ok(sent) => {
                     self.unsent.advance(sent);
                     recorder.record_bytes(sent, 0, now);
                 }
                 Err(error) if error.kind() == IoError::WouldBlock => return,
                 Err(error) if error.kind() == IoError::Interrupted => {}
-                Err(_) => return self.break_off(ErrorKind::Lost, now, recorder),
+                Err(_) => return self.disconnect(FailureKind::Lost, now, recorder),
             }
         }
         if self.unsent.is_empty() && self.unsent.capacity() > UNSENT_BYTES_MAX {
             self.unsent = BytesMut::new();
         }
-        let State::Up(wire) = &mut self.state else { return };
+        let ConnectionState::Up(wire) = &mut self.state else { return };
         match wire.flush() {
-            Err(error) if error.kind() != IoError::WouldBlock => self.break_off(ErrorKind::Lost, now, recorder),
+            Err(error) if error.kind() != IoError::WouldBlock => self.disconnect(FailureKind::Lost, now, recorder),
             _ => {}
         }
     }
 
     /// The socket is ready for something: finishes connecting, or sends and receives. Whether there may be more to receive.
-    pub(super) fn on_ready(&mut self, scratch: &mut [u8], now: u64, recorder: &mut Recorder) -> bool {
-        if matches!(self.state, State::Dialing(..)) {
+    pub(super) fn on_ready(&mut self, scratch: &mut [u8], now: u64, recorder: &mut LoadRecorder) -> bool {
+        if matches!(self.state, ConnectionState::Dialing(..)) {
             self.on_dialed(now, recorder);
         }
         self.flush(now, recorder);
         for _ in 0..READS_MAX {
-            let State::Up(wire) = &mut self.state else { return false };
+            let ConnectionState::Up(wire) = &mut self.state else { return false };
             match wire.read(scratch) {
                 Ok((0, _)) => {
-                    self.break_off(ErrorKind::Lost, now, recorder);
+                    self.disconnect(FailureKind::Lost, now, recorder);
                     return false;
                 }
                 Ok((count, has_more)) => {
                     recorder.record_bytes(0, count, now);
                     if self.on_bytes(&scratch[..count], now, recorder).is_err() {
-                        self.break_off(ErrorKind::Protocol, now, recorder);
+                        self.disconnect(FailureKind::Protocol, now, recorder);
                         return false;
                     }
                     if !has_more {
@@ -158,7 +158,7 @@ impl LoadConnection {
                 Err(error) if error.kind() == IoError::WouldBlock => return false,
                 Err(error) if error.kind() == IoError::Interrupted => {}
                 Err(_) => {
-                    self.break_off(ErrorKind::Lost, now, recorder);
+                    self.disconnect(FailureKind::Lost, now, recorder);
                     return false;
                 }
             }
@@ -166,7 +166,7 @@ impl LoadConnection {
         true
     }
 
-    fn on_bytes(&mut self, bytes: &[u8], now: u64, recorder: &mut Recorder) -> Result<(), OutOfStep> {
+    fn on_bytes(&mut self, bytes: &[u8], now: u64, recorder: &mut LoadRecorder) -> Result<(), ProtocolViolation> {
         if self.is_logging_in {
             self.received.extend_from_slice(bytes);
             let length = match BinaryResponse::parse(&self.received) {
@@ -174,7 +174,7 @@ impl LoadConnection {
                 BinaryResponseStep::Incomplete(needed) if needed <= LOGIN_RESPONSE_BYTES_MAX => return Ok(()),
                 _ if self.received.starts_with(LOGGED_IN) => LOGGED_IN.len(),
                 _ if LOGGED_IN.starts_with(&self.received) => return Ok(()),
-                _ => return Err(OutOfStep),
+                _ => return Err(ProtocolViolation),
             };
             let answer = std::mem::take(&mut self.received);
             let rest = &answer[length..];
@@ -194,8 +194,8 @@ impl LoadConnection {
         Ok(())
     }
 
-    fn on_dialed(&mut self, now: u64, recorder: &mut Recorder) {
-        let State::Dialing(wire, _) = &mut self.state else { return };
+    fn on_dialed(&mut self, now: u64, recorder: &mut LoadRecorder) {
+        let ConnectionState::Dialing(wire, _) = &mut self.state else { return };
         let is_ready = match (wire.stream.take_error(), wire.stream.peer_addr()) {
             (Ok(None), Ok(_)) => wire.handshake(),
             (Ok(None), Err(error)) if error.kind() == IoError::NotConnected => Ok(false),
@@ -204,30 +204,34 @@ impl LoadConnection {
         match is_ready {
             Ok(false) => {}
             Ok(true) => {
-                if let State::Dialing(wire, _) = std::mem::replace(&mut self.state, State::Down(now, None)) {
-                    self.state = State::Up(wire);
+                if let ConnectionState::Dialing(wire, _) =
+                    std::mem::replace(&mut self.state, ConnectionState::Down(now, None))
+                {
+                    self.state = ConnectionState::Up(wire);
                     self.is_logging_in = self.login.is_some();
                     self.unsent.extend(self.login.iter().flatten());
                 }
             }
-            Err(_) => self.break_off(ErrorKind::Connect, now, recorder),
+            Err(_) => self.disconnect(FailureKind::Connect, now, recorder),
         }
     }
 
     /// Ends what has waited too long, and makes a new socket where it is time to.
-    pub(super) fn tick(&mut self, now: u64, timeout: Duration, registry: &Registry, recorder: &mut Recorder) {
+    pub(super) fn tick(&mut self, now: u64, timeout: Duration, registry: &Registry, recorder: &mut LoadRecorder) {
         let is_over = |since: u64| now.saturating_sub(since) > timeout.as_nanos() as u64;
         match &self.state {
-            State::Up(_) if self.replies.oldest().is_some_and(|oldest| is_over(oldest.sent)) => {
-                self.break_off(ErrorKind::Timeout, now, recorder);
+            ConnectionState::Up(_) if self.replies.oldest().is_some_and(|oldest| is_over(oldest.sent)) => {
+                self.disconnect(FailureKind::Timeout, now, recorder);
             }
-            State::Dialing(_, since) if is_over(*since) => self.break_off(ErrorKind::Connect, now, recorder),
-            State::Down(until, _) if now >= *until => {
+            ConnectionState::Dialing(_, since) if is_over(*since) => {
+                self.disconnect(FailureKind::Connect, now, recorder)
+            }
+            ConnectionState::Down(until, _) if now >= *until => {
                 if self.dial(now, registry).is_err() {
-                    self.break_off(ErrorKind::Connect, now, recorder);
+                    self.disconnect(FailureKind::Connect, now, recorder);
                 }
             }
-            State::Up(_) | State::Dialing(..) | State::Down(..) => {}
+            ConnectionState::Up(_) | ConnectionState::Dialing(..) | ConnectionState::Down(..) => {}
         }
     }
 
@@ -235,27 +239,27 @@ impl LoadConnection {
         let mut stream = TcpStream::connect(self.address)?;
         let _ = stream.set_nodelay(true);
         registry.register(&mut stream, self.token, Interest::READABLE | Interest::WRITABLE)?;
-        let State::Down(_, security) = &mut self.state else { return Ok(()) };
+        let ConnectionState::Down(_, security) = &mut self.state else { return Ok(()) };
         security.as_mut().map_or(Ok(()), |security| security.renew())?;
-        self.state = State::Dialing(Wire { stream, security: security.take() }, now);
+        self.state = ConnectionState::Dialing(LoadTransport { stream, security: security.take() }, now);
         Ok(())
     }
 
     /// Closes the socket. Nothing that waits will be answered: all of it has failed for this reason.
-    pub(super) fn break_off(&mut self, why: ErrorKind, now: u64, recorder: &mut Recorder) {
+    pub(super) fn disconnect(&mut self, why: FailureKind, now: u64, recorder: &mut LoadRecorder) {
         let until = now + REDIAL_AFTER.as_nanos() as u64;
-        let before = match std::mem::replace(&mut self.state, State::Down(until, None)) {
-            State::Up(wire) | State::Dialing(wire, _) => wire.security,
-            State::Down(_, before) => before,
+        let before = match std::mem::replace(&mut self.state, ConnectionState::Down(until, None)) {
+            ConnectionState::Up(wire) | ConnectionState::Dialing(wire, _) => wire.security,
+            ConnectionState::Down(_, before) => before,
         };
-        self.state = State::Down(until, before);
+        self.state = ConnectionState::Down(until, before);
         self.unsent = BytesMut::new();
         self.received = BytesMut::new();
-        if why == ErrorKind::Connect {
-            recorder.failed(why, now);
+        if why == FailureKind::Connect {
+            recorder.record_failure(why, now);
         }
         for request in self.replies.abort_all() {
-            recorder.failed(why, request.due);
+            recorder.record_failure(why, request.due);
         }
     }
 }

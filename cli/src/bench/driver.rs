@@ -13,23 +13,23 @@ use mio::{Events, Poll, Token};
 use tokio::sync::mpsc;
 
 use super::alarm::{Alarm, TICK};
-use super::connection::{LoadConnection, READ_BYTES, Socket};
+use super::connection::{ConnectedSocket, LoadConnection, READ_BYTES};
+use super::recorder::{FailureKind, IntervalStats, LoadRecorder};
 use super::schedule::{Arrivals, Timeline};
-use super::tally::{ErrorKind, Interval, Recorder};
-use super::workload::{Mix, Workload};
+use super::workload::{RequestMix, Workload};
 
 /// Events taken from the poll at once.
 const EVENTS_MAX: usize = 1024;
 
 /// A load of so many requests ends when no connection could be made for so long; one of some time ends by itself.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+const DISCONNECTED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The alarm's token; connections have their numbers.
 const ALARM: Token = Token(usize::MAX);
 
 /// What decides when the next request is sent.
 #[derive(Clone, Debug)]
-pub(super) enum Pace {
+pub(super) enum Pacing {
     /// As soon as fewer than so many wait on a connection.
     Closed {
         /// At least 1.
@@ -41,8 +41,8 @@ pub(super) enum Pace {
 
 /// What a thread is told.
 #[derive(Clone, Debug)]
-pub(super) struct Orders {
-    pub(super) pace: Pace,
+pub(super) struct DriverConfig {
+    pub(super) pace: Pacing,
     pub(super) timeline: Timeline,
     /// How many requests that count are sent at most.
     pub(super) budget: u64,
@@ -54,7 +54,7 @@ pub(super) struct Orders {
 #[derive(Debug)]
 pub(super) enum DriverEvent {
     /// All of one of its seconds, or of the rest of one.
-    Interval(u32, Box<Interval>),
+    Interval(u32, Box<IntervalStats>),
     /// It has ended, and when the last answer that counts had come.
     Finished { last_answer: u64 },
     /// It cannot go on.
@@ -63,12 +63,12 @@ pub(super) enum DriverEvent {
 
 /// One thread.
 #[derive(Debug)]
-pub(super) struct Driver {
-    orders: Orders,
+pub(super) struct LoadDriver {
+    config: DriverConfig,
     poll: Poll,
     alarm: Alarm,
     connections: Vec<LoadConnection>,
-    recorder: Recorder,
+    recorder: LoadRecorder,
     /// The connection whose turn it is.
     next_connection: usize,
     /// Connections that may have more to read.
@@ -79,12 +79,12 @@ pub(super) struct Driver {
     sender: mpsc::Sender<DriverEvent>,
 }
 
-impl Driver {
+impl LoadDriver {
     /// With sockets that are connected, each with the number of its connection.
     pub(super) fn new(
-        orders: Orders,
-        mix: &Arc<Mix>,
-        sockets: Vec<(u64, Socket)>,
+        config: DriverConfig,
+        mix: &Arc<RequestMix>,
+        sockets: Vec<(u64, ConnectedSocket)>,
         stop: Arc<AtomicBool>,
         sender: mpsc::Sender<DriverEvent>,
     ) -> io::Result<Self> {
@@ -98,9 +98,9 @@ impl Driver {
                 LoadConnection::new(socket, workload, Token(at), poll.registry())
             })
             .collect::<io::Result<_>>()?;
-        let recorder = Recorder::new(orders.timeline, matches!(orders.pace, Pace::Open(_)));
+        let recorder = LoadRecorder::new(config.timeline, matches!(config.pace, Pacing::Open(_)));
         Ok(Self {
-            orders,
+            config,
             poll,
             alarm,
             connections,
@@ -138,7 +138,7 @@ impl Driver {
             } else if self.connections.iter().all(|connection| connection.in_flight() == 0) {
                 return Ok(());
             }
-            let wait = if self.unread.is_empty() { self.wait(start, sends)? } else { Duration::ZERO };
+            let wait = if self.unread.is_empty() { self.poll_timeout(start, sends)? } else { Duration::ZERO };
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
                 Err(_) | Ok(()) => {}
@@ -159,21 +159,21 @@ impl Driver {
 
     fn may_send(&mut self, now: u64) -> bool {
         if self.stop.load(Ordering::Relaxed) {
-            self.recorder.ends_at(now);
+            self.recorder.stop_at(now);
             return false;
         }
-        let due = match &self.orders.pace {
-            Pace::Closed { .. } => now,
+        let due = match &self.config.pace {
+            Pacing::Closed { .. } => now,
             // What was due before the end is sent, however late, or it would be missing among the latencies.
-            Pace::Open(arrivals) => arrivals.due(),
+            Pacing::Open(arrivals) => arrivals.due(),
         };
-        self.orders.budget > 0 && !self.orders.timeline.is_over(due)
+        self.config.budget > 0 && !self.config.timeline.is_over(due)
     }
 
     /// How long nothing is due.
-    fn wait(&mut self, start: Instant, sends: bool) -> io::Result<Duration> {
-        match &self.orders.pace {
-            Pace::Open(arrivals) if sends => {
+    fn poll_timeout(&mut self, start: Instant, sends: bool) -> io::Result<Duration> {
+        match &self.config.pace {
+            Pacing::Open(arrivals) if sends => {
                 let due = arrivals.due();
                 let now = nanos_since(start);
                 if due <= now && !self.connections.iter().any(LoadConnection::has_capacity) {
@@ -182,20 +182,20 @@ impl Driver {
                 }
                 self.alarm.set(Duration::from_nanos(due.saturating_sub(now)))
             }
-            Pace::Open(_) | Pace::Closed { .. } => Ok(TICK),
+            Pacing::Open(_) | Pacing::Closed { .. } => Ok(TICK),
         }
     }
 
     fn send(&mut self, now: u64) {
-        match self.orders.pace.clone() {
-            Pace::Closed { pipeline } => {
+        match self.config.pace.clone() {
+            Pacing::Closed { pipeline } => {
                 for at in 0..self.connections.len() {
                     self.fill(at, pipeline, now);
                 }
             }
-            Pace::Open(arrivals) => {
+            Pacing::Open(arrivals) => {
                 let arrivals = self.send_due(arrivals, now);
-                self.orders.pace = Pace::Open(arrivals);
+                self.config.pace = Pacing::Open(arrivals);
             }
         }
     }
@@ -203,20 +203,20 @@ impl Driver {
     /// Everything that is due and finds room, dealt over the connections. What has found none for longer than a reply may
     /// take, after the end, is not sent any more.
     fn send_due(&mut self, mut arrivals: Arrivals, now: u64) -> Arrivals {
-        let timeout = self.orders.timeout.as_nanos() as u64;
-        let is_too_late = self.orders.timeline.ends_at.is_some_and(|end| now > end.saturating_add(timeout));
-        while arrivals.due() <= now && self.orders.budget > 0 && !self.orders.timeline.is_over(arrivals.due()) {
+        let timeout = self.config.timeout.as_nanos() as u64;
+        let is_too_late = self.config.timeline.ends_at.is_some_and(|end| now > end.saturating_add(timeout));
+        while arrivals.due() <= now && self.config.budget > 0 && !self.config.timeline.is_over(arrivals.due()) {
             let due = arrivals.due();
             let count = self.connections.len();
             let candidates = (0..count).map(|step| (self.next_connection + step) % count);
             match candidates.clone().find(|&at| self.connections[at].has_capacity()) {
-                _ if is_too_late => self.recorder.failed(ErrorKind::Unsent, due),
+                _ if is_too_late => self.recorder.record_failure(FailureKind::Unsent, due),
                 Some(at) => {
                     self.connections[at].enqueue(due, now);
                     self.next_connection = (at + 1) % count;
                 }
                 None if candidates.clone().any(|at| self.connections[at].is_up()) => break,
-                None => self.recorder.failed(ErrorKind::Unsent, due),
+                None => self.recorder.record_failure(FailureKind::Unsent, due),
             }
             self.spend(due);
             arrivals.advance();
@@ -229,7 +229,7 @@ impl Driver {
 
     /// Sends until the pipeline is full.
     fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
-        while self.orders.budget > 0
+        while self.config.budget > 0
             && self.connections[at].in_flight() < pipeline
             && self.connections[at].has_capacity()
         {
@@ -240,8 +240,8 @@ impl Driver {
     }
 
     fn spend(&mut self, due: u64) {
-        if self.orders.timeline.counts(due) {
-            self.orders.budget -= 1;
+        if self.config.timeline.is_measured(due) {
+            self.config.budget -= 1;
         }
     }
 
@@ -253,12 +253,14 @@ impl Driver {
 
     fn tick(&mut self, now: u64) {
         for connection in &mut self.connections {
-            connection.tick(now, self.orders.timeout, self.poll.registry(), &mut self.recorder);
+            connection.tick(now, self.config.timeout, self.poll.registry(), &mut self.recorder);
         }
         if self.connections.iter().any(LoadConnection::is_up) {
             self.connected_at = now;
-        } else if self.orders.timeline.ends_at.is_none() && now - self.connected_at > GIVE_UP_AFTER.as_nanos() as u64 {
-            self.orders.budget = 0;
+        } else if self.config.timeline.ends_at.is_none()
+            && now - self.connected_at > DISCONNECTED_TIMEOUT.as_nanos() as u64
+        {
+            self.config.budget = 0;
         }
         while let Some((second, interval)) = self.recorder.next_complete(now) {
             let _ = self.sender.blocking_send(DriverEvent::Interval(second, Box::new(interval)));

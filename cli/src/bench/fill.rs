@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use memring_client::{Answer, Connection, Limits, Pipeline, StoreVerb};
 
-use super::options::Plan;
-use super::workload::Mix;
+use super::options::BenchPlan;
+use super::workload::RequestMix;
 use crate::servers;
 
 /// Sets on their way at once …
@@ -21,19 +21,19 @@ const BYTES_MAX: usize = 1024 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The error names the server.
-pub(super) async fn fill(plan: &Plan, mix: &Mix) -> Result<(), String> {
+pub(super) async fn fill(plan: &BenchPlan, mix: &RequestMix) -> Result<(), String> {
     for server in plan.servers.all() {
         fill_one(server, plan, mix).await.map_err(|error| format!("{server}: filling: {error}"))?;
     }
     Ok(())
 }
 
-async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
+async fn fill_one(server: &str, plan: &BenchPlan, mix: &RequestMix) -> Result<(), String> {
     let limits = Limits { deadline: TIMEOUT, request_bytes_max: usize::MAX, ..Limits::default() };
     let mut connection =
         Connection::open_by(server, limits, &plan.servers.access()).await.map_err(servers::describe_error)?;
     let (mut requests, mut key, mut bytes) = (Pipeline::new(), Vec::new(), 0);
-    let mut progress = Progress::new(server);
+    let mut progress = FillProgress::new(server);
     let keys = plan.keys;
     for number in 0..keys {
         let value = mix.value(number);
@@ -45,7 +45,7 @@ async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
             for answer in connection.run(&requests).await.map_err(servers::describe_error)? {
                 match answer {
                     Answer::Stored => {}
-                    Answer::Refused(words) | Answer::Failed(words) => return Err(words),
+                    Answer::Refused(message) | Answer::Failed(message) => return Err(message),
                     other => return Err(format!("unexpected answer to set: {other:?}")),
                 }
             }
@@ -59,13 +59,13 @@ async fn fill_one(server: &str, plan: &Plan, mix: &Mix) -> Result<(), String> {
 }
 
 /// A line that changes, where there is a terminal.
-struct Progress<'a> {
+struct FillProgress<'a> {
     server: &'a str,
     on_terminal: bool,
     shown: Option<u64>,
 }
 
-impl<'a> Progress<'a> {
+impl<'a> FillProgress<'a> {
     fn new(server: &'a str) -> Self {
         Self { server, on_terminal: std::io::stderr().is_terminal(), shown: None }
     }

@@ -17,15 +17,15 @@ pub(super) const ROWS: usize = 192;
 const ROW_BITS: u32 = 3;
 
 /// Counts by row.
-type Column = Box<[u64; ROWS]>;
+type Buckets = Box<[u64; ROWS]>;
 
 /// Counts that grow.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Heat {
+pub(super) struct HeatRecorder {
     /// Slices of time in a column: a power of two.
     width: u32,
     /// In order, without those that would be empty, each with its number.
-    columns: Vec<(u32, Column)>,
+    columns: Vec<(u32, Buckets)>,
 }
 
 /// A heat map as it is written and drawn.
@@ -39,13 +39,13 @@ pub(super) struct HeatMap {
     pub(super) columns: Vec<Vec<u64>>,
 }
 
-impl Default for Heat {
+impl Default for HeatRecorder {
     fn default() -> Self {
         Self { width: 1, columns: Vec::new() }
     }
 }
 
-impl Heat {
+impl HeatRecorder {
     /// An answer has come in this slice of time.
     pub(super) fn record(&mut self, slice: u32, nanos: u64) {
         self.column(slice / self.width)[row(nanos / 1000)] += 1;
@@ -85,7 +85,7 @@ impl Heat {
     }
 
     /// The counts of a column: nearly always of the last one.
-    fn column(&mut self, at: u32) -> &mut Column {
+    fn column(&mut self, at: u32) -> &mut Buckets {
         let index = match self.columns.last() {
             Some((last, _)) if *last == at => Ok(self.columns.len() - 1),
             _ => self.columns.binary_search_by_key(&at, |(number, _)| *number),
@@ -106,7 +106,7 @@ impl Heat {
     }
 }
 
-fn add(sums: &mut Column, counts: &Column) {
+fn add(sums: &mut Buckets, counts: &Buckets) {
     sums.iter_mut().zip(counts.iter()).for_each(|(sum, count)| *sum += count);
 }
 
@@ -138,9 +138,9 @@ mod tests {
 
     #[test]
     fn a_day_has_no_more_columns_than_a_minute_and_loses_nothing() {
-        let (mut merged, slices_per_second) = (Heat::default(), 1000 / SLICE_MS as u32);
+        let (mut merged, slices_per_second) = (HeatRecorder::default(), 1000 / SLICE_MS as u32);
         for second in 0..24 * 60 * 60 {
-            let mut interval = Heat::default();
+            let mut interval = HeatRecorder::default();
             interval.record(second * slices_per_second, 50_000);
             interval.record((second + 1) * slices_per_second - 1, 900_000);
             merged.add(&interval);
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn time_without_answers_has_empty_columns() {
-        let (mut late, mut early) = (Heat::default(), Heat::default());
+        let (mut late, mut early) = (HeatRecorder::default(), HeatRecorder::default());
         late.record(1_000_000, 100_000);
         early.record(3, 100_000);
         assert!(late.map().columns.len() <= COLUMNS_MAX as usize);
@@ -163,6 +163,6 @@ mod tests {
         let map = late.map();
         assert_eq!(map.columns.iter().filter(|counts| !counts.is_empty()).count(), 2);
         assert_eq!((map.columns[0].as_slice(), map.rows_us), (&[1][..], vec![96, 104]));
-        assert_eq!(Heat::default().map(), HeatMap { column_ms: SLICE_MS, rows_us: vec![0], columns: vec![] });
+        assert_eq!(HeatRecorder::default().map(), HeatMap { column_ms: SLICE_MS, rows_us: vec![0], columns: vec![] });
     }
 }

@@ -35,11 +35,11 @@ impl fmt::Display for Distribution {
 
 /// The keys of a load, all equally long.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Names {
+pub(super) struct KeyFormat {
     prefix: Vec<u8>,
 }
 
-impl Names {
+impl KeyFormat {
     pub(super) fn new(prefix: &str) -> Self {
         Self { prefix: prefix.as_bytes().to_vec() }
     }
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn keys_are_equally_long() {
-        let names = Names::new("bench:");
+        let names = KeyFormat::new("bench:");
         let name = |number| {
             let mut out = Vec::new();
             names.put(number, &mut out);

@@ -24,10 +24,10 @@ mod options;
 mod output;
 mod plot;
 mod random;
+mod recorder;
 mod replies;
 mod report;
 mod schedule;
-mod tally;
 mod values;
 mod wire;
 mod workload;
@@ -49,18 +49,18 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use self::collect::Collector;
-use self::connection::Socket;
-use self::driver::{Driver, DriverEvent, Orders, Pace};
-use self::keys::{KeySampler, Names};
-use self::options::{Csv, Length, Loop, Plan};
-use self::output::Output;
-use self::plot::{Plots, Run};
+use self::connection::ConnectedSocket;
+use self::driver::{DriverConfig, DriverEvent, LoadDriver, Pacing};
+use self::keys::{KeyFormat, KeySampler};
+use self::options::{BenchPlan, CsvTarget, LoopMode, RunLength};
+use self::output::OutputFile;
+use self::plot::{BenchRun, Plots};
 use self::report::BenchReport;
 use self::schedule::{Arrivals, Timeline, share};
-use self::wire::Security;
-use self::workload::Mix;
+use self::wire::TlsState;
+use self::workload::RequestMix;
 use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
-use crate::{say, servers};
+use crate::{print, servers};
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,21 +77,21 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         return plot::run(matches);
     }
     outcome::block_on(async {
-        let plan = Plan::from_arguments(matches).map_err(Failure::Usage)?;
+        let plan = BenchPlan::from_arguments(matches).map_err(Failure::Usage)?;
         bench(&plan).await
     })
 }
 
-async fn bench(plan: &Plan) -> Result<ExitCode, Failure> {
+async fn bench(plan: &BenchPlan) -> Result<ExitCode, Failure> {
     let plots = Plots::open(&plan.plots)?;
     let csv = match &plan.csv {
-        Some(Csv::File(path)) => Some(Output::open(path).map_err(Failure::Usage)?),
-        Some(Csv::Said) | None => None,
+        Some(CsvTarget::File(path)) => Some(OutputFile::open(path).map_err(Failure::Usage)?),
+        Some(CsvTarget::Stdout) | None => None,
     };
     // Connections are files.
     let _ = memring_server::raise_open_files_max();
-    let mix = Arc::new(Mix {
-        names: Names::new(&plan.prefix),
+    let mix = Arc::new(RequestMix {
+        names: KeyFormat::new(&plan.prefix),
         sampler: KeySampler::new(plan.distribution, plan.keys),
         block: values::block(plan.sizes.largest(), plan.seed),
         sizes: plan.sizes.clone(),
@@ -112,8 +112,8 @@ async fn bench(plan: &Plan) -> Result<ExitCode, Failure> {
         }
     }
     let (total, interrupted) = load(plan, &mix).await?;
-    say(&match plan.csv {
-        Some(Csv::Said) => total.csv(),
+    print(&match plan.csv {
+        Some(CsvTarget::Stdout) => total.csv(),
         _ if plan.as_json => total.json(),
         _ => total.tables(),
     });
@@ -126,33 +126,33 @@ async fn bench(plan: &Plan) -> Result<ExitCode, Failure> {
         (false, false) => ExitCode::from(FAILED),
     };
     if total.has_answers() {
-        plots.draw(&[Run { name: plan.servers.all().join(","), report: total }])?;
+        plots.draw(&[BenchRun { name: plan.servers.all().join(","), report: total }])?;
     } else if !plan.plots.is_empty() {
-        outcome::complain(plot::NOTHING);
+        outcome::print_error(plot::NO_DATA);
     }
     Ok(code)
 }
 
 /// The load itself: what it has shown, and whether Ctrl-C ended it.
-async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(BenchReport, bool), Failure> {
+async fn load(plan: &BenchPlan, mix: &Arc<RequestMix>) -> Result<(BenchReport, bool), Failure> {
     let sockets = connect(plan).await?;
     let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
     let stop = Arc::new(AtomicBool::new(false));
-    let (sender, mut heard) = mpsc::channel(EVENT_QUEUE_CAPACITY);
+    let (sender, mut receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
     let (threads, start) = start(plan, mix, sockets, &stop, &sender).map_err(|error| error.to_string())?;
     drop(sender);
-    let is_open = matches!(plan.requests, Loop::Open { .. });
-    let (mut collector, mut progress) = (Collector::new(plan.threads, is_open), Progress::new());
+    let is_open = matches!(plan.requests, LoopMode::Open { .. });
+    let (mut collector, mut progress) = (Collector::new(plan.threads, is_open), StatusLine::new());
     let mut stopped_at = None;
     loop {
         tokio::select! {
-            event = heard.recv() => match event {
+            event = receiver.recv() => match event {
                 Some(DriverEvent::Interval(second, interval)) => {
                     if let Some(row) = collector.on_interval(second, &interval) {
-                        progress.show(&row.sentence());
+                        progress.show(&row.summary());
                     }
                 }
-                Some(DriverEvent::Finished { last_answer }) => collector.on_ended(last_answer),
+                Some(DriverEvent::Finished { last_answer }) => collector.on_finished(last_answer),
                 Some(DriverEvent::Failed(error)) => {
                     stop.store(true, Ordering::Relaxed);
                     return Err(Failure::Failed(error.to_string()));
@@ -173,22 +173,22 @@ async fn load(plan: &Plan, mix: &Arc<Mix>) -> Result<(BenchReport, bool), Failur
         thread.join().map_err(|_| "a thread panicked".to_owned())?;
     }
     let (total, series, last_answer) = collector.finish();
-    let seconds = measured(plan, stopped_at, Duration::from_nanos(last_answer)).as_secs_f64();
+    let seconds = measured_time(plan, stopped_at, Duration::from_nanos(last_answer)).as_secs_f64();
     Ok((BenchReport::new(plan, &total, seconds, stopped_at.is_some(), series), stopped_at.is_some()))
 }
 
 /// The time that what was counted took: as long as was planned, or until the last answer where that came later.
-fn measured(plan: &Plan, stopped_at: Option<Duration>, last_answer: Duration) -> Duration {
+fn measured_time(plan: &BenchPlan, stopped_at: Option<Duration>, last_answer: Duration) -> Duration {
     let answered = last_answer.saturating_sub(plan.warm_up);
     match (stopped_at, plan.length) {
         (Some(stopped), _) => answered.max(stopped.saturating_sub(plan.warm_up)),
-        (None, Length::For(length)) => answered.max(length),
-        (None, Length::Operations(_)) => answered,
+        (None, RunLength::For(length)) => answered.max(length),
+        (None, RunLength::Operations(_)) => answered,
     }
 }
 
 /// All connections, dealt over the servers in turn.
-async fn connect(plan: &Plan) -> Result<Vec<Socket>, String> {
+async fn connect(plan: &BenchPlan) -> Result<Vec<ConnectedSocket>, String> {
     if plan.servers.tls().is_some() {
         // A server that wants another certificate says so at the first request.
         for server in plan.servers.all() {
@@ -205,7 +205,7 @@ async fn connect(plan: &Plan) -> Result<Vec<Socket>, String> {
     Ok(sockets)
 }
 
-async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
+async fn connect_one(plan: &BenchPlan, server: &str) -> Result<ConnectedSocket, String> {
     let describe = |error: io::Error| error.to_string();
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(server)).await;
     let mut stream = stream.map_err(|_elapsed| "no answer in time".to_owned())?.map_err(describe)?;
@@ -220,16 +220,16 @@ async fn connect_one(plan: &Plan, server: &str) -> Result<Socket, String> {
             let login = log_in(plan, &mut secured).await?;
             let session;
             (stream, session) = secured.into_parts();
-            security = Some(Security { tls: tls.clone(), server: server.to_owned(), session });
+            security = Some(TlsState { tls: tls.clone(), server: server.to_owned(), session });
             login
         }
         None => log_in(plan, &mut stream).await?,
     };
-    Ok(Socket { stream: stream.into_std().map_err(describe)?, address, login, security })
+    Ok(ConnectedSocket { stream: stream.into_std().map_err(describe)?, address, login, security })
 }
 
 /// What the server wants to be told first, also by later connections.
-async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
+async fn log_in(plan: &BenchPlan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
     let Some(login) = plan.servers.login() else { return Ok(None) };
     let log_in = async { if plan.is_binary { login.on_binary(stream).await } else { login.on(stream).await } };
     let required = timeout(CONNECT_TIMEOUT, log_in).await;
@@ -241,17 +241,17 @@ async fn log_in(plan: &Plan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin))
 
 /// Starts the threads, each with its share of connections and requests.
 fn start(
-    plan: &Plan,
-    mix: &Arc<Mix>,
-    sockets: Vec<Socket>,
+    plan: &BenchPlan,
+    mix: &Arc<RequestMix>,
+    sockets: Vec<ConnectedSocket>,
     stop: &Arc<AtomicBool>,
     sender: &mpsc::Sender<DriverEvent>,
 ) -> io::Result<(Vec<JoinHandle<()>>, Instant)> {
     let length = match plan.length {
-        Length::For(length) => Some(length),
-        Length::Operations(_) => None,
+        RunLength::For(length) => Some(length),
+        RunLength::Operations(_) => None,
     };
-    let mut shares: Vec<Vec<(u64, Socket)>> = (0..plan.threads).map(|_| Vec::new()).collect();
+    let mut shares: Vec<Vec<(u64, ConnectedSocket)>> = (0..plan.threads).map(|_| Vec::new()).collect();
     for (number, socket) in sockets.into_iter().enumerate() {
         shares[number % plan.threads].push((number as u64, socket));
     }
@@ -259,16 +259,16 @@ fn start(
     for (thread, share_of_sockets) in shares.into_iter().enumerate() {
         let (thread, threads) = (thread as u64, plan.threads as u64);
         let pace = match plan.requests {
-            Loop::Closed { pipeline } => Pace::Closed { pipeline },
-            Loop::Open { rate } => Pace::Open(Arrivals::new(rate, thread, threads)),
+            LoopMode::Closed { pipeline } => Pacing::Closed { pipeline },
+            LoopMode::Open { rate } => Pacing::Open(Arrivals::new(rate, thread, threads)),
         };
         let budget = match plan.length {
-            Length::For(_) => u64::MAX,
-            Length::Operations(count) => share(count, thread, threads),
+            RunLength::For(_) => u64::MAX,
+            RunLength::Operations(count) => share(count, thread, threads),
         };
         let timeline = Timeline::new(plan.warm_up, length);
-        let orders = Orders { pace, timeline, budget, timeout: plan.timeout };
-        drivers.push(Driver::new(orders, mix, share_of_sockets, Arc::clone(stop), sender.clone())?);
+        let config = DriverConfig { pace, timeline, budget, timeout: plan.timeout };
+        drivers.push(LoadDriver::new(config, mix, share_of_sockets, Arc::clone(stop), sender.clone())?);
     }
     let start = driver::now();
     let threads = drivers.into_iter().enumerate().map(|(thread, driver)| {
@@ -278,11 +278,11 @@ fn start(
 }
 
 /// A line that changes every second, where there is a terminal.
-struct Progress {
+struct StatusLine {
     on_terminal: bool,
 }
 
-impl Progress {
+impl StatusLine {
     fn new() -> Self {
         let on_terminal = io::stderr().is_terminal();
         if on_terminal {
@@ -308,16 +308,16 @@ mod tests {
 
     #[test]
     fn the_time_that_counts_is_the_plan_s_or_until_the_last_answer() {
-        let plan = |words: &str| {
-            let words = std::iter::once("bench").chain(words.split_whitespace());
-            Plan::from_arguments(&command().try_get_matches_from(words).expect("legal flags")).expect("a plan")
+        let plan = |message: &str| {
+            let message = std::iter::once("bench").chain(message.split_whitespace());
+            BenchPlan::from_arguments(&command().try_get_matches_from(message).expect("legal flags")).expect("a plan")
         };
         let seconds = Duration::from_secs;
         let timed = plan("--duration 10s --warm-up 2s");
-        assert_eq!(measured(&timed, None, seconds(11)), seconds(10));
-        assert_eq!(measured(&timed, None, seconds(15)), seconds(13));
-        assert_eq!(measured(&timed, Some(seconds(5)), seconds(4)), seconds(3));
-        assert_eq!(measured(&timed, Some(seconds(1)), seconds(0)), seconds(0));
-        assert_eq!(measured(&plan("--operations 5 --warm-up 2s"), None, seconds(7)), seconds(5));
+        assert_eq!(measured_time(&timed, None, seconds(11)), seconds(10));
+        assert_eq!(measured_time(&timed, None, seconds(15)), seconds(13));
+        assert_eq!(measured_time(&timed, Some(seconds(5)), seconds(4)), seconds(3));
+        assert_eq!(measured_time(&timed, Some(seconds(1)), seconds(0)), seconds(0));
+        assert_eq!(measured_time(&plan("--operations 5 --warm-up 2s"), None, seconds(7)), seconds(5));
     }
 }

@@ -10,7 +10,7 @@ use memring_server::config;
 
 use super::keys::{Distribution, KEYS_MAX};
 use super::plot;
-use super::values::Sizes;
+use super::values::ValueSizes;
 use crate::outcome::Failure;
 use crate::servers::Servers;
 use crate::{json, servers};
@@ -41,7 +41,7 @@ const EXPONENT_DEFAULT: f64 = 0.99;
 
 /// How requests follow each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Loop {
+pub(super) enum LoopMode {
     /// A reply makes room for the next request.
     Closed {
         /// Requests on their way on a connection.
@@ -56,7 +56,7 @@ pub(super) enum Loop {
 
 /// When a load is over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Length {
+pub(super) enum RunLength {
     /// After this time.
     For(Duration),
     /// After so many requests.
@@ -65,21 +65,21 @@ pub(super) enum Length {
 
 /// Where the figures of each second go as CSV.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Csv {
+pub(super) enum CsvTarget {
     /// To standard output, in place of the tables.
-    Said,
+    Stdout,
     /// To this file.
     File(PathBuf),
 }
 
 /// A load.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Plan {
+pub(super) struct BenchPlan {
     pub(super) servers: Servers,
     pub(super) keys: u64,
     pub(super) prefix: String,
     pub(super) distribution: Distribution,
-    pub(super) sizes: Sizes,
+    pub(super) sizes: ValueSizes,
     pub(super) gets: u32,
     pub(super) sets: u32,
     pub(super) keys_per_get: u16,
@@ -88,15 +88,15 @@ pub(super) struct Plan {
     pub(super) is_binary: bool,
     pub(super) connections: usize,
     pub(super) threads: usize,
-    pub(super) requests: Loop,
-    pub(super) length: Length,
+    pub(super) requests: LoopMode,
+    pub(super) length: RunLength,
     pub(super) warm_up: Duration,
     pub(super) fill: bool,
     pub(super) timeout: Duration,
     pub(super) seed: u64,
     pub(super) as_json: bool,
     pub(super) plots: Vec<PathBuf>,
-    pub(super) csv: Option<Csv>,
+    pub(super) csv: Option<CsvTarget>,
 }
 
 pub(super) fn command() -> Command {
@@ -160,10 +160,10 @@ Examples:
   memring bench --rate 20k --plot run.svg --csv run.csv       a picture of the latencies, and a row per second
   memring bench plot before.json after.json --plot both.svg   two earlier results of --json side by side";
 
-impl Plan {
+impl BenchPlan {
     /// What the flags say; an error names the flag and its value.
     pub(super) fn from_arguments(matches: &ArgMatches) -> Result<Self, String> {
-        let flags = Flags(matches);
+        let flags = FlagParser(matches);
         let (gets, sets) = flags.read("ratio", ratio)?;
         let connections = flags.read("connections", |text| count(text, 1, CONNECTIONS_MAX))? as usize;
         let threads = flags.read("threads", |text| count(text, 1, THREADS_MAX))? as usize;
@@ -171,7 +171,7 @@ impl Plan {
             keys: flags.read("keys", |text| count(text, 1, KEYS_MAX))?,
             prefix: flags.read("prefix", prefix)?,
             distribution: flags.read("distribution", distribution)?,
-            sizes: flags.read("value-size", Sizes::parse)?,
+            sizes: flags.read("value-size", ValueSizes::parse)?,
             gets,
             sets,
             keys_per_get: flags.read("multi-get", |text| count(text, 1, KEYS_PER_GET_MAX))? as u16,
@@ -186,7 +186,7 @@ impl Plan {
             as_json: json::is_enabled(matches),
             plots: plot::paths(matches)?,
             csv: csv(matches)?,
-            servers: Servers::from_args(matches).map_err(Failure::into_words)?,
+            servers: Servers::from_args(matches).map_err(Failure::into_message)?,
             connections,
             threads,
         };
@@ -213,9 +213,9 @@ impl Plan {
 }
 
 /// The flags by their names.
-struct Flags<'a>(&'a ArgMatches);
+struct FlagParser<'a>(&'a ArgMatches);
 
-impl Flags<'_> {
+impl FlagParser<'_> {
     fn text(&self, name: &str) -> &str {
         self.0.get_one::<String>(name).map_or("", String::as_str)
     }
@@ -234,35 +234,35 @@ impl Flags<'_> {
     }
 }
 
-fn csv(matches: &ArgMatches) -> Result<Option<Csv>, String> {
+fn csv(matches: &ArgMatches) -> Result<Option<CsvTarget>, String> {
     let Some(path) = matches.get_one::<PathBuf>("csv") else { return Ok(None) };
     if path == Path::new("-") {
         let also = "--csv -: not possible with --json, which also prints to standard output";
-        return if json::is_enabled(matches) { Err(also.to_owned()) } else { Ok(Some(Csv::Said)) };
+        return if json::is_enabled(matches) { Err(also.to_owned()) } else { Ok(Some(CsvTarget::Stdout)) };
     }
     if path.extension().is_none_or(|ending| !ending.eq_ignore_ascii_case("csv")) {
         return Err(format!("--csv {}: expected a name that ends in .csv, or -", path.display()));
     }
-    Ok(Some(Csv::File(path.clone())))
+    Ok(Some(CsvTarget::File(path.clone())))
 }
 
-fn requests(flags: &Flags<'_>) -> Result<Loop, String> {
+fn requests(flags: &FlagParser<'_>) -> Result<LoopMode, String> {
     let pipeline = flags.read("pipeline", |text| count(text, 1, PIPELINE_MAX))? as usize;
     match flags.given("rate", |text| count(text, 1, RATE_MAX))? {
         Some(_) if flags.is_given("pipeline") => {
             Err(format!("--pipeline {pipeline}: not possible with --rate, which does not wait for answers"))
         }
-        Some(rate) => Ok(Loop::Open { rate }),
-        None => Ok(Loop::Closed { pipeline }),
+        Some(rate) => Ok(LoopMode::Open { rate }),
+        None => Ok(LoopMode::Closed { pipeline }),
     }
 }
 
-fn length(flags: &Flags<'_>) -> Result<Length, String> {
+fn length(flags: &FlagParser<'_>) -> Result<RunLength, String> {
     if let Some(operations) = flags.given("operations", |text| count(text, 1, u64::MAX))? {
-        return Ok(Length::Operations(operations));
+        return Ok(RunLength::Operations(operations));
     }
     let length = flags.read("duration", time)?;
-    if length.is_zero() { Err("--duration 0s: expected more than 0s".to_owned()) } else { Ok(Length::For(length)) }
+    if length.is_zero() { Err("--duration 0s: expected more than 0s".to_owned()) } else { Ok(RunLength::For(length)) }
 }
 
 /// A whole number; k, m and g stand for thousands, millions and milliards.
@@ -326,18 +326,18 @@ fn distribution(text: &str) -> Result<Distribution, String> {
 mod tests {
     use super::*;
 
-    fn plan(words: &str) -> Result<Plan, String> {
-        let words = std::iter::once("bench").chain(words.split_whitespace());
-        Plan::from_arguments(&command().try_get_matches_from(words).map_err(|error| error.to_string())?)
+    fn plan(message: &str) -> Result<BenchPlan, String> {
+        let message = std::iter::once("bench").chain(message.split_whitespace());
+        BenchPlan::from_arguments(&command().try_get_matches_from(message).map_err(|error| error.to_string())?)
     }
 
     #[test]
     fn nothing_said_is_a_load_of_its_own() {
         let plan = plan("").expect("a plan");
         assert_eq!((plan.keys, plan.gets, plan.sets, plan.keys_per_get), (100_000, 9, 1, 1));
-        assert_eq!((plan.connections, plan.threads, plan.requests), (16, 1, Loop::Closed { pipeline: 1 }));
-        assert_eq!(plan.length, Length::For(Duration::from_secs(10)));
-        assert_eq!((plan.distribution, plan.sizes), (Distribution::Zipf { exponent: 0.99 }, Sizes::Fixed(100)));
+        assert_eq!((plan.connections, plan.threads, plan.requests), (16, 1, LoopMode::Closed { pipeline: 1 }));
+        assert_eq!(plan.length, RunLength::For(Duration::from_secs(10)));
+        assert_eq!((plan.distribution, plan.sizes), (Distribution::Zipf { exponent: 0.99 }, ValueSizes::Fixed(100)));
         assert_eq!(plan.servers.all(), ["127.0.0.1:11211"]);
     }
 
@@ -348,7 +348,7 @@ mod tests {
              --keys 5m --seed 9 --threads 2 --connections 8 --warm-up 0s --fill --json",
         );
         let plan = plan.expect("a plan");
-        assert_eq!((plan.requests, plan.length), (Loop::Open { rate: 20_000 }, Length::Operations(1_000_000)));
+        assert_eq!((plan.requests, plan.length), (LoopMode::Open { rate: 20_000 }, RunLength::Operations(1_000_000)));
         assert_eq!(plan.servers.all(), ["a:11211", "b:1"]);
         assert_eq!((plan.distribution, plan.ttl_s, plan.keys), (Distribution::Zipf { exponent: 1.2 }, 600, 5_000_000));
         assert!(plan.fill && plan.as_json && plan.warm_up.is_zero());
@@ -356,14 +356,17 @@ mod tests {
 
     #[test]
     fn results_can_go_to_files() {
-        let plan = |words| plan(words).expect("a plan");
+        let plan = |message| plan(message).expect("a plan");
         assert_eq!(plan("--plot a.svg --plot b.PNG").plots, [Path::new("a.svg"), Path::new("b.PNG")]);
-        assert_eq!((plan("--csv a.csv").csv, plan("--csv -").csv), (Some(Csv::File("a.csv".into())), Some(Csv::Said)));
+        assert_eq!(
+            (plan("--csv a.csv").csv, plan("--csv -").csv),
+            (Some(CsvTarget::File("a.csv".into())), Some(CsvTarget::Stdout))
+        );
     }
 
     #[test]
     fn a_wrong_flag_is_one_line() {
-        for (words, line) in [
+        for (message, line) in [
             ("--keys 0", "--keys 0: expected a whole number from 1 to 10000000000"),
             ("--ratio 9", "--ratio 9: expected GETS:SETS, such as 9:1 or 1:0"),
             ("--ratio 0:0", "--ratio 0:0: expected GETS:SETS, such as 9:1 or 1:0"),
@@ -385,7 +388,7 @@ mod tests {
             ("--csv run.json", "--csv run.json: expected a name that ends in .csv, or -"),
             ("--csv - --json", "--csv -: not possible with --json, which also prints to standard output"),
         ] {
-            assert_eq!(plan(words).map(|_| ()), Err(line.to_owned()), "{words}");
+            assert_eq!(plan(message).map(|_| ()), Err(line.to_owned()), "{message}");
         }
         assert!(plan("--duration 1s --operations 5").is_err());
         assert!(plan("--keys 5 plot a.json --plot a.svg").is_err());

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct OutputFile {
     path: PathBuf,
     file: File,
     /// Nobody has written to it yet, and it was not there before.
     is_new: bool,
 }
 
-impl Output {
+impl OutputFile {
     /// An error names the file.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         // Opening a pipe would wait for somebody to read it.
@@ -40,7 +40,7 @@ impl Output {
     }
 }
 
-impl Drop for Output {
+impl Drop for OutputFile {
     /// A load that shows nothing leaves no file.
     fn drop(&mut self) {
         if self.is_new {

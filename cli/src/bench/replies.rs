@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 
 use memring_client::raw::{BinaryAnswer, ReplyLine, ReplyStep, parse_reply, read_binary_answer};
 
-use super::workload::Request;
+use super::workload::RequestKind;
 
 /// A request that waits for its reply; times in nanoseconds since the start of the load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Waiting {
-    pub(super) request: Request,
+pub(super) struct InFlightRequest {
+    pub(super) request: RequestKind,
     /// When it was due.
     pub(super) due: u64,
     /// When it was sent.
@@ -33,12 +33,12 @@ pub(super) enum ReplyOutcome<'a> {
 
 /// The server does not speak the protocol, or answers something else: nothing that follows can be understood.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct OutOfStep;
+pub(super) struct ProtocolViolation;
 
 /// Requests on their way, oldest first.
 #[derive(Default, Debug)]
-pub(super) struct Replies {
-    in_flight: VecDeque<Waiting>,
+pub(super) struct ReplyMatcher {
+    in_flight: VecDeque<InFlightRequest>,
     /// Values so far of the get that is being answered.
     hits: u16,
     is_binary: bool,
@@ -57,7 +57,7 @@ enum ReplyPart<'a> {
     Failed(&'a [u8]),
 }
 
-impl Replies {
+impl ReplyMatcher {
     pub(super) fn new(is_binary: bool) -> Self {
         Self { is_binary, ..Self::default() }
     }
@@ -68,38 +68,38 @@ impl Replies {
     }
 
     /// The one that has waited longest.
-    pub(super) fn oldest(&self) -> Option<&Waiting> {
+    pub(super) fn oldest(&self) -> Option<&InFlightRequest> {
         self.in_flight.front()
     }
 
     /// A request has been sent.
-    pub(super) fn expect(&mut self, request: Request, due: u64, sent: u64) {
-        self.in_flight.push_back(Waiting { request, due, sent });
+    pub(super) fn expect(&mut self, request: RequestKind, due: u64, sent: u64) {
+        self.in_flight.push_back(InFlightRequest { request, due, sent });
     }
 
     /// Takes what can be understood of these bytes, and hands over each request with its outcome; how many bytes that were.
     pub(super) fn parse(
         &mut self,
         bytes: &[u8],
-        mut on_reply: impl FnMut(Waiting, ReplyOutcome<'_>),
-    ) -> Result<usize, OutOfStep> {
+        mut on_reply: impl FnMut(InFlightRequest, ReplyOutcome<'_>),
+    ) -> Result<usize, ProtocolViolation> {
         let mut taken = 0;
         while taken < bytes.len() {
             let read = if self.is_binary { binary_answer } else { text_answer };
             let Some((consumed, answer)) = read(&bytes[taken..])? else { break };
             taken += consumed;
-            let Some(oldest) = self.in_flight.front().copied() else { return Err(OutOfStep) };
+            let Some(oldest) = self.in_flight.front().copied() else { return Err(ProtocolViolation) };
             let outcome = match (answer, oldest.request) {
-                (ReplyPart::Value, Request::Get { keys }) if self.hits < keys => {
+                (ReplyPart::Value, RequestKind::Get { keys }) if self.hits < keys => {
                     self.hits += 1;
                     continue;
                 }
-                (ReplyPart::Miss, Request::Get { .. }) => continue,
-                (ReplyPart::End(more), Request::Get { .. }) => ReplyOutcome::Values { hits: self.hits + more },
-                (ReplyPart::Stored, Request::Set) => ReplyOutcome::Stored,
-                (ReplyPart::Refused(words), _) => ReplyOutcome::Refused(words),
-                (ReplyPart::Failed(words), _) => ReplyOutcome::Failed(words),
-                _ => return Err(OutOfStep),
+                (ReplyPart::Miss, RequestKind::Get { .. }) => continue,
+                (ReplyPart::End(more), RequestKind::Get { .. }) => ReplyOutcome::Values { hits: self.hits + more },
+                (ReplyPart::Stored, RequestKind::Set) => ReplyOutcome::Stored,
+                (ReplyPart::Refused(message), _) => ReplyOutcome::Refused(message),
+                (ReplyPart::Failed(message), _) => ReplyOutcome::Failed(message),
+                _ => return Err(ProtocolViolation),
             };
             self.hits = 0;
             self.in_flight.pop_front();
@@ -109,42 +109,42 @@ impl Replies {
     }
 
     /// Nothing that waits will be answered.
-    pub(super) fn abort_all(&mut self) -> impl Iterator<Item = Waiting> + '_ {
+    pub(super) fn abort_all(&mut self) -> impl Iterator<Item = InFlightRequest> + '_ {
         self.hits = 0;
         self.in_flight.drain(..)
     }
 }
 
 /// The answer at the front, and how many bytes it has; `None` if it is not all there.
-type Read<'a> = Result<Option<(usize, ReplyPart<'a>)>, OutOfStep>;
+type ParseResult<'a> = Result<Option<(usize, ReplyPart<'a>)>, ProtocolViolation>;
 
-fn text_answer(bytes: &[u8]) -> Read<'_> {
+fn text_answer(bytes: &[u8]) -> ParseResult<'_> {
     let (consumed, reply) = match parse_reply(bytes) {
         ReplyStep::Reply { consumed, reply } => (consumed, reply),
         ReplyStep::Incomplete { .. } => return Ok(None),
-        ReplyStep::Malformed => return Err(OutOfStep),
+        ReplyStep::Malformed => return Err(ProtocolViolation),
     };
     let answer = match reply {
         ReplyLine::Value { .. } => ReplyPart::Value,
         ReplyLine::End => ReplyPart::End(0),
         ReplyLine::Stored => ReplyPart::Stored,
-        ReplyLine::Error(words) | ReplyLine::ClientError(words) => ReplyPart::Refused(words),
-        ReplyLine::ServerError(words) => ReplyPart::Failed(words),
-        _ => return Err(OutOfStep),
+        ReplyLine::Error(message) | ReplyLine::ClientError(message) => ReplyPart::Refused(message),
+        ReplyLine::ServerError(message) => ReplyPart::Failed(message),
+        _ => return Err(ProtocolViolation),
     };
     Ok(Some((consumed, answer)))
 }
 
-fn binary_answer(bytes: &[u8]) -> Read<'_> {
+fn binary_answer(bytes: &[u8]) -> ParseResult<'_> {
     let Some((answer, consumed)) = read_binary_answer(bytes) else { return Ok(None) };
     let answer = match answer {
         BinaryAnswer::Value => ReplyPart::Value,
         BinaryAnswer::Nothing => ReplyPart::Miss,
         BinaryAnswer::End(is_hit) => ReplyPart::End(is_hit.into()),
         BinaryAnswer::Stored => ReplyPart::Stored,
-        BinaryAnswer::Error(words, false) => ReplyPart::Refused(words),
-        BinaryAnswer::Error(words, true) => ReplyPart::Failed(words),
-        BinaryAnswer::Malformed => return Err(OutOfStep),
+        BinaryAnswer::Error(message, false) => ReplyPart::Refused(message),
+        BinaryAnswer::Error(message, true) => ReplyPart::Failed(message),
+        BinaryAnswer::Malformed => return Err(ProtocolViolation),
     };
     Ok(Some((consumed, answer)))
 }
@@ -153,8 +153,8 @@ fn binary_answer(bytes: &[u8]) -> Read<'_> {
 mod tests {
     use super::*;
 
-    fn replies(requests: &[Request]) -> Replies {
-        let mut replies = Replies::default();
+    fn replies(requests: &[RequestKind]) -> ReplyMatcher {
+        let mut replies = ReplyMatcher::default();
         for (at, request) in requests.iter().enumerate() {
             replies.expect(*request, at as u64, at as u64);
         }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     /// Feeds the bytes in pieces of every size: what was said of which request.
-    fn outcomes(requests: &[Request], bytes: &[u8]) -> Result<Vec<String>, OutOfStep> {
+    fn outcomes(requests: &[RequestKind], bytes: &[u8]) -> Result<Vec<String>, ProtocolViolation> {
         let mut first = None;
         for piece in 1..=bytes.len().max(1) {
             let (mut replies, mut outcomes, mut received) = (replies(requests), Vec::new(), Vec::new());
@@ -185,12 +185,13 @@ mod tests {
         first.expect("a first piece")
     }
 
-    const GET: Request = Request::Get { keys: 2 };
+    const GET: RequestKind = RequestKind::Get { keys: 2 };
 
     #[test]
     fn replies_go_to_their_requests_in_order() {
         let bytes = b"VALUE a 0 5\r\nEND\r\n\r\nEND\r\nSTORED\r\nEND\r\nSERVER_ERROR no\r\nCLIENT_ERROR a\r\nERROR\r\n";
-        let outcomes = outcomes(&[GET, Request::Set, GET, Request::Set, GET, Request::Set], bytes).expect("in step");
+        let outcomes =
+            outcomes(&[GET, RequestKind::Set, GET, RequestKind::Set, GET, RequestKind::Set], bytes).expect("in step");
         assert_eq!(
             outcomes,
             [
@@ -209,17 +210,17 @@ mod tests {
         for (requests, bytes) in [
             (&[][..], &b"STORED\r\n"[..]),
             (&[GET], b"STORED\r\n"),
-            (&[Request::Set], b"END\r\n"),
-            (&[Request::Set], b"HTTP/1.0 400 Bad Request\r\n"),
+            (&[RequestKind::Set], b"END\r\n"),
+            (&[RequestKind::Set], b"HTTP/1.0 400 Bad Request\r\n"),
             (&[GET], b"VALUE a 0 0\r\n\r\nVALUE a 0 0\r\n\r\nVALUE a 0 0\r\n\r\n"),
         ] {
-            assert_eq!(outcomes(requests, bytes), Err(OutOfStep), "{}", bytes.escape_ascii());
+            assert_eq!(outcomes(requests, bytes), Err(ProtocolViolation), "{}", bytes.escape_ascii());
         }
     }
 
     #[test]
     fn what_is_given_up_is_handed_back() {
-        let mut replies = replies(&[GET, Request::Set]);
+        let mut replies = replies(&[GET, RequestKind::Set]);
         replies.parse(b"VALUE a 0 0\r\n\r\n", |_, _| panic!("not complete")).expect("in step");
         assert_eq!((replies.len(), replies.oldest().map(|oldest| oldest.due)), (2, Some(0)));
         assert_eq!(replies.abort_all().map(|oldest| oldest.due).collect::<Vec<_>>(), [0, 1]);

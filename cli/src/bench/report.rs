@@ -9,8 +9,8 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use super::heat::HeatMap;
-use super::options::{Loop, Plan};
-use super::tally::{ErrorKind, Interval, Latencies};
+use super::options::{BenchPlan, LoopMode};
+use super::recorder::{FailureKind, IntervalStats, Latencies};
 
 /// Seconds of the series that people are shown: the first of them.
 const SECONDS_SHOWN_MAX: usize = 60;
@@ -40,7 +40,7 @@ pub(super) struct BenchReport {
     first_error: Option<String>,
     bytes_sent: u64,
     bytes_received: u64,
-    latency_us: Times,
+    latency_us: LatencyReport,
     /// Percent, and the latency in microseconds that so many did not exceed: from due, or else from sent.
     #[serde(default)]
     pub(super) percentiles: Vec<(f64, f64)>,
@@ -67,14 +67,14 @@ pub(super) struct Parameters {
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-struct Times {
+struct LatencyReport {
     /// In an open loop: from when a request was due.
-    from_due: Option<Kinds>,
-    from_sent: Kinds,
+    from_due: Option<LatencyByCommand>,
+    from_sent: LatencyByCommand,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-struct Kinds {
+struct LatencyByCommand {
     all: Percentiles,
     get: Percentiles,
     set: Percentiles,
@@ -108,36 +108,45 @@ pub(super) struct SecondRow {
 }
 
 impl BenchReport {
-    pub(super) fn new(plan: &Plan, total: &Interval, seconds: f64, interrupted: bool, series: Vec<SecondRow>) -> Self {
-        let tally = &total.tally;
-        let operations = tally.operations();
+    pub(super) fn new(
+        plan: &BenchPlan,
+        total: &IntervalStats,
+        seconds: f64,
+        interrupted: bool,
+        series: Vec<SecondRow>,
+    ) -> Self {
+        let counts = &total.counts;
+        let operations = counts.operations();
         Self {
             parameters: Parameters::new(plan),
             interrupted,
             seconds: rounded(seconds),
             operations,
             operations_per_second: if seconds > 0.0 { rounded(operations as f64 / seconds) } else { 0.0 },
-            gets: tally.gets,
-            sets: tally.sets,
-            hits: tally.hits,
-            misses: tally.misses,
-            errors_total: tally.errors(),
-            errors: ErrorKind::ALL.iter().map(|kind| (kind.name().to_owned(), tally.errors[*kind as usize])).collect(),
-            first_error: tally.words.clone(),
-            bytes_sent: tally.bytes_sent,
-            bytes_received: tally.bytes_received,
-            latency_us: Times {
-                from_due: total.from_due.as_ref().map(Kinds::new),
-                from_sent: Kinds::new(&total.from_sent),
+            gets: counts.gets,
+            sets: counts.sets,
+            hits: counts.hits,
+            misses: counts.misses,
+            errors_total: counts.errors(),
+            errors: FailureKind::ALL
+                .iter()
+                .map(|kind| (kind.name().to_owned(), counts.errors[*kind as usize]))
+                .collect(),
+            first_error: counts.first_error.clone(),
+            bytes_sent: counts.bytes_sent,
+            bytes_received: counts.bytes_received,
+            latency_us: LatencyReport {
+                from_due: total.from_due.as_ref().map(LatencyByCommand::new),
+                from_sent: LatencyByCommand::new(&total.from_sent),
             },
-            percentiles: curve(&total.felt().all()),
+            percentiles: curve(&total.observed().all()),
             heat_map: Some(total.heat.map()),
             series,
         }
     }
 
     /// Of all requests: from when they were due, or else from when they were sent.
-    pub(super) fn felt(&self) -> &Percentiles {
+    pub(super) fn observed(&self) -> &Percentiles {
         &self.latency_us.from_due.as_ref().unwrap_or(&self.latency_us.from_sent).all
     }
 
@@ -165,10 +174,10 @@ impl BenchReport {
     }
 
     fn write(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(out, "{}\n", self.parameters.sentence())?;
-        let ended = if self.interrupted { ", interrupted" } else { "" };
+        writeln!(out, "{}\n", self.parameters.summary())?;
+        let note = if self.interrupted { ", interrupted" } else { "" };
         let (operations, rate) = (self.operations, self.operations_per_second);
-        writeln!(out, "{operations} requests in {:.2} s{ended}: {rate:.0} per second", self.seconds)?;
+        writeln!(out, "{operations} requests in {:.2} s{note}: {rate:.0} per second", self.seconds)?;
         let keys_requested = self.hits + self.misses;
         if keys_requested > 0 {
             let percent = self.hits as f64 * 100.0 / keys_requested as f64;
@@ -184,10 +193,10 @@ impl BenchReport {
         } else {
             let kinds = self.errors.iter().filter(|(_, count)| **count > 0);
             let kinds: Vec<String> = kinds.map(|(kind, count)| format!("{count} {kind}")).collect();
-            let words = self.first_error.as_deref().map_or(String::new(), |words| format!(" (first: {words})"));
-            writeln!(out, "{} errors: {}{words}", self.errors_total, kinds.join(", "))?;
+            let message = self.first_error.as_deref().map_or(String::new(), |message| format!(" (first: {message})"));
+            writeln!(out, "{} errors: {}{message}", self.errors_total, kinds.join(", "))?;
         }
-        let Times { from_due, from_sent } = &self.latency_us;
+        let LatencyReport { from_due, from_sent } = &self.latency_us;
         writeln!(out, "\nlatency, µs              p50       p90       p99     p99.9       max      mean")?;
         if let Some(from_due) = from_due {
             from_due.write("from due", out)?;
@@ -205,10 +214,10 @@ impl BenchReport {
 }
 
 impl Parameters {
-    fn new(plan: &Plan) -> Self {
+    fn new(plan: &BenchPlan) -> Self {
         let (requests, rate, pipeline) = match plan.requests {
-            Loop::Closed { pipeline } => ("closed", None, Some(pipeline)),
-            Loop::Open { rate } => ("open", Some(rate), None),
+            LoopMode::Closed { pipeline } => ("closed", None, Some(pipeline)),
+            LoopMode::Open { rate } => ("open", Some(rate), None),
         };
         Self {
             servers: plan.servers.all().to_vec(),
@@ -226,7 +235,7 @@ impl Parameters {
         }
     }
 
-    fn sentence(&self) -> String {
+    fn summary(&self) -> String {
         let (servers, Self { keys, distribution, value_size, .. }) = (self.servers.join(","), self);
         format!("{servers}: {}, {keys} keys {distribution}, values of {value_size} bytes", self.traffic())
     }
@@ -247,7 +256,7 @@ impl Parameters {
     }
 }
 
-impl Kinds {
+impl LatencyByCommand {
     fn new(latencies: &Latencies) -> Self {
         Self {
             all: Percentiles::new(&latencies.all()),
@@ -285,22 +294,22 @@ impl Percentiles {
 }
 
 impl SecondRow {
-    pub(super) fn new(second: u32, interval: &Interval) -> Self {
-        let (tally, felt) = (&interval.tally, interval.felt().all());
+    pub(super) fn new(second: u32, interval: &IntervalStats) -> Self {
+        let (counts, observed) = (&interval.counts, interval.observed().all());
         Self {
             second: second + 1,
-            operations: tally.operations(),
-            hits: tally.hits,
-            misses: tally.misses,
-            errors: tally.errors(),
-            p50_us: micros(felt.value_at_quantile(0.5)),
-            p99_us: micros(felt.value_at_quantile(0.99)),
-            max_us: micros(felt.max()),
+            operations: counts.operations(),
+            hits: counts.hits,
+            misses: counts.misses,
+            errors: counts.errors(),
+            p50_us: micros(observed.value_at_quantile(0.5)),
+            p99_us: micros(observed.value_at_quantile(0.99)),
+            max_us: micros(observed.max()),
         }
     }
 
     /// For whoever watches.
-    pub(super) fn sentence(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let Self { second, operations, errors, p50_us, p99_us, .. } = self;
         format!("{second} s: {operations} requests, p50 {p50_us:.0} µs, p99 {p99_us:.0} µs, {errors} errors")
     }
@@ -347,23 +356,23 @@ mod tests {
     use serde_json::Value;
 
     use super::super::options::command;
-    use super::super::replies::{ReplyOutcome, Waiting};
+    use super::super::recorder::LoadRecorder;
+    use super::super::replies::{InFlightRequest, ReplyOutcome};
     use super::super::schedule::Timeline;
-    use super::super::tally::Recorder;
-    use super::super::workload::Request;
+    use super::super::workload::RequestKind;
     use super::*;
 
-    fn report(words: &str, interrupted: bool) -> BenchReport {
-        let words = std::iter::once("bench").chain(words.split_whitespace());
-        let matches = command().try_get_matches_from(words).expect("legal flags");
-        let plan = Plan::from_arguments(&matches).expect("a plan");
-        let is_open = matches!(plan.requests, Loop::Open { .. });
-        let mut recorder = Recorder::new(Timeline::new(Duration::ZERO, None), is_open);
+    fn report(message: &str, interrupted: bool) -> BenchReport {
+        let message = std::iter::once("bench").chain(message.split_whitespace());
+        let matches = command().try_get_matches_from(message).expect("legal flags");
+        let plan = BenchPlan::from_arguments(&matches).expect("a plan");
+        let is_open = matches!(plan.requests, LoopMode::Open { .. });
+        let mut recorder = LoadRecorder::new(Timeline::new(Duration::ZERO, None), is_open);
         for at in 1..=1000u64 {
-            let waiting = Waiting { request: Request::Get { keys: 2 }, due: 0, sent: 1000 * at };
+            let waiting = InFlightRequest { request: RequestKind::Get { keys: 2 }, due: 0, sent: 1000 * at };
             recorder.record_reply(waiting, ReplyOutcome::Values { hits: 1 }, 1000 * at + 50_000);
         }
-        let set = Waiting { request: Request::Set, due: 0, sent: 0 };
+        let set = InFlightRequest { request: RequestKind::Set, due: 0, sent: 0 };
         recorder.record_reply(set, ReplyOutcome::Stored, 2_000_000);
         recorder.record_reply(set, ReplyOutcome::Failed(b"out of memory"), 2_000_000);
         let (second, interval) = recorder.take();

@@ -42,7 +42,7 @@ impl Arrivals {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Timeline {
     /// What is due earlier does not count.
-    pub(super) counts_from: u64,
+    pub(super) measured_from: u64,
     /// Nothing is sent from here on, if that is known.
     pub(super) ends_at: Option<u64>,
 }
@@ -50,12 +50,12 @@ pub(super) struct Timeline {
 impl Timeline {
     pub(super) fn new(warm_up: Duration, length: Option<Duration>) -> Self {
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let counts_from = nanos(warm_up);
-        Self { counts_from, ends_at: length.map(|length| counts_from.saturating_add(nanos(length))) }
+        let measured_from = nanos(warm_up);
+        Self { measured_from, ends_at: length.map(|length| measured_from.saturating_add(nanos(length))) }
     }
 
-    pub(super) fn counts(&self, due: u64) -> bool {
-        due >= self.counts_from
+    pub(super) fn is_measured(&self, due: u64) -> bool {
+        due >= self.measured_from
     }
 
     pub(super) fn is_over(&self, now: u64) -> bool {
@@ -76,7 +76,7 @@ impl Timeline {
     /// The time since what counts began, up to the end.
     fn elapsed(&self, now: u64) -> u64 {
         let now = self.ends_at.map_or(now, |end| now.min(end.saturating_sub(1)));
-        now.saturating_sub(self.counts_from).min(u64::from(SERIES_MAX) * NANOS - 1)
+        now.saturating_sub(self.measured_from).min(u64::from(SERIES_MAX) * NANOS - 1)
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn only_what_is_due_after_the_warm_up_counts() {
         let timeline = Timeline::new(Duration::from_secs(1), Some(Duration::from_millis(2500)));
-        assert!(!timeline.counts(NANOS - 1) && timeline.counts(NANOS));
+        assert!(!timeline.is_measured(NANOS - 1) && timeline.is_measured(NANOS));
         assert!(!timeline.is_over(3 * NANOS) && timeline.is_over(3 * NANOS + NANOS / 2));
         let seconds = [0, NANOS, 2 * NANOS - 1, 2 * NANOS, 3 * NANOS, 9 * NANOS].map(|now| timeline.second(now));
         assert_eq!(seconds, [0, 0, 0, 1, 2, 2]);

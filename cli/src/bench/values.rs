@@ -17,7 +17,7 @@ const SIZES_MAX: usize = 64;
 
 /// Sizes of values in bytes.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Sizes {
+pub(super) enum ValueSizes {
     /// All alike.
     Fixed(usize),
     /// From and to, each size as likely as the other.
@@ -26,7 +26,7 @@ pub(super) enum Sizes {
     Weighted(Vec<(usize, u64)>),
 }
 
-impl Sizes {
+impl ValueSizes {
     /// `SIZE`, `SIZE..SIZE` or `SIZE:WEIGHT,…`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         if let Some((from, to)) = text.split_once("..") {
@@ -72,7 +72,7 @@ impl Sizes {
     }
 }
 
-impl fmt::Display for Sizes {
+impl fmt::Display for ValueSizes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fixed(size) => write!(f, "{size}"),
@@ -122,17 +122,17 @@ mod tests {
             ("100:70,1k:20,10k:10", "100:70,1024:20,10240:10", 10_240),
             ("64m", "67108864", 67_108_864),
         ] {
-            let sizes = Sizes::parse(text).expect(text);
+            let sizes = ValueSizes::parse(text).expect(text);
             assert_eq!((sizes.to_string().as_str(), sizes.largest()), (shown, largest), "{text}");
         }
         for text in ["", "10k..100", "1:0", "1:2,3", "65m", "x", "1:x", "..", "1..x"] {
-            assert!(Sizes::parse(text).is_err(), "{text}");
+            assert!(ValueSizes::parse(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn a_key_s_value_always_has_the_same_size() {
-        let sizes = Sizes::parse("100..10k").expect("a range");
+        let sizes = ValueSizes::parse("100..10k").expect("a range");
         let all: Vec<usize> = (0..10_000).map(|key| sizes.size_for(key, 1)).collect();
         assert_eq!(all, (0..10_000).map(|key| sizes.size_for(key, 1)).collect::<Vec<_>>());
         assert!(all.iter().all(|size| (100..=10_240).contains(size)));
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn weights_are_kept() {
-        let sizes = Sizes::parse("1:70,2:20,3:10").expect("a list");
+        let sizes = ValueSizes::parse("1:70,2:20,3:10").expect("a list");
         let count = |wanted| (0..10_000).filter(|key| sizes.size_for(*key, 1) == wanted).count();
         assert!((6_800..7_200).contains(&count(1)) && (850..1_150).contains(&count(3)));
     }

@@ -10,7 +10,7 @@ use mio::net::TcpStream;
 
 /// TLS with a server: the session, and what later ones need.
 #[derive(Debug)]
-pub(super) struct Security {
+pub(super) struct TlsState {
     pub(super) tls: Tls,
     pub(super) server: String,
     pub(super) session: Session,
@@ -18,13 +18,13 @@ pub(super) struct Security {
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct LoadTransport {
     pub(super) stream: TcpStream,
     /// A session of its own for each socket.
-    pub(super) security: Option<Box<Security>>,
+    pub(super) security: Option<Box<TlsState>>,
 }
 
-impl Security {
+impl TlsState {
     /// For another socket to the same server.
     pub(super) fn renew(&mut self) -> io::Result<()> {
         self.session = self.tls.session(&self.server).map_err(io::Error::other)?;
@@ -32,7 +32,7 @@ impl Security {
     }
 }
 
-impl Wire {
+impl LoadTransport {
     /// Goes on with the handshake: whether it is over.
     pub(super) fn handshake(&mut self) -> io::Result<bool> {
         let Self { stream, security: Some(security) } = self else { return Ok(true) };

@@ -9,16 +9,16 @@ use bytes::BytesMut;
 use memring_client::StoreVerb;
 use memring_client::raw::{encode_get, encode_store, put_binary_get, put_binary_set};
 
-use super::keys::{KeySampler, Names};
+use super::keys::{KeyFormat, KeySampler};
 use super::random::Random;
-use super::values::Sizes;
+use super::values::ValueSizes;
 
 /// What all connections of a load have in common.
 #[derive(Debug)]
-pub(super) struct Mix {
-    pub(super) names: Names,
+pub(super) struct RequestMix {
+    pub(super) names: KeyFormat,
     pub(super) sampler: KeySampler,
-    pub(super) sizes: Sizes,
+    pub(super) sizes: ValueSizes,
     /// Any value is its beginning.
     pub(super) block: Vec<u8>,
     /// So many gets come with so many sets.
@@ -34,7 +34,7 @@ pub(super) struct Mix {
 
 /// What was asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Request {
+pub(super) enum RequestKind {
     /// The values of so many keys.
     Get {
         /// Some may be the same.
@@ -47,7 +47,7 @@ pub(super) enum Request {
 /// One connection's requests.
 #[derive(Debug)]
 pub(super) struct Workload {
-    mix: Arc<Mix>,
+    mix: Arc<RequestMix>,
     random: Random,
     /// Kept for its memory.
     keys: Vec<u8>,
@@ -55,7 +55,7 @@ pub(super) struct Workload {
 
 impl Workload {
     /// The requests of the connection with this number.
-    pub(super) fn new(mix: Arc<Mix>, connection: u64) -> Self {
+    pub(super) fn new(mix: Arc<RequestMix>, connection: u64) -> Self {
         let random = Random::new(mix.seed, connection);
         Self { mix, random, keys: Vec::new() }
     }
@@ -65,7 +65,7 @@ impl Workload {
     }
 
     /// Writes the next request.
-    pub(super) fn put_next(&mut self, out: &mut BytesMut) -> Request {
+    pub(super) fn put_next(&mut self, out: &mut BytesMut) -> RequestKind {
         let mix = &*self.mix;
         self.keys.clear();
         let all = u64::from(mix.gets) + u64::from(mix.sets);
@@ -79,7 +79,7 @@ impl Workload {
             } else {
                 encode_get(keys, false, out)
             }
-            return Request::Get { keys: mix.keys_per_get };
+            return RequestKind::Get { keys: mix.keys_per_get };
         }
         let number = mix.sampler.draw(&mut self.random);
         mix.names.put(number, &mut self.keys);
@@ -89,11 +89,11 @@ impl Workload {
         } else {
             encode_store(StoreVerb::Set, &self.keys, 0, mix.ttl_s.into(), value, false, out);
         }
-        Request::Set
+        RequestKind::Set
     }
 }
 
-impl Mix {
+impl RequestMix {
     /// What is stored under the key of a number.
     pub(super) fn value(&self, number: u64) -> &[u8] {
         &self.block[..self.sizes.size_for(number, self.seed)]
@@ -106,10 +106,10 @@ mod tests {
     use super::super::values::block;
     use super::*;
 
-    fn mix(gets: u32, sets: u32, keys_per_get: u16) -> Arc<Mix> {
-        let sizes = Sizes::parse("1..4").expect("a range");
-        Arc::new(Mix {
-            names: Names::new("k"),
+    fn mix(gets: u32, sets: u32, keys_per_get: u16) -> Arc<RequestMix> {
+        let sizes = ValueSizes::parse("1..4").expect("a range");
+        Arc::new(RequestMix {
+            names: KeyFormat::new("k"),
             sampler: KeySampler::new(Distribution::Uniform, 100),
             block: block(4, 1),
             sizes,
@@ -122,7 +122,7 @@ mod tests {
         })
     }
 
-    fn requests(mix: &Arc<Mix>, connection: u64, count: usize) -> (Vec<Request>, BytesMut) {
+    fn requests(mix: &Arc<RequestMix>, connection: u64, count: usize) -> (Vec<RequestKind>, BytesMut) {
         let (mut workload, mut out) = (Workload::new(Arc::clone(mix), connection), BytesMut::new());
         ((0..count).map(|_| workload.put_next(&mut out)).collect(), out)
     }
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn the_ratio_is_kept() {
         let (sent, _) = requests(&mix(9, 1, 1), 0, 10_000);
-        let sets = sent.iter().filter(|request| **request == Request::Set).count();
+        let sets = sent.iter().filter(|request| **request == RequestKind::Set).count();
         assert!((880..1_120).contains(&sets), "{sets}");
-        assert!(requests(&mix(1, 0, 1), 0, 100).0.iter().all(|request| *request == Request::Get { keys: 1 }));
-        assert!(requests(&mix(0, 1, 1), 0, 100).0.iter().all(|request| *request == Request::Set));
+        assert!(requests(&mix(1, 0, 1), 0, 100).0.iter().all(|request| *request == RequestKind::Get { keys: 1 }));
+        assert!(requests(&mix(0, 1, 1), 0, 100).0.iter().all(|request| *request == RequestKind::Set));
     }
 
     #[test]
@@ -146,10 +146,14 @@ mod tests {
     #[test]
     fn requests_are_the_protocol_s() {
         let (sent, out) = requests(&mix(1, 0, 2), 0, 1);
-        assert_eq!(sent, [Request::Get { keys: 2 }]);
+        assert_eq!(sent, [RequestKind::Get { keys: 2 }]);
         let line = String::from_utf8_lossy(&out).into_owned();
-        let words: Vec<&str> = line.trim_end().split(' ').collect();
-        assert_eq!((words.len(), words[0], words[1].len(), &words[1][..9]), (3, "get", 11, "k00000000"), "{line}");
+        let message: Vec<&str> = line.trim_end().split(' ').collect();
+        assert_eq!(
+            (message.len(), message[0], message[1].len(), &message[1][..9]),
+            (3, "get", 11, "k00000000"),
+            "{line}"
+        );
         let (_, out) = requests(&mix(0, 1, 1), 0, 1);
         assert!(out.starts_with(b"set k00000000") && out.ends_with(b"\r\n"), "{out:?}");
         assert_eq!(out[..].split(|byte| *byte == b' ').nth(3), Some(&b"60"[..]), "{out:?}");

@@ -4,28 +4,28 @@
 
 use memring_tls::{Keyring, random_bytes};
 
-use super::folder::Folder;
+use super::directory::CertDir;
 use crate::json::base64;
 
 pub(super) const FILE: &str = "gossip.keys";
 
-const HEAD: &str = "# Keys that seal gossip between memring nodes: the first one sends, all of them open.\n";
+const HEADER: &str = "# Keys that seal gossip between memring nodes: the first one sends, all of them open.\n";
 
 /// See the top of the file.
-pub(super) struct Keys {
+pub(super) struct GossipKeyFile {
     lines: Vec<String>,
 }
 
-impl Keys {
+impl GossipKeyFile {
     /// A file with one new key.
     pub(super) fn new() -> Result<Self, String> {
-        let mut own = Self { lines: vec![HEAD.trim_end().to_owned()] };
+        let mut own = Self { lines: vec![HEADER.trim_end().to_owned()] };
         own.add()?;
         Ok(own)
     }
 
-    pub(super) fn read(folder: &Folder) -> Result<Self, String> {
-        let path = folder.path(FILE);
+    pub(super) fn read(dir: &CertDir) -> Result<Self, String> {
+        let path = dir.path(FILE);
         let text = memring_tls::read_text(&path).map_err(|error| error.to_string())?;
         Self::parse(&String::from_utf8_lossy(&text)).map_err(|why| format!("{}: {why}", path.display()))
     }
@@ -35,8 +35,8 @@ impl Keys {
         Ok(Self { lines: text.lines().map(|line| line.trim_end().to_owned()).collect() })
     }
 
-    pub(super) fn write(&self, folder: &Folder) -> Result<(), String> {
-        folder.replace_private(FILE, &self.text())
+    pub(super) fn write(&self, dir: &CertDir) -> Result<(), String> {
+        dir.replace_private(FILE, &self.text())
     }
 
     fn text(&self) -> String {
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn keys_come_and_go_in_three_steps_and_comments_stay() {
-        let mut keys =
-            Keys::parse("# ours\r\n\r\nAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\r\n# end\r\n").expect("keys");
+        let mut keys = GossipKeyFile::parse("# ours\r\n\r\nAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\r\n# end\r\n")
+            .expect("keys");
         let old = keys.names();
         let new = keys.add().expect("random");
         assert_eq!(keys.names(), [old[0].clone(), new.clone()]);
@@ -113,6 +113,6 @@ mod tests {
         let text = keys.text();
         assert!(text.starts_with("# ours\n\n") && text.ends_with("\n# end\n") && text.lines().count() == 4, "{text}");
         assert_eq!(keys.use_key(Some("00")), Err("no key is called 00".to_owned()));
-        assert!(Keys::parse("# none").is_err());
+        assert!(GossipKeyFile::parse("# none").is_err());
     }
 }

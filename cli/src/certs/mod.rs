@@ -6,7 +6,7 @@
 //! folder  the files: CA, certificates, keys      keys  those that seal gossip      rotate  new ones while a cluster runs
 //! ```
 
-mod folder;
+mod directory;
 mod keys;
 mod rotate;
 
@@ -17,10 +17,10 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_tls::{PeerNames, server_name};
 use serde_json::json;
 
-use self::folder::{Folder, day};
-use self::keys::Keys;
+use self::directory::{CertDir, format_date};
+use self::keys::GossipKeyFile;
 use crate::outcome::{self, Failure};
-use crate::{json, say};
+use crate::{json, print};
 
 /// How all nodes are called that share a certificate, and the name of its files.
 const EVERY_NODE: &str = "*";
@@ -38,7 +38,7 @@ const HOST: &str = "host";
 const NAME: &str = "name";
 
 pub(crate) fn command() -> Command {
-    let command = |name: &'static str, about: &'static str| Command::new(name).about(about).arg(folder_argument());
+    let command = |name: &'static str, about: &'static str| Command::new(name).about(about).arg(dir_argument());
     Command::new("certs")
         .about("Make and renew TLS certificates and gossip keys")
         .subcommand_required(true)
@@ -103,7 +103,7 @@ pub(crate) fn command() -> Command {
         )
 }
 
-fn folder_argument() -> Arg {
+fn dir_argument() -> Arg {
     Arg::new(DIR).value_name("DIR").required(true).value_parser(value_parser!(PathBuf)).help("Folder of the files")
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::exit_code(done.map(|()| ExitCode::SUCCESS))
 }
 
-fn folder_of(matches: &ArgMatches) -> PathBuf {
+fn dir_of(matches: &ArgMatches) -> PathBuf {
     matches.get_one::<PathBuf>(DIR).cloned().unwrap_or_default()
 }
 
@@ -143,28 +143,28 @@ fn days_of(matches: &ArgMatches) -> u32 {
 }
 
 /// All that were given, without blanks.
-fn words(matches: &ArgMatches, name: &str) -> Vec<String> {
+fn trimmed_args(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().map(|word| word.trim().to_owned()).collect()
 }
 
 fn hosts(matches: &ArgMatches) -> Result<Vec<String>, Failure> {
-    let hosts = words(matches, HOST);
-    let wrong = |host: &String| server_name(host.strip_prefix("*.").unwrap_or(host)).err();
-    match hosts.iter().find_map(wrong) {
+    let hosts = trimmed_args(matches, HOST);
+    let invalid = |host: &String| server_name(host.strip_prefix("*.").unwrap_or(host)).err();
+    match hosts.iter().find_map(invalid) {
         Some(error) => Err(Failure::Usage(format!("--host: {error}"))),
         None => Ok(hosts.into_iter().map(|host| host.trim_matches(['[', ']']).to_owned()).collect()),
     }
 }
 
 fn create(matches: &ArgMatches) -> Result<(), Failure> {
-    let folder = Folder::new(&folder_of(matches));
+    let dir = CertDir::new(&dir_of(matches));
     let cluster = match matches.get_one::<String>("cluster-name") {
         Some(name) => name.trim().to_owned(),
-        None => cluster_of(&folder).unwrap_or_else(|| "memring".to_owned()),
+        None => cluster_of(&dir).unwrap_or_else(|| "memring".to_owned()),
     };
     let usage = |error: memring_tls::TlsError| Failure::Usage(error.to_string());
     let peers = PeerNames::new(&cluster).map_err(usage)?;
-    let (hosts, mut nodes) = (hosts(matches)?, words(matches, "node"));
+    let (hosts, mut nodes) = (hosts(matches)?, trimmed_args(matches, "node"));
     if nodes.is_empty() {
         nodes.push(EVERY_NODE.to_owned());
     }
@@ -172,7 +172,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let mut planned = Vec::new();
     for node in nodes {
         let file = if node == EVERY_NODE { EVERY_NODE_FILE.to_owned() } else { node.clone() };
-        if node == EVERY_NODE_FILE || node == folder::CA {
+        if node == EVERY_NODE_FILE || node == directory::CA {
             return Err(Failure::Usage(format!("--node {node}: its files would be called like others")));
         }
         let own =
@@ -183,13 +183,13 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         add(&mut names, &hosts);
         planned.push((file, names));
     }
-    let (authority, is_new) = folder.authority()?;
-    let expires = folder.cert_info(folder::CA)?.expires;
-    print_file(&folder, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, day(expires)));
+    let (authority, is_new) = dir.authority()?;
+    let expires = dir.cert_info(directory::CA)?.expires;
+    print_file(&dir, "ca.crt", &format!("{}, ends on {}", if is_new { "new" } else { "kept" }, format_date(expires)));
     for (file, names) in planned {
         let shown = format!("{file}.crt");
-        if folder.has(&file) {
-            let info = folder.cert_info(&file)?;
+        if dir.has(&file) {
+            let info = dir.cert_info(&file)?;
             let missing: Vec<&str> =
                 names.iter().filter(|name| !info.names.contains(name)).map(String::as_str).collect();
             if !missing.is_empty() {
@@ -199,26 +199,26 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
                 );
                 return Err(Failure::Failed(why));
             }
-            print_file(&folder, &shown, &format!("kept, ends on {}", day(info.expires)));
+            print_file(&dir, &shown, &format!("kept, ends on {}", format_date(info.expires)));
         } else {
-            let expires = folder.sign(&authority, &file, &names, days_of(matches))?;
-            print_file(&folder, &shown, &format!("new, ends on {}", day(expires)));
+            let expires = dir.sign(&authority, &file, &names, days_of(matches))?;
+            print_file(&dir, &shown, &format!("new, ends on {}", format_date(expires)));
         }
     }
-    let (keys, what) = match folder.path(keys::FILE).exists() {
-        true => (Keys::read(&folder)?, "kept"),
-        false => (Keys::new()?, "new"),
+    let (keys, what) = match dir.path(keys::FILE).exists() {
+        true => (GossipKeyFile::read(&dir)?, "kept"),
+        false => (GossipKeyFile::new()?, "new"),
     };
     if what == "new" {
-        keys.write(&folder)?;
+        keys.write(&dir)?;
     }
-    print_file(&folder, keys::FILE, &format!("{what}, {}", keys.names().join(", ")));
+    print_file(&dir, keys::FILE, &format!("{what}, {}", keys.names().join(", ")));
     Ok(())
 }
 
 /// The cluster of the certificates that are there.
-fn cluster_of(folder: &Folder) -> Option<String> {
-    let issued = folder.signed().ok()?;
+fn cluster_of(dir: &CertDir) -> Option<String> {
+    let issued = dir.signed().ok()?;
     let names = issued.iter().flat_map(|issued| &issued.info.names);
     // Of `NODE.CLUSTER.memring` and `CLUSTER.memring`, the second.
     names.filter_map(|name| name.strip_suffix(".memring")).min_by_key(|name| name.len()).map(str::to_owned)
@@ -232,96 +232,96 @@ fn add(names: &mut Vec<String>, more: &[String]) {
     }
 }
 
-fn print_file(folder: &Folder, file: &str, what: &str) {
-    say(&format!("{}: {what}\n", folder.path(file).display()));
+fn print_file(dir: &CertDir, file: &str, what: &str) {
+    print(&format!("{}: {what}\n", dir.path(file).display()));
 }
 
 fn client(matches: &ArgMatches) -> Result<(), Failure> {
-    let folder = Folder::existing(&folder_of(matches))?;
-    let name = words(matches, NAME).pop().unwrap_or_default();
+    let dir = CertDir::existing(&dir_of(matches))?;
+    let name = trimmed_args(matches, NAME).pop().unwrap_or_default();
     server_name(&name).map_err(|error| Failure::Usage(error.to_string()))?;
     // Others would take it for a node.
-    if name.ends_with(".memring") || [folder::CA, EVERY_NODE_FILE].contains(&name.as_str()) {
+    if name.ends_with(".memring") || [directory::CA, EVERY_NODE_FILE].contains(&name.as_str()) {
         return Err(Failure::Usage(format!("{name}: not possible as the name of a client")));
     }
-    if folder.has(&name) {
+    if dir.has(&name) {
         return Err(Failure::Failed(format!("{name}.crt exists (memring certs renew replaces it)")));
     }
-    let (authority, _) = folder.authority()?;
-    let expires = folder.sign(&authority, &name, std::slice::from_ref(&name), days_of(matches))?;
-    print_file(&folder, &format!("{name}.crt"), &format!("new, ends on {}", day(expires)));
+    let (authority, _) = dir.authority()?;
+    let expires = dir.sign(&authority, &name, std::slice::from_ref(&name), days_of(matches))?;
+    print_file(&dir, &format!("{name}.crt"), &format!("new, ends on {}", format_date(expires)));
     Ok(())
 }
 
 fn renew(matches: &ArgMatches) -> Result<(), Failure> {
-    let folder = Folder::existing(&folder_of(matches))?;
-    let (names, hosts) = (words(matches, NAME), hosts(matches)?);
-    renew_all(&folder, &names, &hosts, days_of(matches)).map_err(Failure::Failed)
+    let dir = CertDir::existing(&dir_of(matches))?;
+    let (names, hosts) = (trimmed_args(matches, NAME), hosts(matches)?);
+    renew_all(&dir, &names, &hosts, days_of(matches)).map_err(Failure::Failed)
 }
 
 /// Those that are wanted, or all if none is named; they are for these hosts too.
-fn renew_all(folder: &Folder, selected: &[String], hosts: &[String], days: u32) -> Result<(), String> {
-    let issued = folder.signed()?;
+fn renew_all(dir: &CertDir, selected: &[String], hosts: &[String], days: u32) -> Result<(), String> {
+    let issued = dir.signed()?;
     if let Some(name) = selected.iter().find(|name| !issued.iter().any(|issued| issued.name == **name)) {
         return Err(format!("{name}.crt: not there, or without its key"));
     }
-    let (authority, _) = folder.authority()?;
+    let (authority, _) = dir.authority()?;
     for mut issued in issued.into_iter().filter(|issued| selected.is_empty() || selected.contains(&issued.name)) {
         add(&mut issued.info.names, hosts);
-        let expires = folder.sign(&authority, &issued.name, &issued.info.names, days)?;
-        print_file(folder, &format!("{}.crt", issued.name), &format!("renewed, ends on {}", day(expires)));
+        let expires = dir.sign(&authority, &issued.name, &issued.info.names, days)?;
+        print_file(dir, &format!("{}.crt", issued.name), &format!("renewed, ends on {}", format_date(expires)));
     }
     Ok(())
 }
 
 fn change_keys(matches: &ArgMatches) -> Result<(), String> {
-    let mut folder = Folder::new(&folder_of(matches));
+    let mut dir = CertDir::new(&dir_of(matches));
     // Where cert-manager makes the certificates, the keys are there alone.
-    if !folder.path(keys::FILE).exists() {
-        folder = Folder::existing(&folder_of(matches))?;
+    if !dir.path(keys::FILE).exists() {
+        dir = CertDir::existing(&dir_of(matches))?;
     }
-    let mut keys = Keys::read(&folder)?;
+    let mut keys = GossipKeyFile::read(&dir)?;
     let key_name = matches.get_one::<String>(NAME).map(|name| name.trim());
     match matches.get_one::<String>("step").map_or("", String::as_str) {
         "add" => drop(keys.add()?),
         "use" => drop(keys.use_key(key_name)?),
         _ => drop(keys.remove(key_name)?),
     }
-    keys.write(&folder)?;
-    print_file(&folder, keys::FILE, &describe_keys(&keys));
+    keys.write(&dir)?;
+    print_file(&dir, keys::FILE, &describe_keys(&keys));
     Ok(())
 }
 
-fn describe_keys(keys: &Keys) -> String {
+fn describe_keys(keys: &GossipKeyFile) -> String {
     let names = keys.names();
     let others = if names.len() > 1 { format!("; {} can also be read", names[1..].join(", ")) } else { String::new() };
     format!("{} sends{others}", names[0])
 }
 
 fn show(matches: &ArgMatches) -> Result<(), String> {
-    let folder = Folder::existing(&folder_of(matches))?;
-    let (ca, issued) = (folder.cert_info(folder::CA)?, folder.signed()?);
-    let keys = if folder.path(keys::FILE).exists() { Some(Keys::read(&folder)?) } else { None };
+    let dir = CertDir::existing(&dir_of(matches))?;
+    let (ca, issued) = (dir.cert_info(directory::CA)?, dir.signed()?);
+    let keys = if dir.path(keys::FILE).exists() { Some(GossipKeyFile::read(&dir)?) } else { None };
     if json::is_enabled(matches) {
         let certificates: Vec<_> = issued
             .iter()
             .map(|issued| json!({ "name": issued.name, "expires": issued.info.expires, "names": issued.info.names }))
             .collect();
         let keys = keys.map(|keys| keys.names()).unwrap_or_default();
-        say(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
+        print(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
         return Ok(());
     }
-    print_file(&folder, "ca.crt", &format!("ends on {}", day(ca.expires)));
+    print_file(&dir, "ca.crt", &format!("ends on {}", format_date(ca.expires)));
     for issued in issued {
         let names = issued.info.names.join(", ");
         print_file(
-            &folder,
+            &dir,
             &format!("{}.crt", issued.name),
-            &format!("ends on {}, for {names}", day(issued.info.expires)),
+            &format!("ends on {}, for {names}", format_date(issued.info.expires)),
         );
     }
     if let Some(keys) = keys {
-        print_file(&folder, keys::FILE, &describe_keys(&keys));
+        print_file(&dir, keys::FILE, &describe_keys(&keys));
     }
     Ok(())
 }

@@ -13,22 +13,22 @@ use memring_client::{Connection, Ring};
 use memring_server::config;
 use tokio::time::Instant;
 
-use super::folder::{self, Folder};
-use super::keys::{self, Keys};
-use super::{days_argument, days_of, folder_argument, folder_of, print_file, renew_all, value};
+use super::directory::{self, CertDir};
+use super::keys::{self, GossipKeyFile};
+use super::{days_argument, days_of, dir_argument, dir_of, print_file, renew_all, value};
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
-use crate::{say, tls};
+use crate::{print, tls};
 
 /// How often nodes are asked what they have read: they look every few seconds.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const NO_TLS: &str = "no-tls";
 
 pub(super) fn command() -> Command {
     Command::new("rotate")
         .about("Replace the certificates and the gossip key of a running cluster")
-        .arg(folder_argument())
+        .arg(dir_argument())
         .arg(days_argument())
         .arg(value("deploy-hook", "COMMAND", "Shell command that copies the files to the nodes, run after each step"))
         .arg(value("wait", "TIME", "How long the nodes may take to read the files of a step").default_value("5m"))
@@ -58,14 +58,14 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
 }
 
 struct Rotation {
-    folder: Folder,
+    dir: CertDir,
     path: PathBuf,
     days: u32,
     hook: Option<String>,
     wait: Duration,
     servers: Servers,
     /// Nodes that had a certificate of the folder at first. Others may have theirs from elsewhere.
-    by_folder: BTreeSet<String>,
+    managed_nodes: BTreeSet<String>,
 }
 
 /// What a node has read, by `stats tls`.
@@ -77,26 +77,26 @@ struct LoadedKeys {
 
 impl Rotation {
     fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
-        let path = folder_of(matches);
-        let folder = Folder::existing(&path)?;
+        let path = dir_of(matches);
+        let dir = CertDir::existing(&path)?;
         let wait = matches.get_one::<String>("wait").map_or("", String::as_str);
         let wait = config::duration(wait).map_err(|why| Failure::Usage(format!("--wait {wait}: {why}")))?;
-        let tls = if matches.get_flag(NO_TLS) { None } else { tls::from_args(matches, Some(&folder.path("ca.crt")))? };
-        let servers = Servers::with(matches, tls)?.with_cluster()?;
+        let tls = if matches.get_flag(NO_TLS) { None } else { tls::from_args(matches, Some(&dir.path("ca.crt")))? };
+        let servers = Servers::from_args_with_tls(matches, tls)?.with_cluster()?;
         let hook = matches.get_one::<String>("deploy-hook").cloned();
-        Ok(Self { folder, path, days: days_of(matches), hook, wait, servers, by_folder: BTreeSet::new() })
+        Ok(Self { dir, path, days: days_of(matches), hook, wait, servers, managed_nodes: BTreeSet::new() })
     }
 
     async fn run(mut self) -> Result<(), String> {
-        let mut keys = Keys::read(&self.folder)?;
-        self.by_folder = self.check(&keys.names()).await?;
+        let mut keys = GossipKeyFile::read(&self.dir)?;
+        self.managed_nodes = self.check(&keys.names()).await?;
         if keys.names().len() > 1 {
-            say("taking up an earlier rotation\n");
+            print("taking up an earlier rotation\n");
             self.finish_step(&keys).await?;
             let old = keys.remove(None)?.join(", ");
             self.step(&keys, &format!("{old} removed")).await?;
         }
-        renew_all(&self.folder, &[], &[], self.days)?;
+        renew_all(&self.dir, &[], &[], self.days)?;
         let new = keys.add()?;
         self.step(&keys, &format!("{new} added")).await?;
         keys.use_key(Some(&new))?;
@@ -105,14 +105,14 @@ impl Rotation {
         self.step(&keys, &format!("{old} removed")).await
     }
 
-    async fn step(&self, keys: &Keys, what: &str) -> Result<(), String> {
-        keys.write(&self.folder)?;
-        print_file(&self.folder, keys::FILE, what);
+    async fn step(&self, keys: &GossipKeyFile, what: &str) -> Result<(), String> {
+        keys.write(&self.dir)?;
+        print_file(&self.dir, keys::FILE, what);
         self.finish_step(keys).await
     }
 
     /// Brings the files to the nodes, and waits until all have read them.
-    async fn finish_step(&self, keys: &Keys) -> Result<(), String> {
+    async fn finish_step(&self, keys: &GossipKeyFile) -> Result<(), String> {
         if let Some(hook) = &self.hook {
             run_hook(hook, &self.path).await?;
         }
@@ -124,7 +124,7 @@ impl Rotation {
                 Err(error) => error,
             };
             if missing.is_empty() {
-                say("all nodes have read the files\n");
+                print("all nodes have read the files\n");
                 return Ok(());
             }
             if Instant::now() >= deadline {
@@ -135,17 +135,22 @@ impl Rotation {
                 ));
             }
             if missing != shown {
-                say(&format!("waiting for nodes to read the files: {missing}\n"));
+                print(&format!("waiting for nodes to read the files: {missing}\n"));
                 shown = missing;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Nodes that have read something else, or do not answer.
     fn missing(&self, nodes: &BTreeMap<String, Result<LoadedKeys, String>>, keys: &[String]) -> String {
         let missing = nodes.iter().filter_map(|(name, loaded)| match loaded {
-            Ok(loaded) if loaded.keys == keys && (!self.by_folder.contains(name) || self.is_own(name, loaded)) => None,
+            Ok(loaded)
+                if loaded.keys == keys
+                    && (!self.managed_nodes.contains(name) || self.has_current_cert(name, loaded)) =>
+            {
+                None
+            }
             Ok(_) => Some(name.clone()),
             Err(error) => Some(format!("{name} ({error})")),
         });
@@ -153,16 +158,16 @@ impl Rotation {
     }
 
     /// Whether a node has its certificate of the folder.
-    fn is_own(&self, node: &str, loaded: &LoadedKeys) -> bool {
-        let files = [node, super::EVERY_NODE_FILE].into_iter().filter(|name| *name != folder::CA);
-        let info = files.filter_map(|name| self.folder.cert_info(name).ok()).next();
+    fn has_current_cert(&self, node: &str, loaded: &LoadedKeys) -> bool {
+        let files = [node, super::EVERY_NODE_FILE].into_iter().filter(|name| *name != directory::CA);
+        let info = files.filter_map(|name| self.dir.cert_info(name).ok()).next();
         info.is_some_and(|info| loaded.expires == Some(info.expires))
     }
 
     /// Nodes that can open nothing of what the folder's keys seal would be lost to the others. Returns those that have their
     /// certificates of the folder.
     async fn check(&self, keys: &[String]) -> Result<BTreeSet<String>, String> {
-        let mut by_folder = BTreeSet::new();
+        let mut managed_nodes = BTreeSet::new();
         for (name, loaded) in self.poll_nodes().await? {
             let loaded = loaded.map_err(|error| format!("{name}: {error}"))?;
             let is_compatible =
@@ -171,18 +176,18 @@ impl Rotation {
                 let (its, own) = (loaded.keys.join(", "), keys.join(", "));
                 return Err(format!("{name} has the gossip keys {its}, and {} has {own}", self.path.display()));
             }
-            if self.is_own(&name, &loaded) {
-                by_folder.insert(name);
+            if self.has_current_cert(&name, &loaded) {
+                managed_nodes.insert(name);
             }
         }
-        Ok(by_folder)
+        Ok(managed_nodes)
     }
 
     /// What each node of the cluster has read.
     async fn poll_nodes(&self) -> Result<BTreeMap<String, Result<LoadedKeys, String>>, String> {
         let fetch_ring =
             async |server: &str| self.servers.connect(server).await?.ring().await.map_err(servers::describe_error);
-        let ring = self.servers.first(fetch_ring).await?.ok_or("the node is in no ring yet")?;
+        let ring = self.servers.try_each(fetch_ring).await?.ok_or("the node is in no ring yet")?;
         let mut loaded = BTreeMap::new();
         for (member, health) in Ring::of(ring, None).members() {
             let answer = match health.client {
@@ -204,12 +209,12 @@ impl Rotation {
     }
 }
 
-async fn run_hook(hook: &str, folder: &Path) -> Result<(), String> {
-    let wrong = |why: String| format!("--deploy-hook {hook}: {why}");
+async fn run_hook(hook: &str, dir: &Path) -> Result<(), String> {
+    let context = |why: String| format!("--deploy-hook {hook}: {why}");
     let mut shell = tokio::process::Command::new("sh");
-    let ended = shell.args(["-c", hook]).env("MEMRING_CERTS", folder).kill_on_drop(true).status().await;
-    match ended.map_err(|error| wrong(error.to_string()))? {
+    let result = shell.args(["-c", hook]).env("MEMRING_CERTS", dir).kill_on_drop(true).status().await;
+    match result.map_err(|error| context(error.to_string()))? {
         status if status.success() => Ok(()),
-        status => Err(wrong(status.to_string())),
+        status => Err(context(status.to_string())),
     }
 }

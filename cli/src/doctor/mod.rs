@@ -2,7 +2,7 @@
 //!
 //! It asks the nodes and prints. The rules are `memring_server::doctor`, which the admin port uses too.
 
-mod visit;
+mod collect;
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use memring_server::doctor::{DoctorFinding, findings};
 
 use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
-use crate::{json, say};
+use crate::{json, print};
 
 pub(crate) fn command() -> Command {
     Command::new("doctor")
@@ -28,14 +28,14 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::block_on(async {
         let servers = Servers::from_args(matches)?.with_cluster()?;
-        let visits = visit::all(&servers).await;
+        let visits = collect::all(&servers).await;
         if visits.iter().all(|visit| visit.report.is_err()) {
             let why =
                 visits.iter().filter_map(|visit| Some(format!("{}: {}", visit.server, visit.report.as_ref().err()?)));
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
         }
         let found = findings(&visits);
-        say(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        print(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }

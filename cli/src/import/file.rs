@@ -13,12 +13,12 @@ use clap::ArgMatches;
 
 use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
-use crate::items::copy::{Carried, Peer};
-use crate::items::evictions::Evictions;
-use crate::items::item_file::{Fault, ItemReader};
-use crate::items::pace::Pace;
-use crate::items::progress::Progress;
-use crate::items::tally::CopyCounts;
+use crate::items::copy::{BatchClient, ItemRecord};
+use crate::items::counts::CopyCounts;
+use crate::items::evictions::EvictionMonitor;
+use crate::items::item_file::{ItemFileError, ItemReader};
+use crate::items::progress::CopyProgress;
+use crate::items::rate_limit::RateLimiter;
 use crate::json;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
@@ -32,11 +32,11 @@ const BATCH_BYTES: usize = 256 * 1024;
 
 /// What is known of the items before they are stored.
 #[derive(Default)]
-struct Checked {
+struct Validation {
     /// How many are whole; `None` for a pipe.
     count: Option<u64>,
     /// What follows them, if not the end.
-    fault: Option<Fault>,
+    damage: Option<ItemFileError>,
 }
 
 pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode, Failure> {
@@ -47,55 +47,55 @@ pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode
     if file.is_terminal() {
         return Err(Failure::Usage(format!("{name} is a terminal; pipe the output of memring export into it")));
     }
-    let Checked { count, fault } = check(&file).map_err(|fault| format!("{name}: {fault}"))?;
-    if let (Some(count), Some(fault)) = (count, &fault) {
-        let message = format!("{name}: {fault} after {count} whole items");
+    let Validation { count, damage } = check(&file).map_err(|damage| format!("{name}: {damage}"))?;
+    if let (Some(count), Some(damage)) = (count, &damage) {
+        let message = format!("{name}: {damage} after {count} whole items");
         if !matches.get_flag("partial") {
             return Err(Failure::Failed(format!("{message}; nothing was imported (--partial imports these items)")));
         }
-        outcome::complain(&message);
+        outcome::print_error(&message);
     }
     let to = Cache::target(Servers::from_args(matches)?).await?;
-    let mut items = reader(&file).map_err(|fault| format!("{name}: {fault}"))?;
-    let (mut tally, as_json) = (CopyCounts::default(), json::is_enabled(matches));
-    let (mut progress, mut evictions) = (Progress::new(as_json), Evictions::watch(&to).await);
-    let ended = tokio::select! {
-        ended = copy(matches, &mut items, count, &to, &mut tally, &mut progress, &mut evictions) => Some(ended),
+    let mut items = reader(&file).map_err(|damage| format!("{name}: {damage}"))?;
+    let (mut counts, as_json) = (CopyCounts::default(), json::is_enabled(matches));
+    let (mut progress, mut evictions) = (CopyProgress::new(as_json), EvictionMonitor::watch(&to).await);
+    let result = tokio::select! {
+        result = copy(matches, &mut items, count, &to, &mut counts, &mut progress, &mut evictions) => Some(result),
         // A read from a pipe can block this thread, so Ctrl-C keeps its default action there.
         _ = tokio::signal::ctrl_c(), if count.is_some() => None,
     };
     progress.end();
-    let Some(ended) = ended else {
-        outcome::complain(&format!("stopped: {}", tally.line()));
+    let Some(result) = result else {
+        outcome::print_error(&format!("stopped: {}", counts.line()));
         return Ok(ExitCode::from(INTERRUPTED));
     };
-    let late_fault = ended?;
-    if let Some(fault) = &late_fault {
-        outcome::complain(&format!("{name}: {fault} after {} whole items; only these were imported", items.count));
+    let late_damage = result?;
+    if let Some(damage) = &late_damage {
+        outcome::print_error(&format!("{name}: {damage} after {} whole items; only these were imported", items.count));
     }
     evictions.finish().await;
-    Ok(report(&tally, as_json, fault.is_none() && late_fault.is_none()))
+    Ok(report(&counts, as_json, damage.is_none() && late_damage.is_none()))
 }
 
-fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, Fault> {
+fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, ItemFileError> {
     ItemReader::new(BufReader::with_capacity(BUFFER_BYTES, file))
 }
 
 /// Reads a regular file to its end, and returns to where it was.
-fn check(mut file: &File) -> Result<Checked, Fault> {
+fn check(mut file: &File) -> Result<Validation, ItemFileError> {
     if !file.metadata()?.is_file() {
-        return Ok(Checked::default());
+        return Ok(Validation::default());
     }
     let start = file.stream_position()?;
     let mut items = reader(file)?;
-    let fault = loop {
+    let damage = loop {
         match items.next() {
             Ok(Some(_)) => {}
             end => break end.err(),
         }
     };
     file.seek(SeekFrom::Start(start))?;
-    Ok(Checked { count: Some(items.count), fault })
+    Ok(Validation { count: Some(items.count), damage })
 }
 
 /// Stores `count` items, or all if that is not known. Returns the fault that ended them early, if any.
@@ -104,30 +104,30 @@ async fn copy(
     items: &mut ItemReader<BufReader<&File>>,
     count: Option<u64>,
     to: &Cache,
-    tally: &mut CopyCounts,
-    progress: &mut Progress,
-    evictions: &mut Evictions<'_>,
-) -> Result<Option<Fault>, String> {
-    let (prefix, mut pace) = (prefix_of(matches).as_bytes(), Pace::new(rate_of(matches)));
-    let mut target = Peer::new(to, 0);
+    counts: &mut CopyCounts,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
+) -> Result<Option<ItemFileError>, String> {
+    let (prefix, mut limiter) = (prefix_of(matches).as_bytes(), RateLimiter::new(rate_of(matches)));
+    let mut target = BatchClient::new(to, 0);
     loop {
-        let (mut batch, mut bytes, mut end) = (Vec::<Carried>::new(), 0, None);
+        let (mut batch, mut bytes, mut end) = (Vec::<ItemRecord>::new(), 0, None);
         while end.is_none() && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
             match if Some(items.count) == count { Ok(None) } else { items.next() } {
-                Ok(Some(carried)) if carried.key.starts_with(prefix) => {
-                    bytes += carried.item.bytes.len();
-                    batch.push(carried);
+                Ok(Some(record)) if record.key.starts_with(prefix) => {
+                    bytes += record.item.bytes.len();
+                    batch.push(record);
                 }
                 Ok(Some(_)) => {}
                 last => end = Some(last.err()),
             }
         }
-        pace.wait(batch.len(), bytes as u64).await;
-        target.add(batch, tally).await?;
+        limiter.wait(batch.len(), bytes as u64).await;
+        target.add(batch, counts).await?;
         evictions.check(progress).await;
         progress.show(items.count, count);
-        if let Some(fault) = end {
-            return Ok(fault);
+        if let Some(damage) = end {
+            return Ok(damage);
         }
     }
 }

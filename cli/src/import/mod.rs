@@ -3,7 +3,7 @@
 //! Must not know how.
 
 mod file;
-mod running;
+mod live;
 mod source;
 
 use std::path::{Path, PathBuf};
@@ -12,12 +12,12 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use serde_json::json;
 
-use crate::items::tally::CopyCounts;
+use crate::items::counts::CopyCounts;
 use crate::outcome::{self, FAILED};
-use crate::{json, say, servers};
+use crate::{json, print, servers};
 
 /// Items a second, unless told otherwise.
-const RATE: &str = "5000";
+const DEFAULT_RATE: &str = "5000";
 
 pub(crate) fn command() -> Command {
     Command::new("import")
@@ -73,7 +73,7 @@ pub(crate) fn rate_argument() -> Arg {
     Arg::new("rate")
         .long("rate")
         .value_name("ITEMS")
-        .default_value(RATE)
+        .default_value(DEFAULT_RATE)
         .value_parser(value_parser!(u32))
         .help("Items to copy per second; large values count more; 0 means no limit")
 }
@@ -86,23 +86,23 @@ pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::block_on(async {
         match (source::from_args(matches)?, matches.get_one::<PathBuf>("file")) {
-            (Some(from), _) => running::import(matches, from).await,
+            (Some(from), _) => live::import(matches, from).await,
             (None, path) => file::import(matches, path.map_or(Path::new(""), PathBuf::as_path)).await,
         }
     })
 }
 
 /// What became of all items.
-fn report(tally: &CopyCounts, as_json: bool, is_whole: bool) -> ExitCode {
+fn report(counts: &CopyCounts, as_json: bool, is_complete: bool) -> ExitCode {
     if as_json {
-        let CopyCounts { copied, already_there, gone, conflicting, refused } = tally;
-        let counts = json!({
+        let CopyCounts { copied, already_there, gone, conflicting, refused } = counts;
+        let object = json!({
             "copied": copied, "already_there": already_there, "gone": gone, "conflicting": conflicting, "refused": refused,
         });
-        say(&format!("{counts}\n"));
+        print(&format!("{object}\n"));
     } else {
-        say(&format!("{}\n", tally.line()));
+        print(&format!("{}\n", counts.line()));
     }
-    tally.reasons().for_each(|reason| outcome::complain(&reason));
-    if is_whole && tally.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+    counts.reasons().for_each(|reason| outcome::print_error(&reason));
+    if is_complete && counts.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
 }

@@ -5,7 +5,7 @@
 use clap::{Arg, ArgAction, ArgMatches};
 
 use crate::outcome::Failure;
-use crate::servers::{self, Servers, text};
+use crate::servers::{self, Servers, trimmed_arg};
 use crate::tls;
 
 const FROM: &str = "from";
@@ -13,10 +13,10 @@ const USER: &str = "from-user";
 const PASSWORD_FILE: &str = "from-password-file";
 
 /// How the flags begin.
-const BEGIN: &str = "--from-";
+const FLAG_PREFIX: &str = "--from-";
 
-const TLS: tls::Flags = tls::Flags {
-    begin: BEGIN,
+const TLS: tls::TlsFlags = tls::TlsFlags {
+    flag_prefix: FLAG_PREFIX,
     tls: "from-tls",
     ca: "from-ca",
     cert: "from-cert",
@@ -55,6 +55,6 @@ pub(super) fn arguments() -> [Arg; 8] {
 /// The servers that are copied from, if any are named.
 pub(super) fn from_args(matches: &ArgMatches) -> Result<Option<Servers>, Failure> {
     let Some(list) = matches.get_one::<String>(FROM) else { return Ok(None) };
-    let login = servers::login(BEGIN, text(matches, USER), text(matches, PASSWORD_FILE))?;
-    Servers::others(BEGIN, list, login, tls::of_flags(&TLS, matches, None)?).map(Some)
+    let login = servers::login(FLAG_PREFIX, trimmed_arg(matches, USER), trimmed_arg(matches, PASSWORD_FILE))?;
+    Servers::from_list(FLAG_PREFIX, list, login, tls::from_flags(&TLS, matches, None)?).map(Some)
 }

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use memring_client::{Answer, Connection, Error, MemberState, Pipeline, RingDescription};
 use serde::Deserialize;
 
-use super::listing::{Group, Listing};
-use super::retry::{Retry, Trouble, is_temporary_refusal};
+use super::listing::{DumpGroup, Listing};
+use super::retry::{CopyError, Retry, is_temporary_refusal};
 use crate::members::ClusterState;
 use crate::outcome::{self, Failure};
 use crate::servers::Servers;
@@ -22,12 +22,12 @@ pub(crate) struct Cache {
     servers: Servers,
     origins: Vec<Origin>,
     /// `false` if a server that may have keys of its own does not answer.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Protocol {
+pub(super) enum WireProtocol {
     /// Text, if the server allows it.
     Any,
     Binary,
@@ -37,11 +37,11 @@ struct Origin {
     /// Servers that answer for all its keys.
     addresses: Vec<String>,
     /// `None` for a memcached.
-    ring: Option<Ring>,
+    ring: Option<RingLayout>,
     is_binary_only: bool,
 }
 
-struct Ring {
+struct RingLayout {
     id: String,
     replicas: usize,
     /// By name, with the address of each that may answer.
@@ -64,18 +64,18 @@ impl Cache {
                 Err(why) => failures.push(why),
             }
         }
-        let (failures, mut is_whole) = (failures.join("; "), true);
+        let (failures, mut is_complete) = (failures.join("; "), true);
         match &mut origins[..] {
             [origin] if origin.is_cluster() => origin.add_fallbacks(&servers),
             _ if failures.is_empty() => {}
             [Origin { ring: Some(_), .. }] => {
-                outcome::complain(&format!("{failures}; items that are stored there are left out"));
-                is_whole = false;
+                outcome::print_error(&format!("{failures}; items that are stored there are left out"));
+                is_complete = false;
             }
             _ => return Err(failures.into()),
         }
         let has_ring = origins.iter().any(|origin| origin.ring.is_some());
-        Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, origins, is_whole })
+        Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, origins, is_complete })
     }
 
     /// The cache to write: the first of these servers that answers. The others can stand in for a node of a ring.
@@ -87,7 +87,7 @@ impl Cache {
                     if origin.is_cluster() {
                         origin.add_fallbacks(&servers);
                     }
-                    return Ok(Self { servers, origins: vec![origin], is_whole: true });
+                    return Ok(Self { servers, origins: vec![origin], is_complete: true });
                 }
                 Err(why) => failures.push(why),
             }
@@ -111,24 +111,24 @@ impl Cache {
     }
 
     /// An error of a place.
-    pub(super) fn trouble(&self, origin: usize, error: Error) -> Trouble {
-        Trouble::classify(&self.servers, &self.origin_name(origin), error)
+    pub(super) fn classify_error(&self, origin: usize, error: Error) -> CopyError {
+        CopyError::classify(&self.servers, &self.origin_name(origin), error)
     }
 
     /// A connection that reads and stores the keys of a place: of a ring, any node does.
-    pub(super) async fn connect(&self, origin: usize, protocol: Protocol) -> Result<Connection, Trouble> {
-        let mut first_trouble = None;
+    pub(super) async fn connect(&self, origin: usize, protocol: WireProtocol) -> Result<Connection, CopyError> {
+        let mut first_error = None;
         for server in &self.origins[origin].addresses {
             let connection = match protocol {
-                Protocol::Any => self.servers.open(server).await,
-                Protocol::Binary => self.servers.open_binary(server).await,
+                WireProtocol::Any => self.servers.open(server).await,
+                WireProtocol::Binary => self.servers.open_binary(server).await,
             };
             match connection {
                 Ok(connection) => return Ok(connection),
-                Err(error) => first_trouble = first_trouble.or(Some(Trouble::classify(&self.servers, server, error))),
+                Err(error) => first_error = first_error.or(Some(CopyError::classify(&self.servers, server, error))),
             }
         }
-        Err(first_trouble.expect("a place has an address"))
+        Err(first_error.expect("a place has an address"))
     }
 
     /// A group of statistics of a place.
@@ -137,14 +137,14 @@ impl Cache {
         loop {
             match self.stats_once(origin, group).await {
                 Ok(stats) => return Ok(stats),
-                Err(trouble) => retry.wait(trouble).await?,
+                Err(error) => retry.wait(error).await?,
             }
         }
     }
 
-    async fn stats_once(&self, origin: usize, group: &str) -> Result<BTreeMap<String, String>, Trouble> {
-        let stats = self.connect(origin, Protocol::Any).await?.stats(group).await;
-        Ok(stats.map_err(|error| self.trouble(origin, error))?.into_iter().collect())
+    async fn stats_once(&self, origin: usize, group: &str) -> Result<BTreeMap<String, String>, CopyError> {
+        let stats = self.connect(origin, WireProtocol::Any).await?.stats(group).await;
+        Ok(stats.map_err(|error| self.classify_error(origin, error))?.into_iter().collect())
     }
 
     /// The time of a place, as a unix time.
@@ -165,10 +165,10 @@ impl Cache {
 
     /// All its keys. Says on standard error if some may be missing.
     pub(crate) async fn list(&self) -> Listing {
-        let (mut groups, mut is_whole) = (Vec::new(), self.is_whole);
+        let (mut groups, mut is_complete) = (Vec::new(), self.is_complete);
         for (origin, Origin { addresses, ring, .. }) in self.origins.iter().enumerate() {
             let Some(ring) = ring.as_ref().filter(|ring| ring.nodes.len() > 1) else {
-                groups.push(Group { origin, servers: addresses[..1].to_vec(), copies: 1 });
+                groups.push(DumpGroup { origin, servers: addresses[..1].to_vec(), copies: 1 });
                 continue;
             };
             let (servers, missing) = self.reachable(ring).await;
@@ -176,17 +176,17 @@ impl Cache {
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
             // In a full cluster, a node that runs but is out of our reach may hold the only copy of any item.
             if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
-                is_whole = false;
+                is_complete = false;
                 let names = missing.join(", ");
-                outcome::complain(&format!("{names}: no answer; items whose copies are all there are left out"));
+                outcome::print_error(&format!("{names}: no answer; items whose copies are all there are left out"));
             }
-            groups.push(Group { origin, servers, copies });
+            groups.push(DumpGroup { origin, servers, copies });
         }
-        Listing::new(self.servers.clone(), groups.into(), is_whole)
+        Listing::new(self.servers.clone(), groups.into(), is_complete)
     }
 
     /// The addresses of the nodes that answer, and the names of the others.
-    async fn reachable<'a>(&self, ring: &'a Ring) -> (Vec<String>, Vec<&'a str>) {
+    async fn reachable<'a>(&self, ring: &'a RingLayout) -> (Vec<String>, Vec<&'a str>) {
         let (mut reached, mut missing) = (Vec::new(), Vec::new());
         for (name, address) in &ring.nodes {
             let answers = match address {
@@ -214,8 +214,8 @@ impl Origin {
         loop {
             match Self::identify(servers, server).await {
                 Ok(origin) => return origin.map_err(|why| format!("{server}: {why}")),
-                Err(error) if is_overloaded(&error) => retry.wait(Trouble::classify(servers, server, error)).await?,
-                Err(error) => return Err(Trouble::classify(servers, server, error).why),
+                Err(error) if is_overloaded(&error) => retry.wait(CopyError::classify(servers, server, error)).await?,
+                Err(error) => return Err(CopyError::classify(servers, server, error).why),
             }
         }
     }
@@ -225,18 +225,20 @@ impl Origin {
         let mut connection = servers.open(server).await?;
         let is_binary_only = connection.is_binary();
         let ring = match connection.ring().await {
-            Ok(Some(info)) => Some(Ring::new(&info)),
+            Ok(Some(info)) => Some(RingLayout::new(&info)),
             // A node also hides its ring if it knows no address that is valid for all clients.
-            Ok(None) => match Ring::of_status(&connection.status().await?, server) {
+            Ok(None) => match RingLayout::from_status(&connection.status().await?, server) {
                 Some(ring) => Some(ring),
                 None => return Ok(Err("the node is in no ring yet")),
             },
             // memcached does not know the question. Any other request shows whether it wants a login.
             Err(Error::Refused(_)) if is_binary_only => connection.stats("").await.map(|_| None)?,
-            Err(Error::Refused(why)) if why != "unauthenticated" => match knows_meta_commands(&mut connection).await? {
-                true => None,
-                false => return Ok(Err("it does not know the command mg: memcached 1.6 or newer is needed")),
-            },
+            Err(Error::Refused(why)) if why != "unauthenticated" => {
+                match supports_meta_commands(&mut connection).await? {
+                    true => None,
+                    false => return Ok(Err("it does not know the command mg: memcached 1.6 or newer is needed")),
+                }
+            }
             Err(error) => return Err(error),
         };
         Ok(Ok(Self { addresses: vec![server.to_owned()], ring, is_binary_only }))
@@ -263,13 +265,13 @@ impl Origin {
     }
 }
 
-async fn knows_meta_commands(connection: &mut Connection) -> Result<bool, Error> {
+async fn supports_meta_commands(connection: &mut Connection) -> Result<bool, Error> {
     let mut request = Pipeline::new();
     request.peek(b"memring")?;
     Ok(!matches!(connection.run(&request).await?.pop(), Some(Answer::Refused(why)) if why == "ERROR"))
 }
 
-impl Ring {
+impl RingLayout {
     fn new(info: &RingDescription) -> Self {
         let nodes = info.config.members.iter().zip(&info.members).map(|(member, health)| {
             let address = health.client.filter(|_| health.state != MemberState::Failed);
@@ -283,14 +285,14 @@ impl Ring {
     }
 
     /// From the status of the node at `server`. The other nodes' addresses are loopback addresses, valid only on its host.
-    fn of_status(json: &str, server: &str) -> Option<Self> {
+    fn from_status(json: &str, server: &str) -> Option<Self> {
         #[derive(Deserialize)]
-        struct Own {
+        struct Responder {
             node: String,
             replicas: usize,
         }
         let (state, responder) =
-            (serde_json::from_str::<ClusterState>(json).ok()?, serde_json::from_str::<Own>(json).ok()?);
+            (serde_json::from_str::<ClusterState>(json).ok()?, serde_json::from_str::<Responder>(json).ok()?);
         let is_local = server.contains('/')
             || server.starts_with("localhost:")
             || server.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use memring_client::Listed;
 use serde::{Deserialize, Serialize};
 
+use super::counts::CopyCounts;
 use super::key_file::{KeyReader, KeyRecord, KeyWriter};
-use super::tally::CopyCounts;
 
 /// The format of the files. Lists with key metadata have format 2, and all others keep 1, which earlier releases read too.
 const FORMAT: u32 = 1;
@@ -29,16 +29,16 @@ pub(crate) struct ImportJob {
 
 /// What a server had stored when its list began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct Watermark {
     /// When that was, as a unix time of the server.
     pub(crate) second: u64,
     /// The greatest cas token from before.
     pub(crate) cas: u64,
 }
 
-impl Mark {
+impl Watermark {
     /// Counts an item of the list.
-    pub(crate) fn see(&mut self, listed: &Listed) {
+    pub(crate) fn observe(&mut self, listed: &Listed) {
         if listed.accessed < self.second {
             self.cas = self.cas.max(listed.cas);
         }
@@ -52,23 +52,25 @@ impl Mark {
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Reached {
+pub(crate) struct ImportState {
     format: u32,
     #[serde(flatten)]
     job: ImportJob,
     /// How many lists were copied before the present one.
     pub(crate) lists_done: u32,
     /// One for each place.
-    pub(crate) marks: Vec<Mark>,
+    pub(crate) marks: Vec<Watermark>,
     /// Keys of the present list; none while it is not whole.
     pub(crate) listed: Option<u64>,
     list_bytes: u64,
     /// Those that were copied, and the bytes that they take in the list.
     pub(crate) done: u64,
     done_bytes: u64,
-    pub(crate) tally: CopyCounts,
+    #[serde(rename = "tally")]
+    pub(crate) counts: CopyCounts,
     /// Whether every item had a copy on a server that listed it.
-    pub(crate) is_whole: bool,
+    #[serde(rename = "is_whole")]
+    pub(crate) is_complete: bool,
 }
 
 /// Both files, held by this process alone.
@@ -77,11 +79,11 @@ pub(crate) struct Checkpoint {
     keys_path: PathBuf,
     /// Locked while it is open.
     keys: File,
-    pub(crate) reached: Reached,
+    pub(crate) state: ImportState,
 }
 
 /// Adds an ending, and keeps the one that there is.
-pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     name.into()
@@ -90,7 +92,7 @@ pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
 impl Checkpoint {
     /// Where this job was interrupted, or its beginning. The errors are for people.
     pub(crate) fn open(path: &Path, job: ImportJob) -> Result<Self, String> {
-        let keys_path = beside(path, ".keys");
+        let keys_path = with_suffix(path, ".keys");
         let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let keys = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&keys_path);
         let keys = keys.map_err(|error| at(&keys_path, &format!("{error}; --state FILE names another place")))?;
@@ -100,32 +102,32 @@ impl Checkpoint {
             Err(TryLockError::Error(error)) => return Err(at(&keys_path, &error)),
         }
         let bytes = keys.metadata().map_err(|error| at(&keys_path, &error))?.len();
-        let mut reached = Reached::read(path, job).map_err(|why| {
+        let mut state = ImportState::read(path, job).map_err(|why| {
             if bytes == 0 {
                 // It is there since a moment ago.
                 let _ = fs::remove_file(&keys_path);
             }
             at(path, &why)
         })?;
-        if reached.listed.is_some() && reached.list_bytes != bytes {
+        if state.listed.is_some() && state.list_bytes != bytes {
             // The machine stopped before the list was on disk. Its marks would hide the keys from the next list.
-            (reached.lists_done, reached.marks) = (0, Vec::new());
-            reached.begin_list();
+            (state.lists_done, state.marks) = (0, Vec::new());
+            state.begin_list();
         }
-        Ok(Self { path: path.to_owned(), keys_path, keys, reached })
+        Ok(Self { path: path.to_owned(), keys_path, keys, state })
     }
 
     /// Whether an earlier run has come somewhere.
     pub(crate) fn is_resumed(&self) -> bool {
-        self.reached.listed.is_some() || self.reached.lists_done > 0
+        self.state.listed.is_some() || self.state.lists_done > 0
     }
 
     /// Writes down how far the copy has come.
     pub(crate) fn save(&self) -> Result<(), String> {
         let written = || {
-            let new = beside(&self.path, ".new");
+            let new = with_suffix(&self.path, ".new");
             let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-            file.write_all(&serde_json::to_vec(&self.reached).map_err(io::Error::other)?)?;
+            file.write_all(&serde_json::to_vec(&self.state).map_err(io::Error::other)?)?;
             fs::rename(new, &self.path)
         };
         written().map_err(|error| format!("{}: {error}", self.path.display()))
@@ -133,64 +135,61 @@ impl Checkpoint {
 
     /// An empty list in place of the present one.
     pub(crate) fn write_list(&mut self) -> Result<KeyWriter, String> {
-        self.reached.begin_list();
+        self.state.begin_list();
         // A run that is killed from here on must not take the new list for the old one.
         self.save()?;
         KeyWriter::new(&self.keys, &self.keys_path)
     }
 
     /// Takes a list that is whole, with what the servers had stored when it began.
-    pub(crate) fn finish_list(&mut self, list: KeyWriter, marks: Vec<Mark>) -> Result<(), String> {
-        self.reached.format = if list.has_metadata { FORMAT_WITH_METADATA } else { FORMAT };
+    pub(crate) fn finish_list(&mut self, list: KeyWriter, marks: Vec<Watermark>) -> Result<(), String> {
+        self.state.format = if list.has_metadata { FORMAT_WITH_METADATA } else { FORMAT };
         let listed = list.finish()?;
         let metadata = self.keys.metadata().map_err(|error| format!("{}: {error}", self.keys_path.display()))?;
-        (self.reached.listed, self.reached.list_bytes, self.reached.marks) = (Some(listed), metadata.len(), marks);
+        (self.state.listed, self.state.list_bytes, self.state.marks) = (Some(listed), metadata.len(), marks);
         self.save()
     }
 
     /// The keys that are still to be copied.
     pub(crate) fn read_list(&self) -> Result<KeyReader, String> {
-        KeyReader::new(&self.keys, &self.keys_path, self.reached.done_bytes)
+        KeyReader::new(&self.keys, &self.keys_path, self.state.done_bytes)
     }
 
     /// All keys of the list, also those that are copied.
-    pub(crate) fn read_whole_list(&self) -> Result<KeyReader, String> {
+    pub(crate) fn read_full_list(&self) -> Result<KeyReader, String> {
         KeyReader::new(&self.keys, &self.keys_path, 0)
     }
 
     /// Removes both: all is done.
-    pub(crate) fn remove(self) -> Reached {
+    pub(crate) fn remove(self) -> ImportState {
         // Without the first one, the second one says nothing.
         let _ = fs::remove_file(&self.path);
         let _ = fs::remove_file(&self.keys_path);
-        self.reached
+        self.state
     }
 }
 
-impl Reached {
+impl ImportState {
     /// What the file says, or the beginning of the job if there is none.
     fn read(path: &Path, job: ImportJob) -> Result<Self, String> {
         let text = match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::beginning(job)),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::new(job)),
             read => read.map_err(|error| error.to_string())?,
         };
-        let reached: Self = serde_json::from_slice(&text)
+        let state: Self = serde_json::from_slice(&text)
             .map_err(|error| format!("not the state of an import ({error}); remove it, or set another --state"))?;
-        if ![FORMAT, FORMAT_WITH_METADATA].contains(&reached.format) {
-            return Err(format!(
-                "it has format {}, and this release reads up to {FORMAT_WITH_METADATA}",
-                reached.format
-            ));
+        if ![FORMAT, FORMAT_WITH_METADATA].contains(&state.format) {
+            return Err(format!("it has format {}, and this release reads up to {FORMAT_WITH_METADATA}", state.format));
         }
-        if reached.job != job {
-            let ImportJob { from, to, prefix } = &reached.job;
+        if state.job != job {
+            let ImportJob { from, to, prefix } = &state.job;
             let owner = format!("it belongs to an import from {from} to {to} with the prefix {prefix:?}");
             return Err(format!("{owner}; finish that one, remove the file, or set another --state"));
         }
-        Ok(reached)
+        Ok(state)
     }
 
-    fn beginning(job: ImportJob) -> Self {
+    fn new(job: ImportJob) -> Self {
         Self {
             format: FORMAT,
             job,
@@ -200,8 +199,8 @@ impl Reached {
             list_bytes: 0,
             done: 0,
             done_bytes: 0,
-            tally: CopyCounts::default(),
-            is_whole: true,
+            counts: CopyCounts::default(),
+            is_complete: true,
         }
     }
 
@@ -224,7 +223,7 @@ impl Reached {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::items::listing::Entry;
+    use crate::items::listing::ListedKey;
 
     fn job(from: &str) -> ImportJob {
         ImportJob { from: from.to_owned(), to: "ring 1".to_owned(), prefix: String::new() }
@@ -236,17 +235,17 @@ mod tests {
 
     #[test]
     fn an_interrupted_job_goes_on_behind_what_is_done() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("state.json");
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("state.json");
         let mut checkpoint = Checkpoint::open(&path, job("a")).expect("a new one");
         assert!(!checkpoint.is_resumed());
         let mut list = checkpoint.write_list().expect("a list");
         for key in ["one", "two", "three"] {
-            list.add(&Entry { origin: 3, listed: listed(key), is_certain: true }).expect("written");
+            list.add(&ListedKey { origin: 3, listed: listed(key), is_certain: true }).expect("written");
         }
-        checkpoint.finish_list(list, vec![Mark { second: 6, cas: 7 }]).expect("written");
+        checkpoint.finish_list(list, vec![Watermark { second: 6, cas: 7 }]).expect("written");
         let (keys, _) = checkpoint.read_list().expect("a list").batch().expect("read").expect("keys");
-        checkpoint.reached.add(&keys[..1]);
+        checkpoint.state.add(&keys[..1]);
         checkpoint.save().expect("written");
         assert!(Checkpoint::open(&path, job("a")).is_err_and(|why| why.contains("another import is using it")));
         drop(checkpoint);
@@ -256,23 +255,23 @@ mod tests {
                 .is_err_and(|why| why.contains("it belongs to an import from a to ring 1"))
         );
         let checkpoint = Checkpoint::open(&path, job("a")).expect("the old one");
-        assert_eq!((checkpoint.is_resumed(), checkpoint.reached.done, checkpoint.reached.listed), (true, 1, Some(3)));
+        assert_eq!((checkpoint.is_resumed(), checkpoint.state.done, checkpoint.state.listed), (true, 1, Some(3)));
         let (keys, _) = checkpoint.read_list().expect("a list").batch().expect("read").expect("keys");
         assert_eq!(keys.iter().map(|key| &key.key[..]).collect::<Vec<_>>(), [&b"two"[..], b"three"]);
-        fs::write(beside(&path, ".keys"), "cut").expect("written");
+        fs::write(with_suffix(&path, ".keys"), "cut").expect("written");
         drop(checkpoint);
-        let reached = Checkpoint::open(&path, job("a")).expect("the old one").reached;
-        assert_eq!((reached.listed, reached.marks), (None, Vec::new()), "it lists all keys again");
+        let state = Checkpoint::open(&path, job("a")).expect("the old one").state;
+        assert_eq!((state.listed, state.marks), (None, Vec::new()), "it lists all keys again");
         fs::write(&path, "{}").expect("written");
         assert!(Checkpoint::open(&path, job("a")).is_err_and(|why| why.contains("not the state of an import")));
         fs::remove_file(&path).expect("removed");
         Checkpoint::open(&path, job("a")).expect("a new one").remove();
-        assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0);
+        assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 0);
     }
 
     #[test]
     fn a_watermark_detects_what_came_later() {
-        let mark = Mark { second: 5, cas: 7 };
+        let mark = Watermark { second: 5, cas: 7 };
         let later = |cas, accessed| mark.is_before(&Listed { cas, accessed, ..listed("a") });
         assert_eq!((later(7, 9), later(8, 1), later(0, 5), later(0, 4)), (false, true, true, false));
     }

@@ -8,10 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use memring_client::{Answer, BinaryPipeline, Connection, Error, Item, Pipeline, needs_binary_protocol};
 
-use super::cache::{Cache, Protocol};
+use super::cache::{Cache, WireProtocol};
+use super::counts::CopyCounts;
 use super::key_file::KeyRecord;
-use super::retry::{Retry, Trouble, is_temporary_refusal};
-use super::tally::CopyCounts;
+use super::retry::{CopyError, Retry, is_temporary_refusal};
 
 /// The longest time to live that the protocol does not take for a date: 30 days.
 const RELATIVE_MAX_S: u64 = 30 * 24 * 60 * 60;
@@ -21,11 +21,11 @@ const TEXT_ONLY: &str =
     "a key above 186 bytes with a space, line feed or NUL needs the binary protocol, which the server disallows";
 
 /// What servers say to an item that they will never take.
-const NEVER: [&str; 2] = ["too large for cache", "out of memory storing object"];
+const PERMANENT_ERRORS: [&str; 2] = ["too large for cache", "out of memory storing object"];
 
 /// An item on its way.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Carried {
+pub(crate) struct ItemRecord {
     pub(crate) key: Bytes,
     /// Its time to live is that of when it was read.
     pub(crate) item: Item,
@@ -33,7 +33,7 @@ pub(crate) struct Carried {
     pub(crate) expires_ms: Option<u64>,
 }
 
-impl Carried {
+impl ItemRecord {
     /// An exptime for it now; `None` if it has expired.
     fn exptime(&self, now_ms: u64) -> Option<i64> {
         let Some(expires_ms) = self.expires_ms else { return Some(0) };
@@ -51,13 +51,13 @@ pub(crate) fn now_ms() -> u64 {
 
 /// What a server has for a key.
 pub(super) enum Lookup {
-    Item(Carried),
+    Item(ItemRecord),
     Nothing,
     Refused(String),
 }
 
 /// One place of a cache, connected again when that is needed.
-pub(crate) struct Peer<'a> {
+pub(crate) struct BatchClient<'a> {
     cache: &'a Cache,
     origin: usize,
     text: Option<Connection>,
@@ -68,7 +68,7 @@ pub(crate) struct Peer<'a> {
     clock_ahead_s: Option<i64>,
 }
 
-impl<'a> Peer<'a> {
+impl<'a> BatchClient<'a> {
     pub(crate) fn new(cache: &'a Cache, origin: usize) -> Self {
         Self { cache, origin, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
     }
@@ -90,8 +90,8 @@ impl<'a> Peer<'a> {
         if !long.is_empty() && self.clock_ahead_s.is_none() {
             self.clock_ahead_s = Some(self.cache.time(self.origin).await? as i64 - (now_ms() / 1000) as i64);
         }
-        let mut long = self.run_batch(Protocol::Binary, &long, get).await?.into_iter();
-        let mut short = self.run_batch(Protocol::Any, &short, peek).await?.into_iter();
+        let mut long = self.run_batch(WireProtocol::Binary, &long, get).await?.into_iter();
+        let mut short = self.run_batch(WireProtocol::Any, &short, peek).await?.into_iter();
         let answers = keys.iter().filter_map(|key| {
             let answer = if needs_binary_protocol(&key.key) { long.next() } else { short.next() };
             Some(self.to_lookup(key, answer?))
@@ -100,11 +100,11 @@ impl<'a> Peer<'a> {
     }
 
     fn to_lookup(&self, key: &KeyRecord, answer: Answer) -> Lookup {
-        let carried = |item, expires_ms| Lookup::Item(Carried { key: key.key.clone(), item, expires_ms });
+        let record = |item, expires_ms| Lookup::Item(ItemRecord { key: key.key.clone(), item, expires_ms });
         match answer {
             Answer::Item(Some(item)) => {
                 let expires_ms = item.ttl.map(|ttl| now_ms() + u64::from(ttl) * 1000);
-                carried(item, expires_ms)
+                record(item, expires_ms)
             }
             Answer::Item(None) => Lookup::Nothing,
             Answer::Values(mut values) => match (values.pop(), key.metadata) {
@@ -112,7 +112,7 @@ impl<'a> Peer<'a> {
                 (Some(value), Some(listed)) if key.origin != self.origin || value.cas == Some(listed.cas) => {
                     let ahead_s = self.clock_ahead_s.unwrap_or_default();
                     let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
-                    carried(Item { bytes: value.bytes, flags: value.flags, ..Item::default() }, expires_ms)
+                    record(Item { bytes: value.bytes, flags: value.flags, ..Item::default() }, expires_ms)
                 }
                 (Some(_), None) => Lookup::Refused("an earlier release listed the key; import once more".to_owned()),
                 _ => Lookup::Nothing,
@@ -129,34 +129,34 @@ impl<'a> Peer<'a> {
             keys.iter().try_for_each(|key| requests.exists(key))?;
             connection.run(&requests).await
         };
-        let answers = self.run_batch(Protocol::Any, keys, exists).await?;
+        let answers = self.run_batch(WireProtocol::Any, keys, exists).await?;
         Ok(answers.iter().map(|answer| *answer != Answer::NotFound).collect())
     }
 
     /// Stores items whose keys have none, and counts what became of them.
-    pub(crate) async fn add(&mut self, items: Vec<Carried>, tally: &mut CopyCounts) -> Result<(), String> {
+    pub(crate) async fn add(&mut self, items: Vec<ItemRecord>, counts: &mut CopyCounts) -> Result<(), String> {
         let (long, short): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| needs_binary_protocol(&item.key));
         // What has expired is stored as such, and so keeps its place among the answers.
-        let exptime = |carried: &Carried| carried.exptime(now_ms()).unwrap_or(-1);
-        let add = async |connection: &mut Connection, items: &[&Carried]| {
+        let exptime = |record: &ItemRecord| record.exptime(now_ms()).unwrap_or(-1);
+        let add = async |connection: &mut Connection, items: &[&ItemRecord]| {
             let mut requests = Pipeline::new();
-            items.iter().try_for_each(|carried| requests.add_item(&carried.key, &carried.item, exptime(carried)))?;
+            items.iter().try_for_each(|record| requests.add_item(&record.key, &record.item, exptime(record)))?;
             connection.run(&requests).await
         };
-        let add_binary = async |connection: &mut Connection, items: &[&Carried]| {
+        let add_binary = async |connection: &mut Connection, items: &[&ItemRecord]| {
             let mut requests = BinaryPipeline::new();
-            items.iter().try_for_each(|carried| requests.add_item(&carried.key, &carried.item, exptime(carried)))?;
+            items.iter().try_for_each(|record| requests.add_item(&record.key, &record.item, exptime(record)))?;
             connection.run_binary(&requests).await
         };
-        let mut answers = self.run_batch(Protocol::Any, &short, add).await?;
-        answers.extend(self.run_batch(Protocol::Binary, &long, add_binary).await?);
-        for (carried, answer) in short.iter().chain(&long).zip(answers) {
+        let mut answers = self.run_batch(WireProtocol::Any, &short, add).await?;
+        answers.extend(self.run_batch(WireProtocol::Binary, &long, add_binary).await?);
+        for (record, answer) in short.iter().chain(&long).zip(answers) {
             match answer {
-                Answer::Stored if carried.exptime(now_ms()).is_none() => tally.gone += 1,
-                Answer::Stored => tally.copied += 1,
-                Answer::NotStored => tally.already_there += 1,
-                Answer::Refused(why) | Answer::Failed(why) => tally.refuse(&why),
-                other => tally.refuse(&format!("unexpected answer: {other:?}")),
+                Answer::Stored if record.exptime(now_ms()).is_none() => counts.gone += 1,
+                Answer::Stored => counts.copied += 1,
+                Answer::NotStored => counts.already_there += 1,
+                Answer::Refused(why) | Answer::Failed(why) => counts.refuse(&why),
+                other => counts.refuse(&format!("unexpected answer: {other:?}")),
             }
         }
         Ok(())
@@ -165,42 +165,42 @@ impl<'a> Peer<'a> {
     /// One answer for each request. Requests that fail for a temporary reason are sent again.
     async fn run_batch<T>(
         &mut self,
-        protocol: Protocol,
+        protocol: WireProtocol,
         requests: &[T],
         send: impl AsyncFn(&mut Connection, &[&T]) -> Result<Vec<Answer>, Error>,
     ) -> Result<Vec<Answer>, String> {
         let mut answers = vec![Answer::Refused(TEXT_ONLY.to_owned()); requests.len()];
-        if requests.is_empty() || protocol == Protocol::Binary && !self.allows_binary().await? {
+        if requests.is_empty() || protocol == WireProtocol::Binary && !self.allows_binary().await? {
             return Ok(answers);
         }
         let (mut pending, mut retry): (Vec<usize>, _) = ((0..requests.len()).collect(), Retry::default());
         loop {
             let batch: Vec<&T> = pending.iter().map(|at| &requests[*at]).collect();
-            let trouble = match self.send(protocol, async |connection| send(connection, &batch).await).await {
+            let failure = match self.send(protocol, async |connection| send(connection, &batch).await).await {
                 Ok(received) => {
                     pending.iter().zip(received).for_each(|(at, answer)| answers[*at] = answer);
                     pending.retain(|at| temporary_failure(&answers[*at]).is_some());
                     let why = pending.first().and_then(|at| temporary_failure(&answers[*at]));
                     let Some(why) = why else { return Ok(answers) };
-                    Trouble::temporary(format!("{}: {why}", self.cache.origin_name(self.origin)))
+                    CopyError::temporary(format!("{}: {why}", self.cache.origin_name(self.origin)))
                 }
-                Err(trouble) => trouble,
+                Err(failure) => failure,
             };
-            retry.wait(trouble).await?;
+            retry.wait(failure).await?;
         }
     }
 
     async fn send(
         &mut self,
-        protocol: Protocol,
+        protocol: WireProtocol,
         send: impl AsyncFnOnce(&mut Connection) -> Result<Vec<Answer>, Error>,
-    ) -> Result<Vec<Answer>, Trouble> {
-        let cached = if protocol == Protocol::Binary { &mut self.binary } else { &mut self.text };
+    ) -> Result<Vec<Answer>, CopyError> {
+        let cached = if protocol == WireProtocol::Binary { &mut self.binary } else { &mut self.text };
         let mut connection = match cached.take() {
             Some(connection) => connection,
             None => self.cache.connect(self.origin, protocol).await?,
         };
-        let answers = send(&mut connection).await.map_err(|error| self.cache.trouble(self.origin, error))?;
+        let answers = send(&mut connection).await.map_err(|error| self.cache.classify_error(self.origin, error))?;
         *cached = Some(connection);
         Ok(answers)
     }
@@ -218,7 +218,7 @@ impl<'a> Peer<'a> {
 /// The server's reason, if the same request may succeed later.
 fn temporary_failure(answer: &Answer) -> Option<&str> {
     match answer {
-        Answer::Failed(why) if !NEVER.iter().any(|never| why.contains(never)) => Some(why),
+        Answer::Failed(why) if !PERMANENT_ERRORS.iter().any(|text| why.contains(text)) => Some(why),
         Answer::Refused(why) if is_temporary_refusal(why) => Some(why),
         _ => None,
     }
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn a_time_to_live_is_what_is_left_of_it() {
         let now_ms = 1_700_000_000_000;
-        let exptime = |expires_ms| Carried { key: "k".into(), item: Item::default(), expires_ms }.exptime(now_ms);
+        let exptime = |expires_ms| ItemRecord { key: "k".into(), item: Item::default(), expires_ms }.exptime(now_ms);
         assert_eq!((exptime(None), exptime(Some(now_ms)), exptime(Some(1))), (Some(0), None, None));
         assert_eq!((exptime(Some(now_ms + 1)), exptime(Some(now_ms + 60_000))), (Some(1), Some(60)));
         let month_ms = RELATIVE_MAX_S * 1000;

@@ -17,7 +17,7 @@ const COUNTERS_MAX: u64 = 1 << 30;
 /// Keys that may be on more than one server.
 pub(crate) enum Duplicates {
     None,
-    Some(Filter),
+    Some(CountingFilter),
     Any,
 }
 
@@ -27,7 +27,7 @@ impl Duplicates {
         if cache.origin_count() == 1 {
             return Ok(Self::None);
         }
-        let mut filter = Filter::new(count);
+        let mut filter = CountingFilter::new(count);
         while let Some((keys, _)) = list.batch()? {
             keys.iter().for_each(|key| filter.add(&key.key));
         }
@@ -37,19 +37,19 @@ impl Duplicates {
     pub(super) fn may_contain(&self, key: &[u8]) -> bool {
         match self {
             Self::None => false,
-            Self::Some(filter) => filter.may_be_repeated(key),
+            Self::Some(filter) => filter.may_be_duplicate(key),
             Self::Any => true,
         }
     }
 }
 
 /// Counters that stop at two, as two bit sets.
-pub(crate) struct Filter {
+pub(crate) struct CountingFilter {
     once: Vec<u64>,
     twice: Vec<u64>,
 }
 
-impl Filter {
+impl CountingFilter {
     fn new(keys: u64) -> Self {
         let words = keys.saturating_mul(COUNTERS_PER_KEY).clamp(1, COUNTERS_MAX).div_ceil(64) as usize;
         Self { once: vec![0; words], twice: vec![0; words] }
@@ -62,7 +62,7 @@ impl Filter {
         }
     }
 
-    fn may_be_repeated(&self, key: &[u8]) -> bool {
+    fn may_be_duplicate(&self, key: &[u8]) -> bool {
         counters(key, self.once.len()).all(|(word, bit)| self.twice[word] & bit != 0)
     }
 }
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn every_repeated_key_is_found_and_few_others() {
         let key = |number: u32| format!("key-{number}").into_bytes();
-        let mut filter = Filter::new(11_000);
+        let mut filter = CountingFilter::new(11_000);
         (0..10_000).chain(0..1000).for_each(|number| filter.add(&key(number)));
-        assert!((0..1000).all(|number| filter.may_be_repeated(&key(number))));
-        let false_positives = (1000..10_000).filter(|number| filter.may_be_repeated(&key(*number))).count();
+        assert!((0..1000).all(|number| filter.may_be_duplicate(&key(number))));
+        let false_positives = (1000..10_000).filter(|number| filter.may_be_duplicate(&key(*number))).count();
         assert!(false_positives < 90, "{false_positives}");
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cache::Cache;
-use super::progress::Progress;
+use super::progress::CopyProgress;
 use crate::outcome;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// The evictions of a cache since an import began.
-pub(crate) struct Evictions<'a> {
+pub(crate) struct EvictionMonitor<'a> {
     cache: &'a Cache,
     /// `None` if the cache does not report them.
     at_start: Option<u64>,
@@ -21,13 +21,13 @@ pub(crate) struct Evictions<'a> {
     next_check: Option<Instant>,
 }
 
-impl<'a> Evictions<'a> {
+impl<'a> EvictionMonitor<'a> {
     pub(crate) async fn watch(cache: &'a Cache) -> Self {
         Self { cache, at_start: cache.evictions(0).await, next_check: Some(Instant::now() + CHECK_EVERY) }
     }
 
     /// Warns once during a long import, while it can still be stopped.
-    pub(crate) async fn check(&mut self, progress: &mut Progress) {
+    pub(crate) async fn check(&mut self, progress: &mut CopyProgress) {
         if self.next_check.is_none_or(|due| Instant::now() < due) {
             return;
         }
@@ -35,14 +35,14 @@ impl<'a> Evictions<'a> {
         if let Some(warning) = self.warning().await {
             self.next_check = None;
             progress.end();
-            outcome::complain(&warning);
+            outcome::print_error(&warning);
         }
     }
 
     /// Warns with the total.
     pub(crate) async fn finish(&self) {
         if let Some(warning) = self.warning().await {
-            outcome::complain(&warning);
+            outcome::print_error(&warning);
         }
     }
 

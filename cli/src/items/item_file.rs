@@ -23,12 +23,12 @@ use std::io::{self, Read, Write};
 use bytes::Bytes;
 use memring_client::Item;
 
-use super::copy::Carried;
+use super::copy::ItemRecord;
 
 /// Without the number of the format, which is raised whenever the rest would be read otherwise.
-const NAME: &[u8] = b"memring items ";
+const MAGIC_PREFIX: &[u8] = b"memring items ";
 
-const BEGINNING: &[u8; 16] = b"memring items 1\n";
+const MAGIC: &[u8; 16] = b"memring items 1\n";
 
 /// What an item and the end begin with.
 const ITEM: u8 = 1;
@@ -37,7 +37,7 @@ const END: u8 = 2;
 /// Bytes before a key, with their checksum.
 const HEADER_BYTES: usize = 24;
 
-const SUM_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
 /// The longest key.
 const KEY_BYTES_MAX: usize = 250;
@@ -99,13 +99,13 @@ pub(crate) struct ItemWriter<W> {
 impl<W: Write> ItemWriter<W> {
     /// Begins it.
     pub(crate) fn new(mut out: W) -> io::Result<Self> {
-        out.write_all(BEGINNING)?;
+        out.write_all(MAGIC)?;
         Ok(Self { out, count: 0 })
     }
 
     /// Adds an item.
-    pub(crate) fn add(&mut self, carried: &Carried) -> io::Result<()> {
-        let Carried { key, item, expires_ms } = carried;
+    pub(crate) fn add(&mut self, record: &ItemRecord) -> io::Result<()> {
+        let ItemRecord { key, item, expires_ms } = record;
         let head = RecordHeader {
             kind: ITEM,
             is_binary: item.has_binary_key,
@@ -137,29 +137,29 @@ impl<W: Write> ItemWriter<W> {
 
 /// Why there is no more to read. What was read before is whole.
 #[derive(Debug)]
-pub(crate) enum Fault {
+pub(crate) enum ItemFileError {
     /// It is no file of items, for this reason.
     WrongFormat(&'static str),
     /// It ends too early.
-    Cut,
+    Truncated,
     /// A checksum or a number is wrong.
     Damaged,
-    Unreadable(io::Error),
+    Io(io::Error),
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for ItemFileError {
     fn from(error: io::Error) -> Self {
-        if error.kind() == io::ErrorKind::UnexpectedEof { Self::Cut } else { Self::Unreadable(error) }
+        if error.kind() == io::ErrorKind::UnexpectedEof { Self::Truncated } else { Self::Io(error) }
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ItemFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::WrongFormat(why) => f.write_str(why),
-            Self::Cut => f.write_str("the file is cut off"),
+            Self::Truncated => f.write_str("the file is cut off"),
             Self::Damaged => f.write_str("the file is damaged"),
-            Self::Unreadable(error) => error.fmt(f),
+            Self::Io(error) => error.fmt(f),
         }
     }
 }
@@ -173,46 +173,52 @@ pub(crate) struct ItemReader<R> {
 
 impl<R: Read> ItemReader<R> {
     /// Checks the first line.
-    pub(crate) fn new(mut input: R) -> Result<Self, Fault> {
-        let mut beginning = Vec::new();
-        input.by_ref().take(BEGINNING.len() as u64).read_to_end(&mut beginning)?;
-        let is_cut = BEGINNING.starts_with(&beginning);
-        match &beginning[..] {
-            bytes if bytes == BEGINNING => Ok(Self { input, count: 0 }),
-            b"" => Err(Fault::WrongFormat("the file is empty")),
-            _ if is_cut => Err(Fault::Cut),
-            b"memring items 1\r" => Err(Fault::WrongFormat("its line ends were converted; copy the file as binary")),
-            [0x1f, 0x8b, ..] => Err(Fault::WrongFormat("the file is compressed; decompress it with gunzip first")),
-            later if later.starts_with(NAME) => Err(Fault::WrongFormat("a later release of memring wrote this file")),
-            _ => Err(Fault::WrongFormat("this is not a file that memring export wrote")),
+    pub(crate) fn new(mut input: R) -> Result<Self, ItemFileError> {
+        let mut magic = Vec::new();
+        input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+        let is_truncated = MAGIC.starts_with(&magic);
+        match &magic[..] {
+            bytes if bytes == MAGIC => Ok(Self { input, count: 0 }),
+            b"" => Err(ItemFileError::WrongFormat("the file is empty")),
+            _ if is_truncated => Err(ItemFileError::Truncated),
+            b"memring items 1\r" => {
+                Err(ItemFileError::WrongFormat("its line ends were converted; copy the file as binary"))
+            }
+            [0x1f, 0x8b, ..] => {
+                Err(ItemFileError::WrongFormat("the file is compressed; decompress it with gunzip first"))
+            }
+            later if later.starts_with(MAGIC_PREFIX) => {
+                Err(ItemFileError::WrongFormat("a later release of memring wrote this file"))
+            }
+            _ => Err(ItemFileError::WrongFormat("this is not a file that memring export wrote")),
         }
     }
 
     /// The next item; `None` at the end.
-    pub(crate) fn next(&mut self) -> Result<Option<Carried>, Fault> {
+    pub(crate) fn next(&mut self) -> Result<Option<ItemRecord>, ItemFileError> {
         let mut head = [0; HEADER_BYTES];
         self.input.read_exact(&mut head)?;
-        let head = RecordHeader::decode(&head).ok_or(Fault::Damaged)?;
+        let head = RecordHeader::decode(&head).ok_or(ItemFileError::Damaged)?;
         if head.kind == END {
             let trailing = self.input.by_ref().take(1).read_to_end(&mut Vec::new())?;
-            return if head.number == self.count && trailing == 0 { Ok(None) } else { Err(Fault::Damaged) };
+            return if head.number == self.count && trailing == 0 { Ok(None) } else { Err(ItemFileError::Damaged) };
         }
         let key_bytes = usize::from(head.key_bytes);
-        let body_bytes = key_bytes + head.value_bytes as usize + SUM_BYTES;
+        let body_bytes = key_bytes + head.value_bytes as usize + CHECKSUM_BYTES;
         // The buffer grows with the bytes that arrive, not with the length that the head claims.
         let mut body = Vec::with_capacity(body_bytes.min(64 * 1024));
         if self.input.by_ref().take(body_bytes as u64).read_to_end(&mut body)? < body_bytes {
-            return Err(Fault::Cut);
+            return Err(ItemFileError::Truncated);
         }
-        let sum = body.split_off(body_bytes - SUM_BYTES);
+        let sum = body.split_off(body_bytes - CHECKSUM_BYTES);
         if crc32fast::hash(&body).to_le_bytes() != sum[..] {
-            return Err(Fault::Damaged);
+            return Err(ItemFileError::Damaged);
         }
         let mut key = Bytes::from(body);
         let bytes = key.split_off(key_bytes);
         self.count += 1;
         let item = Item { bytes, flags: head.flags, ttl: None, has_binary_key: head.is_binary };
-        Ok(Some(Carried { key, item, expires_ms: (head.number > 0).then_some(head.number) }))
+        Ok(Some(ItemRecord { key, item, expires_ms: (head.number > 0).then_some(head.number) }))
     }
 }
 
@@ -220,8 +226,8 @@ impl<R: Read> ItemReader<R> {
 mod tests {
     use super::*;
 
-    fn items() -> Vec<Carried> {
-        let item = |key: &'static str, value: &'static str, flags, has_binary_key, expires_ms| Carried {
+    fn items() -> Vec<ItemRecord> {
+        let item = |key: &'static str, value: &'static str, flags, has_binary_key, expires_ms| ItemRecord {
             key: key.into(),
             item: Item { bytes: value.into(), flags, ttl: None, has_binary_key },
             expires_ms,
@@ -240,7 +246,7 @@ mod tests {
     }
 
     /// What can be read, and what ends it.
-    fn read(bytes: &[u8]) -> (Vec<Carried>, Option<String>) {
+    fn read(bytes: &[u8]) -> (Vec<ItemRecord>, Option<String>) {
         let mut found = Vec::new();
         let mut reader = match ItemReader::new(bytes) {
             Ok(reader) => reader,
@@ -286,7 +292,7 @@ mod tests {
 
     #[test]
     fn another_kind_of_file_is_identified() {
-        let converted = String::from_utf8_lossy(BEGINNING).replace('\n', "\r\n");
+        let converted = String::from_utf8_lossy(MAGIC).replace('\n', "\r\n");
         for (bytes, why) in [
             (&b"# memcached dump\nset a 0 0 1\n"[..], "this is not a file that memring export wrote"),
             (converted.as_bytes(), "its line ends were converted; copy the file as binary"),

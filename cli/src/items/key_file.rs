@@ -14,7 +14,7 @@ use bytes::Bytes;
 use memring_client::needs_binary_protocol;
 
 use super::copy::now_ms;
-use super::listing::Entry;
+use super::listing::ListedKey;
 
 /// Bytes before a key.
 const HEADER_BYTES: usize = 7;
@@ -39,12 +39,12 @@ pub(crate) struct KeyRecord {
     pub(crate) key: Bytes,
     /// Bytes that its item takes.
     bytes: u64,
-    pub(crate) metadata: Option<Metadata>,
+    pub(crate) metadata: Option<ListedMetadata>,
 }
 
 /// What the list says about an item. A binary get does not return the expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Metadata {
+pub(crate) struct ListedMetadata {
     pub(crate) cas: u64,
     /// A Unix time of the server.
     pub(crate) expires: Option<u64>,
@@ -79,7 +79,7 @@ impl KeyWriter {
     }
 
     /// Adds a key. Uncertain ones come last, so that reading them cannot evict the certain ones before these are copied.
-    pub(crate) fn add(&mut self, Entry { origin, listed, is_certain }: &Entry) -> Result<(), String> {
+    pub(crate) fn add(&mut self, ListedKey { origin, listed, is_certain }: &ListedKey) -> Result<(), String> {
         let length = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
         let mut record = Vec::with_capacity(HEADER_BYTES + METADATA_BYTES + listed.key.len());
         record.extend((*origin as u16).to_le_bytes());
@@ -172,7 +172,7 @@ impl KeyReader {
             self.file.read_exact(numbers.as_flattened_mut()).map_err(with_path)?;
             self.file.read_exact(&mut length).map_err(with_path)?;
             let [cas, expires] = numbers.map(u64::from_le_bytes);
-            metadata = Some(Metadata { cas, expires: (expires != u64::MAX).then_some(expires) });
+            metadata = Some(ListedMetadata { cas, expires: (expires != u64::MAX).then_some(expires) });
         }
         let mut key = vec![0; usize::from(length[0])];
         self.file.read_exact(&mut key).map_err(with_path)?;
@@ -197,7 +197,7 @@ mod tests {
         for (origin, count, bytes) in items {
             for number in 0..count {
                 let key = format!("{origin}-{number}").into();
-                keys.add(&Entry { origin, listed: Listed { key, bytes, ..Listed::default() }, is_certain: true })
+                keys.add(&ListedKey { origin, listed: Listed { key, bytes, ..Listed::default() }, is_certain: true })
                     .expect("written");
             }
         }
@@ -213,12 +213,12 @@ mod tests {
 
     #[test]
     fn uncertain_keys_come_last() {
-        let (file, folder) = (tempfile::tempfile().expect("a file"), tempfile::tempdir().expect("a folder"));
-        let path = folder.path().join("keys");
+        let (file, dir) = (tempfile::tempfile().expect("a file"), tempfile::tempdir().expect("a folder"));
+        let path = dir.path().join("keys");
         let mut writer = KeyWriter::new(&file, &path).expect("a file");
         for (key, is_certain) in [("c", false), ("a", true), ("d", false), ("b", true)] {
             let listed = Listed { key: key.into(), ..Listed::default() };
-            writer.add(&Entry { origin: 0, listed, is_certain }).expect("written");
+            writer.add(&ListedKey { origin: 0, listed, is_certain }).expect("written");
         }
         assert_eq!(writer.finish(), Ok(4));
         let (keys, _) = KeyReader::new(&file, &path, 0).expect("a file").batch().expect("read").expect("keys");
@@ -231,11 +231,12 @@ mod tests {
         let mut writer = KeyWriter::new(&file, path).expect("a file");
         for (key, expires) in [(vec![b' '; 250], Some(9)), (vec![b'k'; 250], Some(9)), (vec![b'\n'; 187], None)] {
             let listed = Listed { key: key.into(), expires, cas: 7, ..Listed::default() };
-            writer.add(&Entry { origin: 0, listed, is_certain: true }).expect("written");
+            writer.add(&ListedKey { origin: 0, listed, is_certain: true }).expect("written");
         }
         writer.finish().expect("written");
         let (keys, _) = KeyReader::new(&file, path, 0).expect("a file").batch().expect("read").expect("keys");
-        let expected = [Some(Metadata { cas: 7, expires: Some(9) }), None, Some(Metadata { cas: 7, expires: None })];
+        let expected =
+            [Some(ListedMetadata { cas: 7, expires: Some(9) }), None, Some(ListedMetadata { cas: 7, expires: None })];
         assert_eq!(keys.iter().map(|key| key.metadata).collect::<Vec<_>>(), expected);
         assert_eq!(keys.iter().map(KeyRecord::bytes_in_file).sum::<u64>(), file.metadata().expect("a file").len());
     }

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use memring_client::{Dump, Error, Listed, Partition, Token};
 
-use super::retry::{Retry, Trouble};
+use super::retry::{CopyError, Retry};
 use crate::servers::Servers;
 
 /// Servers whose lists are read side by side.
-pub(super) struct Group {
+pub(super) struct DumpGroup {
     /// What their keys are said to be from.
     pub(super) origin: usize,
     pub(super) servers: Vec<String>,
@@ -21,7 +21,7 @@ pub(super) struct Group {
 }
 
 /// A key of the list.
-pub(crate) struct Entry {
+pub(crate) struct ListedKey {
     pub(crate) origin: usize,
     pub(crate) listed: Listed,
     /// A majority of the replicas hold this value, or all that answer. Otherwise only a read can tell whether it is valid, and
@@ -33,24 +33,24 @@ pub(crate) struct Entry {
 pub(crate) struct Listing {
     servers: Servers,
     /// Those that come next.
-    groups: VecDeque<Group>,
+    groups: VecDeque<DumpGroup>,
     origin: usize,
     copies: usize,
-    lists: Vec<List>,
+    dumps: Vec<ServerDump>,
     /// What is known of the present partition.
     ready: std::vec::IntoIter<(Listed, usize)>,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 /// The rest of one server's list.
-struct List {
+struct ServerDump {
     server: String,
     dump: Dump,
     /// Its first item, and the partition of that.
     first: (Partition, Listed),
 }
 
-impl List {
+impl ServerDump {
     /// Waits for a server that cannot list its keys now. `None` if it has none.
     async fn open(servers: &Servers, server: &str) -> Result<Option<Self>, String> {
         let mut retry = Retry::default();
@@ -64,15 +64,15 @@ impl List {
                 Ok(list) => return Ok(list),
                 Err(error) => match remedy(&error) {
                     Some(why) => return Err(format!("{server}: {why}")),
-                    None => retry.wait(Trouble::classify(servers, server, error)).await?,
+                    None => retry.wait(CopyError::classify(servers, server, error)).await?,
                 },
             }
         }
     }
 
     /// Takes the first item and fetches the next one, if there is another.
-    async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), Trouble> {
-        let next = self.dump.next().await.map_err(|error| Trouble::classify(servers, &self.server, error))?;
+    async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), CopyError> {
+        let next = self.dump.next().await.map_err(|error| CopyError::classify(servers, &self.server, error))?;
         let has_next = next.is_some();
         Ok((std::mem::replace(&mut self.first, with_partition(next.unwrap_or_default())).1, has_next))
     }
@@ -81,10 +81,10 @@ impl List {
 /// Why a server does not list its keys, and what helps.
 fn remedy(error: &Error) -> Option<&'static str> {
     match error {
-        Error::Refused(words) if words == "lru crawler disabled" => {
+        Error::Refused(message) if message == "lru crawler disabled" => {
             Some("its LRU crawler is off, which lists its keys: send it `lru_crawler enable`")
         }
-        Error::Refused(words) if words == "ERROR metadump not allowed" => {
+        Error::Refused(message) if message == "ERROR metadump not allowed" => {
             Some("it runs with -X (--disable-dumping), and so does not list its keys")
         }
         _ => None,
@@ -96,26 +96,26 @@ fn with_partition(listed: Listed) -> (Partition, Listed) {
 }
 
 impl Listing {
-    pub(super) fn new(servers: Servers, groups: VecDeque<Group>, is_whole: bool) -> Self {
-        Self { servers, groups, origin: 0, copies: 1, lists: Vec::new(), ready: Vec::new().into_iter(), is_whole }
+    pub(super) fn new(servers: Servers, groups: VecDeque<DumpGroup>, is_complete: bool) -> Self {
+        Self { servers, groups, origin: 0, copies: 1, dumps: Vec::new(), ready: Vec::new().into_iter(), is_complete }
     }
 
     /// Whether every item has a copy on a server that answers.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.is_whole
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// The next key; `None` at the end. After temporary trouble a new listing may succeed.
-    pub(crate) async fn next(&mut self) -> Result<Option<Entry>, Trouble> {
+    pub(crate) async fn next(&mut self) -> Result<Option<ListedKey>, CopyError> {
         loop {
             if let Some((listed, copies)) = self.ready.next() {
-                return Ok(Some(Entry { origin: self.origin, listed, is_certain: copies >= self.copies }));
+                return Ok(Some(ListedKey { origin: self.origin, listed, is_certain: copies >= self.copies }));
             }
-            if self.lists.is_empty() {
+            if self.dumps.is_empty() {
                 let Some(group) = self.groups.pop_front() else { return Ok(None) };
                 (self.origin, self.copies) = (group.origin, group.copies);
                 for server in &group.servers {
-                    self.lists.extend(List::open(&self.servers, server).await?);
+                    self.dumps.extend(ServerDump::open(&self.servers, server).await?);
                 }
             }
             self.ready = self.partition().await?.into_iter();
@@ -123,21 +123,21 @@ impl Listing {
     }
 
     /// What the servers list of the first partition that any of them comes to.
-    async fn partition(&mut self) -> Result<Vec<(Listed, usize)>, Trouble> {
-        let Some(partition) = self.lists.iter().map(|list| list.first.0).min() else { return Ok(Vec::new()) };
+    async fn partition(&mut self) -> Result<Vec<(Listed, usize)>, CopyError> {
+        let Some(partition) = self.dumps.iter().map(|list| list.first.0).min() else { return Ok(Vec::new()) };
         let mut found = BTreeMap::new();
         let mut at = 0;
-        while at < self.lists.len() {
+        while at < self.dumps.len() {
             let mut has_more = true;
-            while has_more && self.lists[at].first.0 == partition {
+            while has_more && self.dumps[at].first.0 == partition {
                 let listed;
-                (listed, has_more) = self.lists[at].take(&self.servers).await?;
+                (listed, has_more) = self.dumps[at].take(&self.servers).await?;
                 merge(&mut found, listed);
             }
             if has_more {
                 at += 1;
             } else {
-                self.lists.remove(at);
+                self.dumps.remove(at);
             }
         }
         Ok(found.into_values().collect())

@@ -14,13 +14,13 @@
 pub(crate) mod cache;
 pub(crate) mod checkpoint;
 pub(crate) mod copy;
+pub(crate) mod counts;
 pub(crate) mod duplicates;
 pub(crate) mod evictions;
 pub(crate) mod item_file;
 pub(crate) mod key_file;
 pub(crate) mod listing;
-pub(crate) mod pace;
 pub(crate) mod progress;
+pub(crate) mod rate_limit;
 pub(crate) mod retry;
 pub(crate) mod source;
-pub(crate) mod tally;

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::say;
+use crate::print;
 
 /// How often the bar changes.
-const ON_TERMINAL: Duration = Duration::from_millis(200);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often there is a line elsewhere.
-const ELSEWHERE: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Letters of the bar.
-const BAR: usize = 24;
+const BAR_WIDTH: usize = 24;
 
 /// See the top of the file.
-pub(crate) struct Progress {
+pub(crate) struct CopyProgress {
     is_quiet: bool,
     /// Standard output carries items, so this goes to standard error.
     uses_stderr: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Progress {
     has_bar: bool,
 }
 
-impl Progress {
+impl CopyProgress {
     /// A quiet one shows nothing.
     pub(crate) fn new(is_quiet: bool) -> Self {
         let (on_terminal, now) = (std::io::stdout().is_terminal(), Instant::now());
@@ -47,7 +47,7 @@ impl Progress {
         if self.uses_stderr {
             let _ = std::io::stderr().write_all(text.as_bytes());
         } else {
-            say(text);
+            print(text);
         }
     }
 
@@ -59,7 +59,7 @@ impl Progress {
     /// So many of `all` items are done, if it is known how many there are.
     pub(crate) fn show(&mut self, done: u64, all: Option<u64>) {
         let now = Instant::now();
-        if self.is_quiet || now - self.shown < if self.on_terminal { ON_TERMINAL } else { ELSEWHERE } {
+        if self.is_quiet || now - self.shown < if self.on_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
             return;
         }
         self.shown = now;
@@ -82,12 +82,12 @@ impl Progress {
 }
 
 fn bar(done: u64, all: u64) -> String {
-    let full = (done.min(all) * BAR as u64 / all.max(1)) as usize;
-    format!("[{}{}] ", "#".repeat(full), "-".repeat(BAR - full))
+    let full = (done.min(all) * BAR_WIDTH as u64 / all.max(1)) as usize;
+    format!("[{}{}] ", "#".repeat(full), "-".repeat(BAR_WIDTH - full))
 }
 
-fn line(done: u64, all: Option<u64>, lately: u64, elapsed: Duration) -> String {
-    let rate = (lately as f64 / elapsed.as_secs_f64().max(0.001)).round() as u64;
+fn line(done: u64, all: Option<u64>, done_since: u64, elapsed: Duration) -> String {
+    let rate = (done_since as f64 / elapsed.as_secs_f64().max(0.001)).round() as u64;
     let Some(all) = all else { return format!("{done} items, {rate}/s") };
     let percent = done.min(all) * 100 / all.max(1);
     let left = all.saturating_sub(done).checked_div(rate).map(|left| format!(", {} left", format_duration(left)));
@@ -118,6 +118,6 @@ mod tests {
         assert_eq!(line(500, None, 500, second), "500 items, 500/s");
         assert_eq!([59, 86_399, 90_000].map(format_duration), ["59 s", "23 h 59 min", "1 d 1 h"]);
         assert_eq!(bar(1, 2), "[############------------] ");
-        assert_eq!((bar(0, 0).len(), bar(3, 2).matches('#').count()), (BAR + 3, BAR));
+        assert_eq!((bar(0, 0).len(), bar(3, 2).matches('#').count()), (BAR_WIDTH + 3, BAR_WIDTH));
     }
 }

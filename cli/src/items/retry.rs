@@ -22,13 +22,13 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// A failure, and for how long it is worth retrying.
 #[derive(Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct CopyError {
     /// The message for the user.
     pub(crate) why: String,
     retry_for: Option<Duration>,
 }
 
-impl Trouble {
+impl CopyError {
     pub(super) fn temporary(why: String) -> Self {
         Self { why, retry_for: Some(FAILING_MAX) }
     }
@@ -49,7 +49,7 @@ impl Trouble {
 }
 
 /// A permanent failure.
-impl From<String> for Trouble {
+impl From<String> for CopyError {
     fn from(why: String) -> Self {
         Self { why, retry_for: None }
     }
@@ -74,10 +74,10 @@ pub(crate) struct Retry {
 
 impl Retry {
     /// Waits until the next attempt is due, or gives up with the reason.
-    pub(crate) async fn wait(&mut self, trouble: Trouble) -> Result<(), String> {
+    pub(crate) async fn wait(&mut self, error: CopyError) -> Result<(), String> {
         let failing = self.first_failure.get_or_insert_with(Instant::now).elapsed();
-        if trouble.retry_for.is_none_or(|limit| failing >= limit && self.retries >= RETRIES_MIN) {
-            return Err(trouble.why);
+        if error.retry_for.is_none_or(|limit| failing >= limit && self.retries >= RETRIES_MIN) {
+            return Err(error.why);
         }
         self.retries += 1;
         sleep(RETRY_AFTER).await;

@@ -4,66 +4,70 @@
 //! unrelated. So neither of two different values can be trusted to be the newer one. Must not know where the items go.
 
 use super::cache::Cache;
-use super::copy::{Carried, Lookup, Peer};
+use super::copy::{BatchClient, ItemRecord, Lookup};
+use super::counts::CopyCounts;
 use super::duplicates::Duplicates;
 use super::key_file::KeyRecord;
-use super::tally::CopyCounts;
 
 /// All places of a cache, for reading.
 pub(crate) struct SourceReader<'a> {
-    peers: Vec<Peer<'a>>,
+    clients: Vec<BatchClient<'a>>,
     duplicates: Duplicates,
 }
 
 /// What becomes of a listed key.
-enum Verdict {
-    Copy(Carried),
+enum KeyDecision {
+    Copy(ItemRecord),
     Conflict,
     /// An earlier server holds the key too, and decides for all.
-    Repeated,
-    Gone,
+    Duplicate,
+    Missing,
     Refused(String),
 }
 
 impl<'a> SourceReader<'a> {
     pub(crate) fn new(cache: &'a Cache, duplicates: Duplicates) -> Self {
-        Self { peers: (0..cache.origin_count()).map(|origin| Peer::new(cache, origin)).collect(), duplicates }
+        Self { clients: (0..cache.origin_count()).map(|origin| BatchClient::new(cache, origin)).collect(), duplicates }
     }
 
     /// The items of keys that one place has listed. The others are counted.
-    pub(crate) async fn read(&mut self, keys: &[KeyRecord], tally: &mut CopyCounts) -> Result<Vec<Carried>, String> {
+    pub(crate) async fn read(
+        &mut self,
+        keys: &[KeyRecord],
+        counts: &mut CopyCounts,
+    ) -> Result<Vec<ItemRecord>, String> {
         let own = keys.first().map_or(0, |key| key.origin);
-        let peer = self.peers.get_mut(own).ok_or("the list of keys names an unknown server")?;
-        let found = peer.read(&keys.iter().collect::<Vec<_>>()).await?;
-        let mut verdicts: Vec<Verdict> = found.into_iter().map(Verdict::of).collect();
+        let client = self.clients.get_mut(own).ok_or("the list of keys names an unknown server")?;
+        let found = client.read(&keys.iter().collect::<Vec<_>>()).await?;
+        let mut decisions: Vec<KeyDecision> = found.into_iter().map(KeyDecision::of).collect();
         let suspects: Vec<usize> = (0..keys.len())
-            .filter(|at| matches!(verdicts[*at], Verdict::Copy(_)) && self.duplicates.may_contain(&keys[*at].key))
+            .filter(|at| matches!(decisions[*at], KeyDecision::Copy(_)) && self.duplicates.may_contain(&keys[*at].key))
             .collect();
         let suspect_keys: Vec<&KeyRecord> = suspects.iter().map(|at| &keys[*at]).collect();
-        for (origin, peer) in self.peers.iter_mut().enumerate().filter(|(origin, _)| *origin != own) {
-            for (at, other) in suspects.iter().zip(peer.read(&suspect_keys).await?) {
-                verdicts[*at].compare(other, origin < own);
+        for (origin, client) in self.clients.iter_mut().enumerate().filter(|(origin, _)| *origin != own) {
+            for (at, other) in suspects.iter().zip(client.read(&suspect_keys).await?) {
+                decisions[*at].compare(other, origin < own);
             }
         }
         let mut items = Vec::with_capacity(keys.len());
-        for verdict in verdicts {
-            match verdict {
-                Verdict::Copy(carried) => items.push(carried),
-                Verdict::Conflict => tally.conflicting += 1,
-                Verdict::Repeated => {}
-                Verdict::Gone => tally.gone += 1,
-                Verdict::Refused(why) => tally.refuse(&why),
+        for decision in decisions {
+            match decision {
+                KeyDecision::Copy(record) => items.push(record),
+                KeyDecision::Conflict => counts.conflicting += 1,
+                KeyDecision::Duplicate => {}
+                KeyDecision::Missing => counts.gone += 1,
+                KeyDecision::Refused(why) => counts.refuse(&why),
             }
         }
         Ok(items)
     }
 }
 
-impl Verdict {
+impl KeyDecision {
     fn of(found: Lookup) -> Self {
         match found {
-            Lookup::Item(carried) => Self::Copy(carried),
-            Lookup::Nothing => Self::Gone,
+            Lookup::Item(record) => Self::Copy(record),
+            Lookup::Nothing => Self::Missing,
             Lookup::Refused(why) => Self::Refused(why),
         }
     }
@@ -74,7 +78,7 @@ impl Verdict {
         match other {
             Lookup::Nothing => {}
             Lookup::Refused(why) => *self = Self::Refused(why),
-            Lookup::Item(_) if is_earlier => *self = Self::Repeated,
+            Lookup::Item(_) if is_earlier => *self = Self::Duplicate,
             Lookup::Item(other) if (&other.item.bytes, other.item.flags) == (&own.item.bytes, own.item.flags) => {
                 own.expires_ms = own.expires_ms.into_iter().chain(other.expires_ms).min();
             }

@@ -12,37 +12,37 @@ use std::path::Path;
 use std::process::{self, Command, ExitCode, Stdio};
 
 /// Names the process that waits for this one's word.
-const WAITS: &str = "MEMRING_BACKGROUND_OF";
+const PARENT_VARIABLE: &str = "MEMRING_BACKGROUND_OF";
 
 /// What the node says when it listens.
-const LISTENS: &[u8] = b"\n";
+const READY_SIGNAL: &[u8] = b"\n";
 
 /// Whether this process is to be the one in the background.
 pub(super) fn is_daemon_child() -> bool {
-    env::var_os(WAITS).is_some_and(|process| process == *parent_id().to_string())
+    env::var_os(PARENT_VARIABLE).is_some_and(|process| process == *parent_id().to_string())
 }
 
 /// Whether a container would end with this command.
-pub(super) fn is_a_container_s_first() -> bool {
+pub(super) fn is_pid_1() -> bool {
     process::id() == 1
 }
 
 /// Starts the node, and ends as it does if it never listens.
 pub(super) fn start() -> io::Result<ExitCode> {
     let mut arguments = env::args_os();
-    let called = arguments.next().unwrap_or_default();
+    let program = arguments.next().unwrap_or_default();
     let mut node = Command::new(env::current_exe()?)
-        .arg0(&called)
+        .arg0(&program)
         .args(arguments)
-        .env(WAITS, process::id().to_string())
+        .env(PARENT_VARIABLE, process::id().to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()?;
     let mut output = Vec::new();
-    if let Some(mut words) = node.stdout.take() {
-        words.read_to_end(&mut output)?;
+    if let Some(mut stdout) = node.stdout.take() {
+        stdout.read_to_end(&mut output)?;
     }
-    if output == LISTENS {
+    if output == READY_SIGNAL {
         return Ok(ExitCode::SUCCESS);
     }
     // It has said why.
@@ -51,17 +51,17 @@ pub(super) fn start() -> io::Result<ExitCode> {
 }
 
 /// Lets go of the terminal, but for stderr if something is to be read there, and tells the one who waits.
-pub(super) fn listens(keeps_stderr: bool) {
+pub(super) fn detach(keeps_stderr: bool) {
     let redirect = || {
-        let nowhere = File::options().read(true).write(true).open("/dev/null")?;
+        let null = File::options().read(true).write(true).open("/dev/null")?;
         // Fails only for who leads a group already, and so has no terminal to lose.
         let _ = rustix::process::setsid();
         if !keeps_stderr {
-            rustix::stdio::dup2_stderr(&nowhere)?;
+            rustix::stdio::dup2_stderr(&null)?;
         }
-        io::stdout().write_all(LISTENS)?;
+        io::stdout().write_all(READY_SIGNAL)?;
         io::stdout().flush()?;
-        rustix::stdio::dup2_stdout(&nowhere)?;
+        rustix::stdio::dup2_stdout(&null)?;
         Ok::<_, io::Error>(())
     };
     if let Err(error) = redirect() {
@@ -71,7 +71,7 @@ pub(super) fn listens(keeps_stderr: bool) {
 
 /// Keeps the name by which the command was called, for `killall` and `ps`: the system takes that of the file.
 pub(super) fn keep_name() {
-    let name = env::args_os().next().and_then(|called| Some(Path::new(&called).file_name()?.to_owned()));
+    let name = env::args_os().next().and_then(|program| Some(Path::new(&program).file_name()?.to_owned()));
     if let Some(name) = name {
         // proc(5): comm.
         let _ = std::fs::write("/proc/self/comm", name.as_encoded_bytes());

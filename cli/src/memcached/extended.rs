@@ -7,27 +7,27 @@ use memring_server::config::DISK_BYTES;
 
 use super::UsageError;
 use super::numbers::{leading_decimal, leading_integer, signed, unsigned};
-use super::tls::Tls;
+use super::tls::TlsOptions;
 
 /// A sub-option.
 struct Suboption {
     name: &'static str,
-    check: Check,
+    check: ValueRule,
 }
 
 /// What its value must be.
 #[derive(Clone, Copy)]
-enum Check {
+enum ValueRule {
     /// It may have one, which means nothing.
     Nothing,
     /// The number at its beginning, 0 if there is none.
     Integer {
-        least: i64,
+        min: i64,
         max: i64,
     },
     /// The same, or no value at all.
     MaybeInteger {
-        least: i64,
+        min: i64,
         max: i64,
     },
     /// The decimal at its beginning, above 0.
@@ -54,14 +54,14 @@ enum Check {
     Refused(&'static str),
 }
 
-use Check::{
+use ValueRule::{
     Decimal, Factor, Integer, Kilobytes, Level, MaybeInteger, Nothing, OneOf, Pem, Refused, Storage, Text, Unsigned,
 };
 
-const ANY: Check = Integer { least: i64::MIN, max: i64::MAX };
-const PERCENT: Check = Integer { least: 1, max: 79 };
-const POSITIVE: Check = Factor { max: f64::INFINITY };
-const PROXY: Check = Refused("memring has no proxy, because every node answers for every key");
+const ANY: ValueRule = Integer { min: i64::MIN, max: i64::MAX };
+const PERCENT: ValueRule = Integer { min: 1, max: 79 };
+const POSITIVE: ValueRule = Factor { max: f64::INFINITY };
+const PROXY: ValueRule = Refused("memring has no proxy, because every node answers for every key");
 
 #[rustfmt::skip]
 const SUBOPTIONS: &[Suboption] = &[
@@ -69,18 +69,18 @@ const SUBOPTIONS: &[Suboption] = &[
     suboption("idle_timeout", ANY),
     suboption("modern", Nothing), suboption("no_modern", Nothing),
     suboption("track_sizes", Nothing),
-    suboption("hashpower", Integer { least: 12, max: 32 }), suboption("no_hashexpand", Nothing),
+    suboption("hashpower", Integer { min: 12, max: 32 }), suboption("no_hashexpand", Nothing),
     suboption("hash_algorithm", OneOf(&["jenkins", "murmur3", "xxh3"])),
     suboption("slab_reassign", Nothing), suboption("no_slab_reassign", Nothing),
-    suboption("slab_automove", MaybeInteger { least: 0, max: 2 }), suboption("no_slab_automove", Nothing),
+    suboption("slab_automove", MaybeInteger { min: 0, max: 2 }), suboption("no_slab_automove", Nothing),
     suboption("slab_automove_ratio", Factor { max: 1.0 }),
-    suboption("slab_automove_window", Integer { least: 3, max: 1800 }),
+    suboption("slab_automove_window", Integer { min: 3, max: 1800 }),
     suboption("slab_automove_freeratio", Decimal),
     suboption("slab_sizes", Text), suboption("slab_chunk_max", Kilobytes { max: 1024 }),
     suboption("no_chunked_items", Nothing),
-    suboption("tail_repair_time", Integer { least: 10, max: i64::MAX }),
+    suboption("tail_repair_time", Integer { min: 10, max: i64::MAX }),
     suboption("lru_crawler", Nothing), suboption("no_lru_crawler", Nothing),
-    suboption("lru_crawler_sleep", Integer { least: 0, max: 1_000_000 }),
+    suboption("lru_crawler_sleep", Integer { min: 0, max: 1_000_000 }),
     suboption("lru_crawler_tocrawl", Unsigned),
     suboption("lru_maintainer", Nothing), suboption("no_lru_maintainer", Nothing),
     suboption("hot_lru_pct", PERCENT), suboption("warm_lru_pct", PERCENT),
@@ -106,20 +106,20 @@ const SUBOPTIONS: &[Suboption] = &[
     suboption("proxy_memprofile", PROXY),
 ];
 
-const fn suboption(name: &'static str, check: Check) -> Suboption {
+const fn suboption(name: &'static str, check: ValueRule) -> Suboption {
     Suboption { name, check }
 }
 
 /// Names of the help: those that are taken without a meaning, and those that are refused.
 pub(super) fn names() -> (Vec<&'static str>, Vec<&'static str>) {
-    let names = SUBOPTIONS.iter().filter(|suboption| !HONOURED.contains(&suboption.name));
+    let names = SUBOPTIONS.iter().filter(|suboption| !SUPPORTED.contains(&suboption.name));
     let (refused, ignored): (Vec<_>, Vec<_>) = names.partition(|suboption| matches!(suboption.check, Refused(_)));
     let name = |suboption: &Suboption| suboption.name;
     (ignored.into_iter().map(name).collect(), refused.into_iter().map(name).collect())
 }
 
 /// `maxconns_fast`, `ssl_keyformat` and `ssl_session_cache` because memring does so anyway.
-const HONOURED: [&str; 13] = [
+const SUPPORTED: [&str; 13] = [
     "ext_path",
     "ext_item_size",
     "ext_threads",
@@ -137,7 +137,7 @@ const HONOURED: [&str; 13] = [
 
 /// What all sub-options together say.
 #[derive(Debug)]
-pub(super) struct Extended {
+pub(super) struct ExtendedOptions {
     pub(super) idle_timeout_s: Option<i64>,
     /// Those without a meaning, in the order given.
     pub(super) ignored: Vec<&'static str>,
@@ -156,10 +156,10 @@ pub(super) struct Extended {
     pub(super) storage_threads: Option<u64>,
     pub(super) storage_page_mb: u64,
     pub(super) storage_buffer_mb: u64,
-    pub(super) tls: Tls,
+    pub(super) tls: TlsOptions,
 }
 
-impl Default for Extended {
+impl Default for ExtendedOptions {
     fn default() -> Self {
         Self {
             idle_timeout_s: None,
@@ -177,7 +177,7 @@ impl Default for Extended {
             storage_threads: None,
             storage_page_mb: 64,
             storage_buffer_mb: 4,
-            tls: Tls::default(),
+            tls: TlsOptions::default(),
         }
     }
 }
@@ -185,9 +185,9 @@ impl Default for Extended {
 /// memcached's unit of memory.
 pub(super) const SLAB_PAGE_BYTES: i64 = 1024 * 1024;
 
-impl Extended {
+impl ExtendedOptions {
     /// Reads one `-o`. A comma ends a sub-option whatever stands before it: there is no way to escape one.
-    pub(super) fn read(&mut self, flag: &str, value: &str) -> Result<(), UsageError> {
+    pub(super) fn parse(&mut self, flag: &str, value: &str) -> Result<(), UsageError> {
         let mut rest = value;
         while !rest.is_empty() {
             let (part, tail) = rest.split_once(',').unwrap_or((rest, ""));
@@ -241,7 +241,7 @@ impl Extended {
             "ext_wbuf_size" => self.storage_buffer_mb = unsigned(value).unwrap_or_default(),
             _ => {}
         }
-        if !self.tls.takes(name, value) && !HONOURED.contains(&name) && !self.ignored.contains(&name) {
+        if !self.tls.takes(name, value) && !SUPPORTED.contains(&name) && !self.ignored.contains(&name) {
             self.ignored.push(name);
         }
     }
@@ -263,9 +263,9 @@ fn check(suboption: &Suboption, value: Option<&str>) -> Result<(), String> {
     };
     let integer = leading_integer(value, 10).number;
     let expected = match suboption.check {
-        Integer { least, max } | MaybeInteger { least, max } if !(least..=max).contains(&integer) => match max {
-            i64::MAX => format!("expected a number from {least}"),
-            _ => format!("expected a number from {least} to {max}"),
+        Integer { min, max } | MaybeInteger { min, max } if !(min..=max).contains(&integer) => match max {
+            i64::MAX => format!("expected a number from {min}"),
+            _ => format!("expected a number from {min} to {max}"),
         },
         Factor { max } if !(f64::MIN_POSITIVE..=max).contains(&leading_decimal(value).number) => match max {
             f64::INFINITY => "expected a number above 0".to_owned(),

@@ -23,19 +23,19 @@ impl ParsedOption<'_> {
     pub(super) fn as_written(&self) -> String {
         match self.row.takes {
             Arity::Value(_) => format!("{} {}", self.flag, self.value),
-            Arity::Nothing | Arity::Perhaps => self.flag.clone(),
+            Arity::Nothing | Arity::Optional => self.flag.clone(),
         }
     }
 }
 
 /// Goes through the arguments, one option at a time, so that `-h` shows the help whatever stands behind it.
-pub(super) struct Options<'a> {
+pub(super) struct OptionParser<'a> {
     words: VecDeque<&'a str>,
     /// What is left of a word of short flags.
     cluster: &'a str,
 }
 
-impl<'a> Options<'a> {
+impl<'a> OptionParser<'a> {
     pub(super) fn new(arguments: &'a [String]) -> Self {
         Self { words: arguments.iter().map(String::as_str).collect(), cluster: "" }
     }
@@ -46,7 +46,7 @@ impl<'a> Options<'a> {
         let flag = format!("--{}", row.long);
         let value = match (row.takes, value) {
             (Arity::Nothing, Some(_)) => return Err(UsageError::unknown(format!("{flag}: takes no value"))),
-            (Arity::Nothing, None) | (Arity::Perhaps, _) => "",
+            (Arity::Nothing, None) | (Arity::Optional, _) => "",
             (Arity::Value(_), Some(value)) => value,
             (Arity::Value(name), None) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
         };
@@ -58,7 +58,7 @@ impl<'a> Options<'a> {
         let row = ROWS.iter().find(|row| row.letter == letter);
         let row = row.ok_or_else(|| UsageError::unknown(format!("{flag}: no such option (see -h)")))?;
         let value = match row.takes {
-            Arity::Nothing | Arity::Perhaps => "",
+            Arity::Nothing | Arity::Optional => "",
             Arity::Value(_) if !self.cluster.is_empty() => std::mem::take(&mut self.cluster),
             Arity::Value(name) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,
         };
@@ -66,7 +66,7 @@ impl<'a> Options<'a> {
     }
 }
 
-impl<'a> Iterator for Options<'a> {
+impl<'a> Iterator for OptionParser<'a> {
     type Item = Result<ParsedOption<'a>, UsageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -90,12 +90,12 @@ fn long_row(name: &str) -> Result<&'static OptionRow, UsageError> {
     if let Some(row) = named().find(|row| row.long == name) {
         return Ok(row);
     }
-    let beginnings: Vec<&OptionRow> = named().filter(|row| row.long.starts_with(name)).collect();
-    match *beginnings.as_slice() {
+    let candidates: Vec<&OptionRow> = named().filter(|row| row.long.starts_with(name)).collect();
+    match *candidates.as_slice() {
         [row] => Ok(row),
         [] => Err(UsageError::unknown(format!("--{name}: no such option (see -h)"))),
         _ => {
-            let names: Vec<String> = beginnings.iter().map(|row| format!("--{}", row.long)).collect();
+            let names: Vec<String> = candidates.iter().map(|row| format!("--{}", row.long)).collect();
             Err(UsageError::unknown(format!("--{name}: ambiguous, could be {}", names.join(", "))))
         }
     }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use memring_server::MEMCACHED_VERSION;
 
 use super::extended;
-use super::table::{Arity, Fate, OptionRow, ROWS};
+use super::table::{Arity, OptionRow, ROWS, Support};
 
 /// Scripts look for memcached's name and a number: the same that the server tells its clients.
 pub(super) fn version() -> String {
@@ -50,11 +50,11 @@ Examples:
 pub(super) fn help() -> String {
     let (ignored, refused) = extended::names();
     let mut text = INTRODUCTION.to_owned();
-    section(&mut text, "Options with an effect:", Some(Fate::Honoured), &[]);
+    section(&mut text, "Options with an effect:", Some(Support::Supported), &[]);
     section(
         &mut text,
         "Options that are accepted without effect (some print a warning):",
-        Some(Fate::Ignored),
+        Some(Support::Ignored),
         &ignored,
     );
     section(&mut text, "Options that are refused:", None, &refused);
@@ -62,9 +62,9 @@ pub(super) fn help() -> String {
     text
 }
 
-fn section(text: &mut String, title: &str, fate: Option<Fate>, suboptions: &[&str]) {
+fn section(text: &mut String, title: &str, support: Option<Support>, suboptions: &[&str]) {
     let _ = writeln!(text, "\n{title}");
-    for row in ROWS.iter().filter(|row| Some(row.fate) == fate) {
+    for row in ROWS.iter().filter(|row| Some(row.support) == support) {
         let _ = writeln!(text, "  {:<38} {}", flags(row), row.help);
     }
     let mut line = "  -o".to_owned();
@@ -88,6 +88,6 @@ fn flags(row: &OptionRow) -> String {
     match row.takes {
         Arity::Value(name) if long.is_empty() => format!("-{letter} {name}"),
         Arity::Value(name) => format!("-{letter}, --{long}={name}"),
-        Arity::Nothing | Arity::Perhaps => format!("-{letter}, --{long}"),
+        Arity::Nothing | Arity::Optional => format!("-{letter}, --{long}"),
     }
 }

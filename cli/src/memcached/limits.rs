@@ -4,11 +4,11 @@
 //! works here should work with memcached. Must not know how options are written, except their flags.
 
 use super::UsageError;
-use super::extended::{Extended, SLAB_PAGE_BYTES};
+use super::extended::{ExtendedOptions, SLAB_PAGE_BYTES};
 
 /// What is compared.
 #[derive(Debug)]
-pub(super) struct Sizes<'a> {
+pub(super) struct LimitInputs<'a> {
     pub(super) memory_mb: i64,
     pub(super) item_bytes_max: i64,
     /// `-I` as it was written, or its default.
@@ -19,7 +19,7 @@ pub(super) struct Sizes<'a> {
     /// `-N`
     pub(super) napi_ids: i64,
     pub(super) udp: bool,
-    pub(super) extended: &'a Extended,
+    pub(super) extended: &'a ExtendedOptions,
 }
 
 /// The least and the most of `-I`.
@@ -28,15 +28,15 @@ const ITEM_BYTES: std::ops::RangeInclusive<i64> = 1024..=1024 * 1024 * 1024;
 /// The most shares of the two lists together that `hot_lru_pct` and `warm_lru_pct` name.
 const LRU_PERCENT_MAX: i64 = 80;
 
-pub(super) fn check(sizes: &Sizes<'_>) -> Result<(), UsageError> {
-    let Sizes { napi_ids, threads, .. } = sizes;
+pub(super) fn check(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
+    let LimitInputs { napi_ids, threads, .. } = sizes;
     if napi_ids > threads {
         return refuse(format!("-N {napi_ids}: more than -t {threads}"));
     }
     check_item(sizes)?;
     check_slabs(sizes)?;
     check_storage(sizes)?;
-    let Extended { hot_lru_percent: hot, warm_lru_percent: warm, .. } = sizes.extended;
+    let ExtendedOptions { hot_lru_percent: hot, warm_lru_percent: warm, .. } = sizes.extended;
     if hot + warm > LRU_PERCENT_MAX {
         return refuse(format!("-o hot_lru_pct={hot},warm_lru_pct={warm}: more than {LRU_PERCENT_MAX} together"));
     }
@@ -46,8 +46,8 @@ pub(super) fn check(sizes: &Sizes<'_>) -> Result<(), UsageError> {
     Ok(())
 }
 
-fn check_item(sizes: &Sizes<'_>) -> Result<(), UsageError> {
-    let Sizes { item_bytes_max: item, item_written: written, memory_mb, .. } = sizes;
+fn check_item(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
+    let LimitInputs { item_bytes_max: item, item_written: written, memory_mb, .. } = sizes;
     if item < ITEM_BYTES.start() {
         return refuse(format!("{written}: the minimum is 1k (give bytes, or a number with k or m)"));
     }
@@ -60,8 +60,8 @@ fn check_item(sizes: &Sizes<'_>) -> Result<(), UsageError> {
     Ok(())
 }
 
-fn check_slabs(sizes: &Sizes<'_>) -> Result<(), UsageError> {
-    let Sizes { item_bytes_max: item, item_written: written, .. } = sizes;
+fn check_slabs(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
+    let LimitInputs { item_bytes_max: item, item_written: written, .. } = sizes;
     let chunk = sizes.extended.chunk_bytes_for(*item);
     let kilobytes = chunk / 1024;
     if chunk > *item {
@@ -81,7 +81,7 @@ fn check_slabs(sizes: &Sizes<'_>) -> Result<(), UsageError> {
 }
 
 /// Sizes of slabs, rising, with dashes between them.
-fn check_slab_sizes(list: &str, least: i64, max: i64) -> Result<(), String> {
+fn check_slab_sizes(list: &str, min: i64, max: i64) -> Result<(), String> {
     const STEP_BYTES_MIN: i64 = 8;
     const SIZES_MAX: usize = 62;
     if list.is_empty() {
@@ -91,8 +91,8 @@ fn check_slab_sizes(list: &str, least: i64, max: i64) -> Result<(), String> {
     let parts = list.split('-').filter(|part| !part.is_empty());
     for (index, part) in parts.enumerate() {
         let size = super::numbers::unsigned(part).and_then(|size| i64::try_from(size).ok());
-        let size = size.filter(|size| (least..=max).contains(size));
-        let size = size.ok_or_else(|| format!("{part:?} is not a size from {least} to {max}"))?;
+        let size = size.filter(|size| (min..=max).contains(size));
+        let size = size.ok_or_else(|| format!("{part:?} is not a size from {min} to {max}"))?;
         if size <= before + STEP_BYTES_MIN {
             return Err(format!("{size}: expected more than {STEP_BYTES_MIN} bytes above the previous size"));
         }
@@ -104,8 +104,8 @@ fn check_slab_sizes(list: &str, least: i64, max: i64) -> Result<(), String> {
     Ok(())
 }
 
-fn check_storage(sizes: &Sizes<'_>) -> Result<(), UsageError> {
-    let Extended { storage_bytes, storage_page_mb, storage_buffer_mb, .. } = sizes.extended;
+fn check_storage(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
+    let ExtendedOptions { storage_bytes, storage_page_mb, storage_buffer_mb, .. } = sizes.extended;
     if storage_bytes.is_empty() {
         return Ok(());
     }

@@ -29,7 +29,7 @@ pub(super) fn add(listeners: &mut Vec<String>, value: &str) -> Result<(), String
 
 /// `-Y` is a login of the text protocol, so memcached lets no listener speak the binary one. Returns a warning if a
 /// listener was changed for that.
-pub(super) fn keep_to_ascii(listeners: &mut [String]) -> Result<Option<&'static str>, &'static str> {
+pub(super) fn restrict_to_ascii(listeners: &mut [String]) -> Result<Option<&'static str>, &'static str> {
     if listeners.iter().any(|listener| listener.contains(BINARY)) {
         return Err("proto[binary] is not possible with -Y; use -S");
     }

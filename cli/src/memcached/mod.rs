@@ -72,10 +72,10 @@ pub(crate) fn run(program: &str, arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError> {
-    let translation = match translate(&readable(arguments)?)? {
-        Invocation::Help => return Ok(say(&help::help())),
-        Invocation::License => return Ok(say(help::LICENSE)),
-        Invocation::Version => return Ok(say(&help::version())),
+    let translation = match translate(&utf8_arguments(arguments)?)? {
+        Invocation::Help => return Ok(print_and_succeed(&help::help())),
+        Invocation::License => return Ok(print_and_succeed(help::LICENSE)),
+        Invocation::Version => return Ok(print_and_succeed(&help::version())),
         Invocation::Serve(translation) => translation,
     };
     let Translation { mut options, warnings, user, pid_file, compat, daemon, sasl } = translation;
@@ -93,27 +93,27 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
         background::keep_name();
         let keeps_stderr = config.verbosity > 0;
         let config = Config { warnings_only: !keeps_stderr, ..config };
-        return Ok(serve::node(&config, || background::listens(keeps_stderr)));
+        return Ok(serve::run_node(&config, || background::detach(keeps_stderr)));
     }
     for warning in warnings {
         eprintln!("{program}: {}", crate::outcome::one_line(&warning));
     }
     if !daemon {
-        return Ok(serve::node(&config, || {}));
+        return Ok(serve::run_node(&config, || {}));
     }
-    if background::is_a_container_s_first() {
+    if background::is_pid_1() {
         eprintln!("{program}: -d: running in the foreground, because a container ends with its first process");
-        return Ok(serve::node(&config, || {}));
+        return Ok(serve::run_node(&config, || {}));
     }
     background::start().map_err(|error| UsageError::unknown(format!("-d: cannot start in the background: {error}")))
 }
 
-fn say(text: &str) -> ExitCode {
-    crate::say(text);
+fn print_and_succeed(text: &str) -> ExitCode {
+    crate::print(text);
     ExitCode::SUCCESS
 }
 
-fn readable(arguments: Vec<OsString>) -> Result<Vec<String>, UsageError> {
+fn utf8_arguments(arguments: Vec<OsString>) -> Result<Vec<String>, UsageError> {
     let text = |argument: OsString| {
         argument.into_string().map_err(|raw| UsageError::value(format!("{}: not UTF-8", raw.to_string_lossy())))
     };

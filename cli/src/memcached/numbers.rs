@@ -9,31 +9,31 @@ pub(super) fn is_space(c: char) -> bool {
 
 /// A number and how much of the text it was.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Read<T> {
+pub(super) struct ParsedNumber<T> {
     pub(super) number: T,
     /// Whether there was nothing beside it but spaces.
     pub(super) is_exact: bool,
 }
 
 /// The number at the beginning of a text, 0 if there is none; what follows is ignored. Saturates.
-pub(super) fn leading_integer(text: &str, radix: u32) -> Read<i64> {
+pub(super) fn leading_integer(text: &str, radix: u32) -> ParsedNumber<i64> {
     let (negative, digits, rest) = split_integer(text, radix);
     let magnitude = digits.chars().filter_map(|c| c.to_digit(radix)).fold(0_i64, |sum, digit| {
         let sum = sum.saturating_mul(i64::from(radix));
         sum.saturating_add(i64::from(digit))
     });
     let is_exact = !digits.is_empty() && rest.chars().all(is_space);
-    Read { number: if negative { -magnitude } else { magnitude }, is_exact }
+    ParsedNumber { number: if negative { -magnitude } else { magnitude }, is_exact }
 }
 
 /// The decimal at the beginning of a text, 0 if there is none; what follows is ignored.
-pub(super) fn leading_decimal(text: &str) -> Read<f64> {
+pub(super) fn leading_decimal(text: &str) -> ParsedNumber<f64> {
     let text = text.trim_start_matches(is_space);
     // "1e5" is longer than "1", and "1e" between them is none.
     let mut lengths = (1..=text.len().min(DECIMAL_BYTES_MAX)).rev().filter(|&end| text.is_char_boundary(end));
     let longest = lengths.find_map(|end| Some((end, decimal(&text[..end])?)));
-    let Some((end, number)) = longest else { return Read { number: 0.0, is_exact: false } };
-    Read { number, is_exact: text[end..].chars().all(is_space) }
+    let Some((end, number)) = longest else { return ParsedNumber { number: 0.0, is_exact: false } };
+    ParsedNumber { number, is_exact: text[end..].chars().all(is_space) }
 }
 
 /// A number not below 0 that is followed by the end or a space; none if there is anything else.
@@ -56,8 +56,8 @@ const DECIMAL_BYTES_MAX: usize = 64;
 
 fn decimal(text: &str) -> Option<f64> {
     // Rust also knows "inf" and "nan", and C does: as an option's value neither makes sense.
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
-    if plain { text.parse().ok() } else { None }
+    let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
+    if is_numeric { text.parse().ok() } else { None }
 }
 
 /// Whether there is a minus, the digits, and what follows them.
@@ -88,7 +88,7 @@ mod tests {
             ("799", 8, 7, false),
             ("5µ", 10, 5, false),
         ] {
-            assert_eq!(leading_integer(text, radix), Read { number, is_exact }, "{text:?}");
+            assert_eq!(leading_integer(text, radix), ParsedNumber { number, is_exact }, "{text:?}");
         }
     }
 
@@ -105,7 +105,7 @@ mod tests {
             ("", 0.0, false),
             ("inf", 0.0, false),
         ] {
-            assert_eq!(leading_decimal(text), Read { number, is_exact }, "{text:?}");
+            assert_eq!(leading_decimal(text), ParsedNumber { number, is_exact }, "{text:?}");
         }
     }
 

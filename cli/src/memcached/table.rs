@@ -10,7 +10,7 @@ pub(super) struct OptionRow {
     /// Its long flag without the dashes; empty if it has none.
     pub(super) long: &'static str,
     pub(super) takes: Arity,
-    pub(super) fate: Fate,
+    pub(super) support: Support,
     /// One line of help.
     pub(super) help: &'static str,
 }
@@ -20,49 +20,49 @@ pub(super) struct OptionRow {
 pub(super) enum Arity {
     Nothing,
     /// Nothing after the short flag; the long one may have a value behind `=`, which means nothing.
-    Perhaps,
+    Optional,
     /// A value of this name.
     Value(&'static str),
 }
 
 /// What memring does with it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
-    Honoured,
+pub(super) enum Support {
+    Supported,
     Ignored,
 }
 
-use Arity::{Nothing, Perhaps, Value};
-use Fate::{Honoured, Ignored};
+use Arity::{Nothing, Optional, Value};
+use Support::{Ignored, Supported};
 
 /// All of them, in the order of the help.
 #[rustfmt::skip]
 pub(super) const ROWS: &[OptionRow] = &[
-    row('p', "port", Value("NUMBER"), Honoured, "TCP port; -1 for any free port [11211]"),
-    row('l', "listen", Value("ADDRESS[:PORT],…"), Honoured, "addresses to listen on; can be repeated [all addresses]"),
-    row('s', "unix-socket", Value("FILE"), Honoured, "Unix socket, instead of TCP"),
-    row('a', "unix-mask", Value("MODE"), Honoured, "access mode of the Unix socket, octal [700]"),
-    row('m', "memory-limit", Value("NUMBER"), Honoured, "memory for items in megabytes [64]"),
-    row('I', "max-item-size", Value("SIZE"), Honoured, "largest item in bytes, or with k or m; up to 1024m and half of -m [1m]"),
-    row('M', "disable-evictions", Nothing, Honoured, "return an error when memory is full, instead of evicting items"),
-    row('c', "conn-limit", Value("NUMBER"), Honoured, "maximum number of client connections [1024]"),
-    row('b', "listen-backlog", Value("NUMBER"), Honoured, "maximum number of connections that wait to be accepted [1024]"),
-    row('t', "threads", Value("NUMBER"), Honoured, "number of worker threads [4]"),
-    row('Y', "auth-file", Value("FILE"), Honoured, "require a login with a user:password line of this file"),
-    row('S', "enable-sasl", Nothing, Honoured, "require a SASL login; users are in the file MEMCACHED_SASL_PWDB, or of -Y"),
-    row('B', "protocol", Value("NAME"), Honoured, "protocol of clients: auto, ascii or binary [auto]"),
-    row('A', "enable-shutdown", Nothing, Honoured, "let clients stop the server with the shutdown command"),
-    row('F', "disable-flush-all", Nothing, Honoured, "refuse the flush_all command"),
-    row('X', "disable-dumping", Nothing, Honoured, "refuse commands that list keys"),
-    row('W', "disable-watch", Nothing, Honoured, "refuse the watch command"),
-    row('o', "extended", Value("NAME[=VALUE],…"), Honoured, "sub-options; those that are not listed below have an effect"),
-    row('d', "daemon", Nothing, Honoured, "run in the background; the command ends when the server listens or has failed"),
-    row('u', "user", Value("NAME"), Honoured, "if started as root, run as this user (a name or a number)"),
-    row('P', "pidfile", Value("FILE"), Honoured, "write the process id to this file while the server runs, also without -d"),
-    row('v', "verbose", Perhaps, Honoured, "log more; -vv logs much more"),
-    row('h', "help", Nothing, Honoured, "show this help"),
-    row('i', "license", Nothing, Honoured, "show the license"),
-    row('V', "version", Nothing, Honoured, "show the version"),
+    row('p', "port", Value("NUMBER"), Supported, "TCP port; -1 for any free port [11211]"),
+    row('l', "listen", Value("ADDRESS[:PORT],…"), Supported, "addresses to listen on; can be repeated [all addresses]"),
+    row('s', "unix-socket", Value("FILE"), Supported, "Unix socket, instead of TCP"),
+    row('a', "unix-mask", Value("MODE"), Supported, "access mode of the Unix socket, octal [700]"),
+    row('m', "memory-limit", Value("NUMBER"), Supported, "memory for items in megabytes [64]"),
+    row('I', "max-item-size", Value("SIZE"), Supported, "largest item in bytes, or with k or m; up to 1024m and half of -m [1m]"),
+    row('M', "disable-evictions", Nothing, Supported, "return an error when memory is full, instead of evicting items"),
+    row('c', "conn-limit", Value("NUMBER"), Supported, "maximum number of client connections [1024]"),
+    row('b', "listen-backlog", Value("NUMBER"), Supported, "maximum number of connections that wait to be accepted [1024]"),
+    row('t', "threads", Value("NUMBER"), Supported, "number of worker threads [4]"),
+    row('Y', "auth-file", Value("FILE"), Supported, "require a login with a user:password line of this file"),
+    row('S', "enable-sasl", Nothing, Supported, "require a SASL login; users are in the file MEMCACHED_SASL_PWDB, or of -Y"),
+    row('B', "protocol", Value("NAME"), Supported, "protocol of clients: auto, ascii or binary [auto]"),
+    row('A', "enable-shutdown", Nothing, Supported, "let clients stop the server with the shutdown command"),
+    row('F', "disable-flush-all", Nothing, Supported, "refuse the flush_all command"),
+    row('X', "disable-dumping", Nothing, Supported, "refuse commands that list keys"),
+    row('W', "disable-watch", Nothing, Supported, "refuse the watch command"),
+    row('o', "extended", Value("NAME[=VALUE],…"), Supported, "sub-options; those that are not listed below have an effect"),
+    row('d', "daemon", Nothing, Supported, "run in the background; the command ends when the server listens or has failed"),
+    row('u', "user", Value("NAME"), Supported, "if started as root, run as this user (a name or a number)"),
+    row('P', "pidfile", Value("FILE"), Supported, "write the process id to this file while the server runs, also without -d"),
+    row('v', "verbose", Optional, Supported, "log more; -vv logs much more"),
+    row('h', "help", Nothing, Supported, "show this help"),
+    row('i', "license", Nothing, Supported, "show the license"),
+    row('V', "version", Nothing, Supported, "show the version"),
     row('U', "udp-port", Value("NUMBER"), Ignored, "not supported (UDP amplifies attacks); without -p it sets the TCP port"),
     row('R', "max-reqs-per-event", Value("NUMBER"), Ignored, "memring has its own limit of requests per turn of a client"),
     row('f', "slab-growth-factor", Value("FACTOR"), Ignored, "memring has no slabs"),
@@ -74,9 +74,9 @@ pub(super) const ROWS: &[OptionRow] = &[
     row('D', "", Value("CHARACTER"), Ignored, "stats detail always uses a colon; memring top --usage needs no option"),
     row('e', "memory-file", Value("FILE"), Ignored, "memring does not keep items in this file over a restart"),
     row('N', "napi-ids", Value("NUMBER"), Ignored, "memring gives connections to its threads in turn"),
-    row('Z', "enable-ssl", Nothing, Honoured, "speak TLS with -o ssl_chain_cert=FILE,ssl_key=FILE"),
+    row('Z', "enable-ssl", Nothing, Supported, "speak TLS with -o ssl_chain_cert=FILE,ssl_key=FILE"),
 ];
 
-const fn row(letter: char, long: &'static str, takes: Arity, fate: Fate, help: &'static str) -> OptionRow {
-    OptionRow { letter, long, takes, fate, help }
+const fn row(letter: char, long: &'static str, takes: Arity, support: Support, help: &'static str) -> OptionRow {
+    OptionRow { letter, long, takes, support, help }
 }

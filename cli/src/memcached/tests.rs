@@ -1,7 +1,7 @@
 //! Tables of what memcached's arguments mean and which are refused; the values are those that memcached 1.6.45 itself
 //! took or refused when it was tried. Must not start anything.
 
-use memring_server::config::Repeated;
+use memring_server::config::MemcachedCompatSettings;
 
 use super::translate::{Invocation, Translation, translate};
 use super::*;
@@ -9,13 +9,13 @@ use super::*;
 /// The options as memcached hands them to getopt_long, a colon behind those with a value.
 const LETTERS: &str = "a:AZp:s:U:m:Mc:khiVrvdl:u:P:f:n:t:D:LR:Cb:B:I:SFXWY:e:o:N:";
 
-fn words(line: &str) -> Vec<String> {
+fn message(line: &str) -> Vec<String> {
     line.split('|').map(str::to_owned).collect()
 }
 
 /// Words are separated by bars, since spaces belong to them.
 fn serve(line: &str) -> Result<Translation, UsageError> {
-    match translate(&words(line))? {
+    match translate(&message(line))? {
         Invocation::Serve(translation) => Ok(translation),
         other => panic!("{line}: {other:?}"),
     }
@@ -40,7 +40,7 @@ fn every_option_has_a_row_and_every_row_an_option() {
         .iter()
         .map(|row| match row.takes {
             table::Arity::Value(_) => format!("{}:", row.letter),
-            table::Arity::Nothing | table::Arity::Perhaps => row.letter.to_string(),
+            table::Arity::Nothing | table::Arity::Optional => row.letter.to_string(),
         })
         .collect();
     let mut letters: Vec<String> = Vec::new();
@@ -122,10 +122,13 @@ fn each_option_alone() {
         ("-b|99999999999|-B|ascii", false, true, i32::MAX, "ascii"),
     ] {
         let translation = serve(line).expect("legal");
-        assert_eq!((translation.daemon, translation.compat), (daemon, Repeated { cas_enabled, backlog, protocol }));
+        assert_eq!(
+            (translation.daemon, translation.compat),
+            (daemon, MemcachedCompatSettings { cas_enabled, backlog, protocol })
+        );
     }
     for (line, expected) in [("-h", "Help"), ("--help|-q", "Help"), ("-V", "Version"), ("-vi", "License")] {
-        let got = translate(&words(line)).expect("legal");
+        let got = translate(&message(line)).expect("legal");
         assert_eq!(format!("{got:?}"), expected, "{line}");
     }
 }
@@ -411,7 +414,7 @@ fn no_value_is_too_odd_to_be_handled() {
 
 /// Whatever it says, it is said in one line.
 fn check_ends(line: &str) {
-    if let Err(UsageError { line: error, code }) = translate(&words(line)) {
+    if let Err(UsageError { line: error, code }) = translate(&message(line)) {
         assert!(!error.is_empty() && !error.contains('\n') && (1..=2).contains(&code), "{line}: {error}");
     }
 }

@@ -8,7 +8,7 @@ use super::UsageError;
 use super::numbers::leading_integer;
 
 /// Sub-options that have an effect here, with the option that they are.
-const MEANT: [(&str, &str); 6] = [
+const TRANSLATIONS: [(&str, &str); 6] = [
     ("ssl_chain_cert", "tls-cert"),
     ("ssl_key", "tls-key"),
     ("ssl_ca_cert", "tls-ca"),
@@ -19,16 +19,16 @@ const MEANT: [(&str, &str); 6] = [
 
 /// What was said about TLS.
 #[derive(Debug, Default)]
-pub(super) struct Tls {
+pub(super) struct TlsOptions {
     /// `-Z`, as it was written.
     pub(super) enabled: Option<String>,
     given: Vec<(&'static str, String)>,
 }
 
-impl Tls {
+impl TlsOptions {
     /// Whether a sub-option is one of these; then it is noted.
     pub(super) fn takes(&mut self, name: &'static str, value: &str) -> bool {
-        if !MEANT.iter().any(|(known, _)| *known == name) {
+        if !TRANSLATIONS.iter().any(|(known, _)| *known == name) {
             // Sessions are resumed without being asked.
             return name == "ssl_session_cache";
         }
@@ -65,7 +65,7 @@ impl Tls {
                 }
                 _ => value,
             };
-            let option = MEANT.iter().find(|(known, _)| known == name).map_or("", |(_, option)| option);
+            let option = TRANSLATIONS.iter().find(|(known, _)| known == name).map_or("", |(_, option)| option);
             options.push(TranslatedOption { option, value: translated.to_owned(), argument: written(name, value) });
         }
         Ok((options, warnings))

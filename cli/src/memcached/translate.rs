@@ -3,15 +3,15 @@
 //! It accepts and refuses the same values as memcached. Must not touch a file, the environment or a process, so that
 //! tables can test everything here.
 
-use memring_server::config::{self, Repeated, TranslatedOption};
+use memring_server::config::{self, MemcachedCompatSettings, TranslatedOption};
 
 use super::UsageError;
-use super::extended::Extended;
-use super::getopt::{Options, ParsedOption};
-use super::limits::{self, Sizes};
+use super::extended::ExtendedOptions;
+use super::getopt::{OptionParser, ParsedOption};
+use super::limits::{self, LimitInputs};
 use super::listen;
-use super::numbers::{Read, leading_decimal, leading_integer};
-use super::table::Fate;
+use super::numbers::{ParsedNumber, leading_decimal, leading_integer};
+use super::table::Support;
 
 /// What the arguments ask for.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Translation {
     /// `-P`
     pub(super) pid_file: Option<String>,
     /// `-b`, `-B`, `-C`
-    pub(super) compat: Repeated,
+    pub(super) compat: MemcachedCompatSettings,
     /// `-d`
     pub(super) daemon: bool,
     /// `-S`
@@ -48,17 +48,17 @@ const THREADS_USUAL_MAX: i64 = 64;
 const THREADS_MAX: i64 = config::THREADS_MAX as i64;
 
 pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> {
-    let mut reading = Translator::default();
-    for parsed in Options::new(arguments) {
+    let mut translator = Translator::default();
+    for parsed in OptionParser::new(arguments) {
         let parsed = parsed?;
         match parsed.row.letter {
             'h' => return Ok(Invocation::Help),
             'i' => return Ok(Invocation::License),
             'V' => return Ok(Invocation::Version),
-            _ => reading.read(&parsed)?,
+            _ => translator.apply(&parsed)?,
         }
     }
-    reading.finish().map(Invocation::Serve)
+    translator.finish().map(Invocation::Serve)
 }
 
 /// What was read so far.
@@ -79,7 +79,7 @@ struct Translator {
     verbosity: u8,
     /// `-B`.
     protocol: Option<&'static str>,
-    extended: Extended,
+    extended: ExtendedOptions,
     ignored: Vec<String>,
     /// Values of which only the beginning was a number.
     partial: Vec<String>,
@@ -108,7 +108,7 @@ impl Default for Translator {
             napi_ids: 0,
             verbosity: 0,
             protocol: None,
-            extended: Extended::default(),
+            extended: ExtendedOptions::default(),
             ignored: Vec::new(),
             partial: Vec::new(),
         }
@@ -116,30 +116,30 @@ impl Default for Translator {
 }
 
 impl Translator {
-    fn read(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
-        match parsed.row.fate {
-            Fate::Ignored => return self.read_ignored(parsed),
-            Fate::Honoured => {}
+    fn apply(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+        match parsed.row.support {
+            Support::Ignored => return self.check_ignored(parsed),
+            Support::Supported => {}
         }
         match parsed.row.letter {
-            'p' => self.port = Some(self.numbered(parsed)),
+            'p' => self.port = Some(self.numeric_option(parsed)),
             'l' => {
                 listen::add(&mut self.listeners, parsed.value).map_err(|why| refused(parsed, &why))?;
                 self.listen = Some(parsed.as_written());
             }
-            's' => self.mean(parsed, "socket", parsed.value.to_owned()),
+            's' => self.set_from(parsed, "socket", parsed.value.to_owned()),
             'a' => {
-                let Read { number, is_exact } = leading_integer(parsed.value, 8);
+                let ParsedNumber { number, is_exact } = leading_integer(parsed.value, 8);
                 self.note_partial(parsed, is_exact);
-                self.mean(parsed, "socket-mode", format!("{:o}", number & 0o777));
+                self.set_from(parsed, "socket-mode", format!("{:o}", number & 0o777));
             }
-            'm' => self.read_memory(parsed)?,
-            'I' => self.read_item_size(parsed),
+            'm' => self.apply_memory(parsed)?,
+            'I' => self.apply_item_size(parsed),
             'c' => {
                 let number = self.positive(parsed)?;
-                self.mean(parsed, "conn-limit", number.to_string());
+                self.set_from(parsed, "conn-limit", number.to_string());
             }
-            't' => self.read_threads(parsed)?,
+            't' => self.apply_threads(parsed)?,
             'd' => self.translation.daemon = true,
             'b' => self.translation.compat.backlog = self.integer(parsed).clamp(0, i32::MAX.into()) as i32,
             'v' => self.verbosity = self.verbosity.saturating_add(1),
@@ -153,56 +153,56 @@ impl Translator {
                 self.protocol = Some(protocol);
             }
             'S' => self.translation.sasl = true,
-            'o' => self.extended.read(&parsed.flag, parsed.value)?,
+            'o' => self.extended.parse(&parsed.flag, parsed.value)?,
             'u' => self.translation.user = Some(parsed.value.to_owned()),
             'P' => self.translation.pid_file = Some(parsed.value.to_owned()),
-            'Y' => self.mean(parsed, "auth-file", parsed.value.to_owned()),
+            'Y' => self.set_from(parsed, "auth-file", parsed.value.to_owned()),
             'Z' => self.extended.tls.enabled = Some(parsed.as_written()),
-            'M' => self.mean(parsed, "disable-evictions", "true".to_owned()),
-            'A' => self.mean(parsed, "enable-shutdown", "true".to_owned()),
-            'F' => self.mean(parsed, "disable-flush-all", "true".to_owned()),
-            'X' => self.mean(parsed, "disable-dumping", "true".to_owned()),
-            'W' => self.mean(parsed, "disable-watch", "true".to_owned()),
+            'M' => self.set_from(parsed, "disable-evictions", "true".to_owned()),
+            'A' => self.set_from(parsed, "enable-shutdown", "true".to_owned()),
+            'F' => self.set_from(parsed, "disable-flush-all", "true".to_owned()),
+            'X' => self.set_from(parsed, "disable-dumping", "true".to_owned()),
+            'W' => self.set_from(parsed, "disable-watch", "true".to_owned()),
             // The table and this match are one list; the rest ends the reading before it comes here.
             letter => unreachable!("-{letter} is honoured"),
         }
         Ok(())
     }
 
-    fn read_memory(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+    fn apply_memory(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
         self.memory_mb = self.integer(parsed);
         // What memcached makes of a negative number is no limit at all.
         if !(0..=MEMORY_MB_MAX).contains(&self.memory_mb) {
             return Err(refused(parsed, &format!("expected megabytes up to {MEMORY_MB_MAX}")));
         }
-        self.mean(parsed, "memory-limit", self.memory_mb.to_string());
+        self.set_from(parsed, "memory-limit", self.memory_mb.to_string());
         Ok(())
     }
 
-    fn read_item_size(&mut self, parsed: &ParsedOption<'_>) {
+    fn apply_item_size(&mut self, parsed: &ParsedOption<'_>) {
         let (digits, unit) = match parsed.value.bytes().last() {
             Some(b'k' | b'K') => (&parsed.value[..parsed.value.len() - 1], 1024),
             Some(b'm' | b'M') => (&parsed.value[..parsed.value.len() - 1], 1024 * 1024),
             _ => (parsed.value, 1),
         };
-        let Read { number, is_exact } = leading_integer(digits, 10);
+        let ParsedNumber { number, is_exact } = leading_integer(digits, 10);
         self.note_partial(parsed, is_exact);
         self.item_bytes_max = number.saturating_mul(unit);
         self.item_written = parsed.as_written();
-        self.mean(parsed, "max-item-size", self.item_bytes_max.to_string());
+        self.set_from(parsed, "max-item-size", self.item_bytes_max.to_string());
     }
 
-    fn read_threads(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+    fn apply_threads(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
         self.threads = self.positive(parsed)?;
-        self.mean(parsed, "threads", self.threads.min(THREADS_MAX).to_string());
+        self.set_from(parsed, "threads", self.threads.min(THREADS_MAX).to_string());
         Ok(())
     }
 
     /// Options without an effect are checked all the same: a wrong value is a mistake that the user wants to know of.
-    fn read_ignored(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
+    fn check_ignored(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
         match parsed.row.letter {
             'U' => {
-                self.udp_port = Some(self.numbered(parsed));
+                self.udp_port = Some(self.numeric_option(parsed));
                 return Ok(());
             }
             'C' => self.translation.compat.cas_enabled = false,
@@ -221,7 +221,7 @@ impl Translator {
 
     fn finish(mut self) -> Result<Translation, UsageError> {
         let udp = self.udp_port.clone().filter(|port| port.number != 0);
-        limits::check(&Sizes {
+        limits::check(&LimitInputs {
             memory_mb: self.memory_mb,
             item_bytes_max: self.item_bytes_max,
             item_written: &self.item_written,
@@ -234,23 +234,23 @@ impl Translator {
         self.choose_protocol(udp.as_ref())?;
         self.choose_listeners(udp.as_ref())?;
         if self.verbosity > 0 {
-            self.put("verbose", self.verbosity.to_string(), format!("-v given {} times", self.verbosity));
+            self.set("verbose", self.verbosity.to_string(), format!("-v given {} times", self.verbosity));
         }
         if let Some(seconds) = self.extended.idle_timeout_s {
-            self.put("idle-timeout", seconds.max(0).to_string(), format!("-o idle_timeout={seconds}"));
+            self.set("idle-timeout", seconds.max(0).to_string(), format!("-o idle_timeout={seconds}"));
         }
         if !self.extended.storage_files.is_empty() {
             let files = self.extended.storage_files.join(",");
-            self.put("disk", files.clone(), format!("-o ext_path={files}"));
+            self.set("disk", files.clone(), format!("-o ext_path={files}"));
             if let Some(bytes) = self.extended.storage_value_bytes_min {
-                self.put("disk-min-value", bytes.max(1).to_string(), format!("-o ext_item_size={bytes}"));
+                self.set("disk-min-value", bytes.max(1).to_string(), format!("-o ext_item_size={bytes}"));
             }
             if let Some(threads) = self.extended.storage_threads {
-                self.put("disk-threads", threads.clamp(1, 256).to_string(), format!("-o ext_threads={threads}"));
+                self.set("disk-threads", threads.clamp(1, 256).to_string(), format!("-o ext_threads={threads}"));
             }
         }
         let (options, warnings) = self.extended.tls.options()?;
-        options.into_iter().for_each(|tls| self.put(tls.option, tls.value, tls.argument));
+        options.into_iter().for_each(|tls| self.set(tls.option, tls.value, tls.argument));
         warnings.into_iter().for_each(|line| self.warn(line));
         self.add_warnings(udp.as_ref());
         Ok(self.translation)
@@ -300,8 +300,8 @@ impl Translator {
                         "{written}: nothing to listen on without TCP; use another port or -s"
                     )));
                 }
-                -1 => self.put("port", "0".to_owned(), written),
-                1.. => self.put("port", number.to_string(), written),
+                -1 => self.set("port", "0".to_owned(), written),
+                1.. => self.set("port", number.to_string(), written),
                 _ => return Err(UsageError::value(format!("{written}: {number} is not a port"))),
             }
         }
@@ -314,12 +314,12 @@ impl Translator {
                 return Err(UsageError::value(format!("{written}: needs -Z")));
             }
             if !self.translation.sasl && self.translation.options.iter().any(|known| known.option == "auth-file") {
-                let warning = listen::keep_to_ascii(&mut self.listeners);
+                let warning = listen::restrict_to_ascii(&mut self.listeners);
                 if let Some(warning) = warning.map_err(|why| UsageError::value(format!("{written}: {why}")))? {
                     self.warn(format!("{written}: {warning}"));
                 }
             }
-            self.put("listen", self.listeners.join(","), written);
+            self.set("listen", self.listeners.join(","), written);
         }
         Ok(())
     }
@@ -352,23 +352,23 @@ impl Translator {
     }
 
     /// Sets an option of `memring serve`; the last one wins.
-    fn put(&mut self, option: &'static str, value: String, written: String) {
+    fn set(&mut self, option: &'static str, value: String, written: String) {
         let options = &mut self.translation.options;
         options.retain(|earlier| earlier.option != option);
         options.push(TranslatedOption { option, value, argument: written });
     }
 
-    fn mean(&mut self, parsed: &ParsedOption<'_>, option: &'static str, value: String) {
-        self.put(option, value, parsed.as_written());
+    fn set_from(&mut self, parsed: &ParsedOption<'_>, option: &'static str, value: String) {
+        self.set(option, value, parsed.as_written());
     }
 
     fn integer(&mut self, parsed: &ParsedOption<'_>) -> i64 {
-        let Read { number, is_exact } = leading_integer(parsed.value, 10);
+        let ParsedNumber { number, is_exact } = leading_integer(parsed.value, 10);
         self.note_partial(parsed, is_exact);
         number
     }
 
-    fn numbered(&mut self, parsed: &ParsedOption<'_>) -> NumericOption {
+    fn numeric_option(&mut self, parsed: &ParsedOption<'_>) -> NumericOption {
         NumericOption { number: self.integer(parsed), written: parsed.as_written() }
     }
 

@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 use memring_client::{MemberHealth, MemberState, MemberStatus, Partition, Ring, RingMember};
 use serde::Serialize;
 
-use super::Paint;
+use super::Painter;
 
 /// So far from fair a share is shown as odd.
-const ODD: f64 = 0.1;
+const UNEVEN_THRESHOLD: f64 = 0.1;
 
 /// How a ring is dealt out.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -21,14 +21,14 @@ pub(super) struct Evenness {
     /// Of each partition.
     copies: usize,
     is_moving: bool,
-    members: Vec<Share>,
-    of_fair_copies: Spread,
-    of_fair_first: Spread,
+    members: Vec<MemberShare>,
+    of_fair_copies: ShareStats,
+    of_fair_first: ShareStats,
 }
 
 /// What one member has.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-struct Share {
+struct MemberShare {
     name: String,
     zone: String,
     weight: f64,
@@ -49,7 +49,7 @@ struct Share {
 
 /// How far shares lie apart, over what is fair: 1 is fair.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
-struct Spread {
+struct ShareStats {
     min: f64,
     max: f64,
     stddev: f64,
@@ -73,7 +73,7 @@ impl Evenness {
         let share = |(member, health): (&RingMember, &MemberHealth)| {
             let (copies, first) = (copies[member.slot.index()], first[member.slot.index()]);
             let fair = if owns(member) { f64::from(member.share.weight) / weights } else { 0.0 };
-            Share {
+            MemberShare {
                 name: member.name.to_string(),
                 zone: member.share.zone.clone(),
                 weight: f64::from(member.share.weight) / 100.0,
@@ -88,9 +88,9 @@ impl Evenness {
                 of_fair_first: ratio(first, all_first as f64 * fair),
             }
         };
-        let members: Vec<Share> = ring.members().map(share).collect();
-        let spread = |of_fair: fn(&Share) -> f64| {
-            Spread::new(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
+        let members: Vec<MemberShare> = ring.members().map(share).collect();
+        let stats_of = |of_fair: fn(&MemberShare) -> f64| {
+            ShareStats::new(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
         };
         Self {
             cluster: config.cluster.clone(),
@@ -98,8 +98,8 @@ impl Evenness {
             partitions: Partition::all().len(),
             copies: ring.placement().replicas(),
             is_moving: config.is_in_transition(),
-            of_fair_copies: spread(|share| share.of_fair_copies),
-            of_fair_first: spread(|share| share.of_fair_first),
+            of_fair_copies: stats_of(|share| share.of_fair_copies),
+            of_fair_first: stats_of(|share| share.of_fair_first),
             members,
         }
     }
@@ -108,14 +108,14 @@ impl Evenness {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 
-    pub(super) fn text(&self, paint: Paint) -> String {
+    pub(super) fn text(&self, paint: Painter) -> String {
         let mut out = String::new();
         // Writing to a string does not fail.
         let _ = self.write(paint, &mut out);
         out
     }
 
-    fn write(&self, paint: Paint, out: &mut String) -> std::fmt::Result {
+    fn write(&self, paint: Painter, out: &mut String) -> std::fmt::Result {
         let Self { cluster, epoch, partitions, copies, members, .. } = self;
         writeln!(
             out,
@@ -125,7 +125,7 @@ impl Evenness {
         if self.is_moving {
             writeln!(out, "the ring is changing: these are the shares before the change")?;
         }
-        let width = |field: fn(&Share) -> &str, least: usize| {
+        let width = |field: fn(&MemberShare) -> &str, least: usize| {
             members.iter().map(|share| field(share).chars().count()).max().unwrap_or(0).max(least)
         };
         let (name, zone) = (width(|share| &share.name, 4), width(|share| &share.zone, 4));
@@ -139,7 +139,11 @@ impl Evenness {
             let state = paint.state(share.member_state, &format!("{:10}", share.state));
             let of_fair = |of_fair: f64| {
                 let text = format!("{:>5.1} %", of_fair * 100.0);
-                if share.status != "joining" && (of_fair - 1.0).abs() > ODD { paint.yellow(&text) } else { text }
+                if share.status != "joining" && (of_fair - 1.0).abs() > UNEVEN_THRESHOLD {
+                    paint.yellow(&text)
+                } else {
+                    text
+                }
             };
             writeln!(
                 out,
@@ -155,15 +159,15 @@ impl Evenness {
             )?;
         }
         writeln!(out)?;
-        for (what, spread) in [("copies", self.of_fair_copies), ("first replicas", self.of_fair_first)] {
-            let [min, max, stddev] = [spread.min, spread.max, spread.stddev].map(|part| part * 100.0);
+        for (what, stats_of) in [("copies", self.of_fair_copies), ("first replicas", self.of_fair_first)] {
+            let [min, max, stddev] = [stats_of.min, stats_of.max, stats_of.stddev].map(|part| part * 100.0);
             writeln!(out, "{what:14}  {min:.1} % to {max:.1} % of a fair share, standard deviation {stddev:.1} %")?;
         }
         Ok(())
     }
 }
 
-impl Spread {
+impl ShareStats {
     fn new(shares: &[f64]) -> Self {
         if shares.is_empty() {
             return Self::default();
@@ -232,7 +236,7 @@ mod tests {
     fn members_that_all_have_everything_have_fair_copies() {
         let all = ring(3, &["n1 a 100 active alive 1000", "n2 b 100 active alive 1000", "n3 c 100 active failed 0"]);
         let evenness = Evenness::new(&all);
-        assert_eq!(evenness.of_fair_copies, Spread { min: 1.0, max: 1.0, stddev: 0.0 });
+        assert_eq!(evenness.of_fair_copies, ShareStats { min: 1.0, max: 1.0, stddev: 0.0 });
         let text = evenness.text(PLAIN);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "cluster memring: epoch 7, 16384 partitions, 3 copies, 3 members");
@@ -246,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_spread_is_min_max_and_deviation() {
-        assert_eq!(Spread::new(&[0.9, 1.1]), Spread { min: 0.9, max: 1.1, stddev: 0.1 });
-        assert_eq!(Spread::new(&[]), Spread::default());
+        assert_eq!(ShareStats::new(&[0.9, 1.1]), ShareStats { min: 0.9, max: 1.1, stddev: 0.1 });
+        assert_eq!(ShareStats::new(&[]), ShareStats::default());
     }
 }

@@ -20,7 +20,7 @@ use memring_client::{MemberState, Ring};
 use self::evenness::Evenness;
 use self::owners::Owners;
 use crate::outcome::{self, Failure};
-use crate::{json, keys, say, servers};
+use crate::{json, keys, print, servers};
 
 pub(crate) fn command() -> Command {
     Command::new("ring")
@@ -47,12 +47,12 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::from_args(matches)?;
-    let ring_info = servers::first_of(matches, async |connection| connection.ring().await).await?;
+    let ring_info = servers::request_any(matches, async |connection| connection.ring().await).await?;
     let Some(ring_info) = ring_info else { return Err(Failure::Failed("the node is in no ring yet".to_owned())) };
     let ring = Ring::of(ring_info, None);
     let as_json = json::is_enabled(matches);
-    let paint = Paint::of_standard_output();
-    say(&match keys.first() {
+    let paint = Painter::for_stdout();
+    print(&match keys.first() {
         Some(key) => {
             let owners = Owners::new(&ring, key);
             if as_json { owners.json() } else { owners.text(paint) }
@@ -67,15 +67,15 @@ async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 
 /// Colours, where they are wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Paint {
+struct Painter {
     on: bool,
 }
 
-impl Paint {
+impl Painter {
     /// On a terminal, unless its user wants none (no-color.org).
-    fn of_standard_output() -> Self {
-        let unwanted = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
-        Self { on: std::io::stdout().is_terminal() && !unwanted }
+    fn for_stdout() -> Self {
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
+        Self { on: std::io::stdout().is_terminal() && !no_color }
     }
 
     fn yellow(self, text: &str) -> String {
@@ -103,17 +103,17 @@ impl Paint {
 mod tests {
     use memring_client::{Ring, read_ring_text};
 
-    use super::Paint;
+    use super::Painter;
 
-    pub(super) const PLAIN: Paint = Paint { on: false };
-    pub(super) const COLOURED: Paint = Paint { on: true };
+    pub(super) const PLAIN: Painter = Painter { on: false };
+    pub(super) const COLOURED: Painter = Painter { on: true };
 
     /// A ring of members as `name zone weight standing state synced`, with so many copies.
     pub(super) fn ring(replicas: usize, members: &[&str]) -> Ring {
         let mut text = format!("1\nring id=00000000000000ab epoch=7 replicas={replicas} vnodes=256 cluster=memring\n");
         for (number, member) in members.iter().enumerate() {
-            let words: Vec<&str> = member.split(' ').collect();
-            let [name, zone, weight, status, state, synced] = words[..] else { panic!("{member}") };
+            let message: Vec<&str> = member.split(' ').collect();
+            let [name, zone, weight, status, state, synced] = message[..] else { panic!("{member}") };
             text += &format!(
                 "member name={name} slot={} zone={} weight={weight} standing={status} client=10.0.0.{number}:11211 \
                  state={state} synced={synced}\n",

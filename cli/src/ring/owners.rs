@@ -8,7 +8,7 @@ use memring_client::{MemberHealth, MemberState, Ring, RingMember, Token};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::Paint;
+use super::Painter;
 use crate::{json, keys};
 
 /// The homes of a key.
@@ -53,22 +53,22 @@ impl Owners {
     pub(super) fn json(&self) -> String {
         let mut object = Map::new();
         json::put_bytes(&mut object, "key", &self.key);
-        object.insert("token".to_owned(), self.token_shown().into());
+        object.insert("token".to_owned(), self.token_hex().into());
         object.insert("partition".to_owned(), self.token.partition().number().into());
         object.insert("homes".to_owned(), serde_json::to_value(&self.replicas).unwrap_or_default());
         object.insert("next_homes".to_owned(), self.next.clone().into());
         format!("{}\n", Value::Object(object))
     }
 
-    pub(super) fn text(&self, paint: Paint) -> String {
+    pub(super) fn text(&self, paint: Painter) -> String {
         let mut out = String::new();
         // Writing to a string does not fail.
         let _ = self.write(paint, &mut out);
         out
     }
 
-    fn write(&self, paint: Paint, out: &mut String) -> std::fmt::Result {
-        let (key, token, partition) = (keys::escaped(&self.key), self.token_shown(), self.token.partition().number());
+    fn write(&self, paint: Painter, out: &mut String) -> std::fmt::Result {
+        let (key, token, partition) = (keys::escaped(&self.key), self.token_hex(), self.token.partition().number());
         writeln!(out, "key {key}: token {token}, partition {partition}\n")?;
         let width = |field: fn(&OwnerRow) -> &str| {
             self.replicas.iter().map(|replica| field(replica).chars().count()).max().unwrap_or(0).max(4)
@@ -95,7 +95,7 @@ impl Owners {
         writeln!(out, "\nThe key belongs on these nodes. `memring explain` shows whether they have it.")
     }
 
-    fn token_shown(&self) -> String {
+    fn token_hex(&self) -> String {
         format!("{:016x}", self.token.0)
     }
 }

@@ -5,21 +5,21 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::format::plain;
-use super::node::{Node, NodeRow};
-use super::query::{About, Group, PollQuery, PollResponse, Trouble};
+use super::format::sanitize;
+use super::node::{NodeMonitor, NodeRow};
+use super::query::{PollError, PollQuery, PollResponse, StatsGroup, Subject};
 use super::sources::StatusSources;
-use super::view::{MemberView, View};
+use super::view::{MemberView, StatusView};
 
 /// Totals that are remembered: more than a terminal has columns.
 const HISTORY_MAX: usize = 512;
 
 /// What is asked of each node.
-const ALWAYS: [Group; 2] = [Group::Counts, Group::Latency];
+const ALWAYS: [StatsGroup; 2] = [StatsGroup::Counts, StatsGroup::Latency];
 /// What besides of the one that is looked into.
-const WITHIN: [Group; 2] = [Group::HotKeys, Group::Slow];
+const DETAILS: [StatsGroup; 2] = [StatsGroup::HotKeys, StatsGroup::Slow];
 /// What besides at an address where another node may answer: it has the name.
-const IDENTITY: [Group; 1] = [Group::Settings];
+const IDENTITY: [StatsGroup; 1] = [StatsGroup::Settings];
 
 /// All nodes together.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -42,8 +42,8 @@ pub(super) struct Totals {
 impl Totals {
     fn of(rows: &[NodeRow]) -> Self {
         let count = |stat: fn(&NodeRow) -> Option<u64>| rows.iter().filter_map(stat).fold(0, u64::saturating_add);
-        let speed = |stat: fn(&NodeRow) -> Option<f64>| rows.iter().filter_map(stat).reduce(|sum, next| sum + next);
-        let (hits, misses) = (speed(|row| row.hits_per_s), speed(|row| row.misses_per_s));
+        let rate = |stat: fn(&NodeRow) -> Option<f64>| rows.iter().filter_map(stat).reduce(|sum, next| sum + next);
+        let (hits, misses) = (rate(|row| row.hits_per_s), rate(|row| row.misses_per_s));
         let gets = hits.unwrap_or_default() + misses.unwrap_or_default();
         Self {
             alive: rows.iter().filter(|row| ["alive", "unreachable"].contains(&row.state.as_str())).count(),
@@ -53,9 +53,9 @@ impl Totals {
             limit_bytes: count(|row| row.limit_bytes),
             disk_bytes: count(|row| row.disk_bytes),
             disk_limit_bytes: count(|row| row.disk_limit_bytes),
-            operations_per_s: speed(|row| row.operations_per_s),
+            operations_per_s: rate(|row| row.operations_per_s),
             hit_rate: hits.filter(|_| gets > 0.0).map(|hits| hits / gets),
-            evictions_per_s: speed(|row| row.evictions_per_s),
+            evictions_per_s: rate(|row| row.evictions_per_s),
             p99_us: rows.iter().filter_map(|row| row.p99_us).max(),
         }
     }
@@ -67,9 +67,9 @@ pub(super) struct ClusterMonitor {
     interval: Duration,
     sources: StatusSources,
     /// The last view, and when it came. Without one, servers that know no cluster are nodes of their own.
-    view: Option<View>,
+    view: Option<StatusView>,
     seen_at: Duration,
-    nodes: BTreeMap<String, Node>,
+    nodes: BTreeMap<String, NodeMonitor>,
     is_due: bool,
     is_pending: bool,
     next_round: Duration,
@@ -77,7 +77,7 @@ pub(super) struct ClusterMonitor {
     is_round_open: bool,
     history: VecDeque<Totals>,
     /// The node that is looked into.
-    within: Option<String>,
+    inspected: Option<String>,
     /// Whether all nodes are asked who uses them.
     polls_usage: bool,
 }
@@ -96,7 +96,7 @@ impl ClusterMonitor {
             next_round: Duration::ZERO,
             is_round_open: false,
             history: VecDeque::new(),
-            within: None,
+            inspected: None,
             polls_usage: false,
         }
     }
@@ -119,8 +119,8 @@ impl ClusterMonitor {
     }
 
     /// Asks this node for all that it has, from now on; or none.
-    pub(super) fn look_into(&mut self, name: Option<&str>) {
-        self.within = name.map(str::to_owned);
+    pub(super) fn inspect(&mut self, name: Option<&str>) {
+        self.inspected = name.map(str::to_owned);
         if let Some(node) = name.and_then(|name| self.nodes.get_mut(name)) {
             node.is_due = true;
         }
@@ -143,36 +143,36 @@ impl ClusterMonitor {
         let mut queries = Vec::new();
         if self.is_due && !self.is_pending {
             (self.is_due, self.is_pending) = (false, true);
-            queries.push(PollQuery { about: About::Cluster, address: self.sources.current().to_owned() });
+            queries.push(PollQuery { subject: Subject::Cluster, address: self.sources.current().to_owned() });
         }
         for (name, node) in self.nodes.iter_mut().filter(|(_, node)| node.is_due && !node.is_pending) {
             node.is_due = false;
             let Some((address, is_seed)) = node.address() else { continue };
-            let within = WITHIN.into_iter().filter(|_| self.within.as_ref() == Some(name));
-            let groups = ALWAYS.into_iter().chain(within).chain(IDENTITY.into_iter().filter(|_| is_seed));
-            let groups = groups.chain(self.polls_usage.then_some(Group::Usage));
-            let about = About::Node(name.clone(), groups.filter(|group| !node.refuses(*group)).collect());
-            queries.push(PollQuery { about, address: address.to_owned() });
+            let inspected = DETAILS.into_iter().filter(|_| self.inspected.as_ref() == Some(name));
+            let groups = ALWAYS.into_iter().chain(inspected).chain(IDENTITY.into_iter().filter(|_| is_seed));
+            let groups = groups.chain(self.polls_usage.then_some(StatsGroup::Usage));
+            let about = Subject::Node(name.clone(), groups.filter(|group| !node.refuses(*group)).collect());
+            queries.push(PollQuery { subject: about, address: address.to_owned() });
             node.is_pending = true;
         }
         queries
     }
 
     /// Takes what came of a question.
-    pub(super) fn on_answer(&mut self, now: Duration, query: &PollQuery, answer: Result<PollResponse, Trouble>) {
-        match (&query.about, answer) {
-            (About::Cluster, answer) => {
+    pub(super) fn on_answer(&mut self, now: Duration, query: &PollQuery, answer: Result<PollResponse, PollError>) {
+        match (&query.subject, answer) {
+            (Subject::Cluster, answer) => {
                 self.is_pending = false;
                 self.on_cluster(now, &query.address, answer);
             }
-            (About::Node(name, _), answer) => {
+            (Subject::Node(name, _), answer) => {
                 // A member that has left meanwhile is gone.
                 let Some(node) = self.nodes.get_mut(name) else { return };
                 node.is_pending = false;
                 match answer {
                     Ok(PollResponse::Node(groups)) => node.on_answer(groups, now),
                     Ok(PollResponse::Cluster(_)) => {}
-                    Err(trouble) => node.on_trouble(trouble, now),
+                    Err(error) => node.on_error(error, now),
                 }
             }
         }
@@ -181,17 +181,17 @@ impl ClusterMonitor {
         }
     }
 
-    fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<PollResponse, Trouble>) {
+    fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<PollResponse, PollError>) {
         let view = match answer {
-            Ok(PollResponse::Cluster(Some(json))) => View::parse(&json),
-            Ok(_) if self.view.is_none() => return self.on_servers_alone(now),
+            Ok(PollResponse::Cluster(Some(json))) => StatusView::parse(&json),
+            Ok(_) if self.view.is_none() => return self.on_standalone_servers(now),
             Ok(_) => Err("the server knows no cluster".to_owned()),
-            Err(trouble) => Err(trouble.why),
+            Err(error) => Err(error.why),
         };
         let view = match view {
             Ok(view) => view,
             Err(why) => {
-                self.is_due |= self.sources.on_trouble(&why);
+                self.is_due |= self.sources.on_error(&why);
                 return;
             }
         };
@@ -208,11 +208,11 @@ impl ClusterMonitor {
     }
 
     /// Servers of which none knows a cluster: memcached, or an earlier release.
-    fn on_servers_alone(&mut self, now: Duration) {
+    fn on_standalone_servers(&mut self, now: Duration) {
         self.sources.on_answer(std::iter::empty());
         let given = self.sources.given().to_vec();
         let member = |server: String| MemberView {
-            name: plain(server.as_bytes()),
+            name: sanitize(server.as_bytes()),
             client: Some(server),
             ..MemberView::default()
         };
@@ -223,7 +223,7 @@ impl ClusterMonitor {
         let mut before = std::mem::take(&mut self.nodes);
         for member in members {
             let node = before.remove(&member.name);
-            let mut node = node.unwrap_or_else(Node::unasked);
+            let mut node = node.unwrap_or_else(NodeMonitor::new);
             let name = member.name.clone();
             node.on_member(member, now);
             self.nodes.insert(name, node);
@@ -239,7 +239,7 @@ impl ClusterMonitor {
 
     /// All nodes, in no order that means anything.
     pub(super) fn rows(&self) -> Vec<NodeRow> {
-        let seen_at = Some(self.seen_at).filter(|_| self.sources.trouble().is_none());
+        let seen_at = Some(self.seen_at).filter(|_| self.sources.error().is_none());
         self.nodes.values().map(|node| node.row(seen_at)).collect()
     }
 
@@ -254,12 +254,12 @@ impl ClusterMonitor {
     }
 
     /// All nodes, by name.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeMonitor> {
         self.nodes.values()
     }
 
     /// A node by its name.
-    pub(super) fn node(&self, name: &str) -> Option<&Node> {
+    pub(super) fn node(&self, name: &str) -> Option<&NodeMonitor> {
         self.nodes.get(name)
     }
 
@@ -269,19 +269,19 @@ impl ClusterMonitor {
     }
 
     /// What keeps the table from being whole.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn error(&self) -> Option<String> {
         let waiting = || self.view.as_ref().filter(|view| view.members.is_empty())?.waiting.clone();
-        self.sources.trouble().map(|why| plain(why.as_bytes())).or_else(waiting)
+        self.sources.error().map(|why| sanitize(why.as_bytes())).or_else(waiting)
     }
 
     /// Whether nobody has told anything, and all were asked.
-    pub(super) fn is_lost(&self) -> bool {
+    pub(super) fn is_unreachable(&self) -> bool {
         self.nodes.is_empty() && self.sources.are_exhausted()
     }
 
     /// Whether the table has all that it can have.
     pub(super) fn is_measured(&self) -> bool {
         let has_data = self.view.is_some() || !self.nodes.is_empty();
-        has_data && (self.nodes.values().all(Node::is_measured) || self.sources.are_exhausted())
+        has_data && (self.nodes.values().all(NodeMonitor::is_measured) || self.sources.are_exhausted())
     }
 }

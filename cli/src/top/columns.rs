@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use ratatui::text::Span;
 
-use super::format::{bytes, count, micros, natural, percent};
+use super::format::{bytes, count, micros, natural_cmp, percent};
 use super::node::NodeRow;
 
 /// See the top of the file.
@@ -41,7 +41,7 @@ pub(super) const ALL: [Column; 11] = [
 ];
 
 /// Which columns leave first where there is no room for all.
-const DISPENSABLE: [Column; 9] = [
+const DROP_ORDER: [Column; 9] = [
     Column::Zone,
     Column::Hits,
     Column::Evictions,
@@ -80,7 +80,7 @@ impl Column {
     }
 
     /// What its figures take at most, as a rule, where that is more than its head.
-    fn width_usual(self) -> usize {
+    fn typical_width(self) -> usize {
         match self {
             // 1023K/1.5G
             Self::Memory | Self::Disk => 10,
@@ -116,7 +116,7 @@ impl Column {
 
     /// The order of two nodes: words from A on, figures from the highest, and what is unknown last in any case.
     pub(super) fn compare(self, left: &NodeRow, right: &NodeRow, is_reversed: bool) -> Ordering {
-        let text = |field: fn(&NodeRow) -> &str| natural(field(left), field(right));
+        let text = |field: fn(&NodeRow) -> &str| natural_cmp(field(left), field(right));
         let numeric = |field: fn(&NodeRow) -> Option<f64>| match (field(left), field(right)) {
             (Some(left), Some(right)) => Ok(right.total_cmp(&left)),
             (left, right) => Err(right.is_some().cmp(&left.is_some())),
@@ -139,7 +139,7 @@ impl Column {
             Ok(order) if is_reversed => order.reverse(),
             Ok(order) | Err(order) => order,
         };
-        order.then_with(|| natural(&left.name, &right.name))
+        order.then_with(|| natural_cmp(&left.name, &right.name))
     }
 
     /// Whether it says nothing of any node: many clusters have no zones, or no disks.
@@ -152,7 +152,7 @@ impl Column {
     }
 
     /// The next one to sort by, in this direction.
-    pub(super) fn beside(self, steps: usize) -> Self {
+    pub(super) fn cycle(self, steps: usize) -> Self {
         let at = ALL.iter().position(|column| *column == self).unwrap_or_default();
         ALL[(at + steps) % ALL.len()]
     }
@@ -160,12 +160,12 @@ impl Column {
 
 /// Columns with their widths, and the blanks between them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Fit {
+pub(super) struct TableLayout {
     pub(super) columns: Vec<(Column, usize)>,
     pub(super) gap: usize,
 }
 
-impl Fit {
+impl TableLayout {
     /// What fits into so many letters. The column that sorts is always among it. Where there is room, a column keeps its width
     /// while its figures change.
     pub(super) fn new(rows: &[NodeRow], sorted_by: Option<Column>, available: usize) -> Self {
@@ -182,16 +182,17 @@ impl Fit {
         if sorted_by.is_none() {
             return Self { columns, gap: 2 };
         }
-        let steady: Vec<_> = columns.iter().map(|&(column, width)| (column, width.max(column.width_usual()))).collect();
+        let steady: Vec<_> =
+            columns.iter().map(|&(column, width)| (column, width.max(column.typical_width()))).collect();
         if let Some(gap) = [2, 1].into_iter().find(|gap| taken(&steady, *gap) <= available) {
             return Self { columns: steady, gap };
         }
-        let mut dispensable = DISPENSABLE.iter().filter(|column| Some(**column) != sorted_by);
+        let mut droppable = DROP_ORDER.iter().filter(|column| Some(**column) != sorted_by);
         while taken(&columns, 1) > available {
             if columns[0].1 > NAME_CHARS {
                 columns[0].1 = NAME_CHARS.max(columns[0].1.saturating_sub(taken(&columns, 1) - available));
-            } else if let Some(leaves) = dispensable.next() {
-                columns.retain(|(column, _)| column != leaves);
+            } else if let Some(dropped) = droppable.next() {
+                columns.retain(|(column, _)| column != dropped);
             } else {
                 break;
             }
@@ -216,8 +217,8 @@ pub(super) fn truncate(text: String, width: usize) -> String {
         return text;
     }
     let mut kept = String::new();
-    for letter in text.chars() {
-        kept.push(letter);
+    for c in text.chars() {
+        kept.push(c);
         if Span::raw(&kept).width() >= width {
             kept.pop();
             break;
@@ -266,7 +267,7 @@ mod tests {
             (40, Column::Zone, "NAME STATE ZONE MEMORY OPS/S HIT%"),
             (5, Column::Hits, "NAME STATE HITS/S"),
         ] {
-            let fit = Fit::new(&rows, Some(sorted_by), available);
+            let fit = TableLayout::new(&rows, Some(sorted_by), available);
             let line = fit.line(|column| column.header().to_owned());
             assert_eq!(line.split_whitespace().collect::<Vec<_>>().join(" "), shown, "{available}");
             assert!(available == 5 || line.len() <= available, "{available}: {line}");
@@ -279,7 +280,7 @@ mod tests {
         assert_eq!(truncate("memring-0".to_owned(), 7), "memrin…");
         assert_eq!(truncate("缓存节点".to_owned(), 5), "缓存…");
         assert_eq!((truncate("ab".to_owned(), 1), truncate("ab".to_owned(), 0)), ("…".to_owned(), String::new()));
-        let fit = Fit::new(&[row(&"n".repeat(200), None)], Some(Column::Name), 80);
+        let fit = TableLayout::new(&[row(&"n".repeat(200), None)], Some(Column::Name), 80);
         assert!(fit.line(|column| column.header().to_owned()).len() <= 80);
     }
 }

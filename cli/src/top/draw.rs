@@ -10,10 +10,10 @@ use ratatui::text::Span;
 use ratatui::widgets::{RenderDirection, Sparkline, Widget};
 
 use super::cluster::Totals;
-use super::columns::{Column, Fit, truncate};
+use super::columns::{Column, TableLayout, truncate};
 use super::format::{bytes, count, percent, spaced_micros};
-use super::model::{Model, PARTS, Page};
-use super::node::{Node, NodeRow};
+use super::model::{NodePage, TABS, UiState};
+use super::node::{NodeMonitor, NodeRow};
 use super::page::summary;
 use super::usage::ClusterUsage;
 
@@ -50,23 +50,23 @@ pub(super) const USAGE_KEYS: &str = "q quit  ? help  Esc back";
 pub(super) const HELP_KEYS: &str = "q quit  any other key: back";
 
 /// Fewer lines than this have more to say than the keys.
-const LINES_WITH_KEYS: u16 = 4;
+const FOOTER_HEIGHT_MIN: u16 = 4;
 
 /// A page has its node, its parts and the head of their columns, whatever its size; then lines; then what stands above them.
-const PAGE_HEADS: usize = 3;
+const PAGE_HEADER_LINES: usize = 3;
 const PAGE_LINES_MIN: usize = 4;
 
 /// Of why nobody answers.
-const TROUBLE_LINES_MAX: usize = 4;
+const ERROR_LINES_MAX: usize = 4;
 
 /// Lines from the top of an area down.
-struct Paper<'a> {
+struct LineWriter<'a> {
     buffer: &'a mut Buffer,
     area: Rect,
     has_colours: bool,
 }
 
-impl Paper<'_> {
+impl LineWriter<'_> {
     fn width(&self) -> usize {
         usize::from(self.area.width)
     }
@@ -100,7 +100,7 @@ impl Paper<'_> {
 
     /// Pieces side by side, on as many lines as that takes.
     fn flow(&mut self, pieces: &[String]) {
-        for line in flowing(pieces, self.width()) {
+        for line in pack_lines(pieces, self.width()) {
             self.line(&line, Style::new());
         }
     }
@@ -122,59 +122,59 @@ const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 const REVERSED: Style = Style::new().add_modifier(Modifier::REVERSED);
 
 /// Draws all of it.
-pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, has_colours: bool) {
-    let [area, last] = halves(frame.area());
-    let mut paper = Paper { buffer: frame.buffer_mut(), area, has_colours };
+pub(super) fn draw(frame: &mut Frame<'_>, model: &UiState, has_colours: bool) {
+    let [area, last] = split_footer(frame.area());
+    let mut out = LineWriter { buffer: frame.buffer_mut(), area, has_colours };
     let keys = match &model.page {
-        _ if model.has_help => {
-            HELP.lines().for_each(|line| paper.line(line, Style::new()));
+        _ if model.shows_help => {
+            HELP.lines().for_each(|line| out.line(line, Style::new()));
             HELP_KEYS
         }
         _ if model.cluster.polls_usage() => {
-            draw_usage(&mut paper, model);
+            draw_usage(&mut out, model);
             USAGE_KEYS
         }
         Some(page) => {
-            draw_page(&mut paper, model, page);
+            draw_page(&mut out, model, page);
             PAGE_KEYS
         }
         None => {
-            draw_table(&mut paper, model);
+            draw_table(&mut out, model);
             TABLE_KEYS
         }
     };
-    paper.area = last;
+    out.area = last;
     // Only whole ones.
     let keys: Vec<String> = keys.split("  ").map(str::to_owned).collect();
-    let line = flowing(&keys, paper.width()).into_iter().next().unwrap_or_default();
-    paper.bar(&line, REVERSED);
+    let line = pack_lines(&keys, out.width()).into_iter().next().unwrap_or_default();
+    out.bar(&line, REVERSED);
 }
 
 /// All lines but the last one, which has the keys where there is room for it.
-fn halves(area: Rect) -> [Rect; 2] {
-    let height = area.height - u16::from(area.height >= LINES_WITH_KEYS);
+fn split_footer(area: Rect) -> [Rect; 2] {
+    let height = area.height - u16::from(area.height >= FOOTER_HEIGHT_MIN);
     [Rect { height, ..area }, Rect { y: area.y + height, height: area.height - height, ..area }]
 }
 
 /// How many lines of the open page are too many for an area of this size.
-pub(super) fn overflow(model: &Model, area: Rect) -> usize {
+pub(super) fn overflow(model: &UiState, area: Rect) -> usize {
     let Some((page, node)) = model.page.as_ref().and_then(|page| Some((page, model.cluster.node(&page.node)?))) else {
         return 0;
     };
-    let [area, _] = halves(area);
-    let above = PAGE_HEADS + about(node, &row_of(model, page), area).len();
+    let [area, _] = split_footer(area);
+    let above = PAGE_HEADER_LINES + summary_lines(node, &row_of(model, page), area).len();
     let visible = usize::from(area.height).saturating_sub(above);
     page.tab.lines(node).1.len().saturating_sub(visible)
 }
 
 /// What stands above the parts of a page, as far as it leaves room for them.
-fn about(node: &Node, row: &NodeRow, area: Rect) -> Vec<String> {
-    let mut about = flowing(&summary(node, row), usize::from(area.width));
-    about.truncate(usize::from(area.height).saturating_sub(PAGE_HEADS + PAGE_LINES_MIN));
-    about
+fn summary_lines(node: &NodeMonitor, row: &NodeRow, area: Rect) -> Vec<String> {
+    let mut lines = pack_lines(&summary(node, row), usize::from(area.width));
+    lines.truncate(usize::from(area.height).saturating_sub(PAGE_HEADER_LINES + PAGE_LINES_MIN));
+    lines
 }
 
-fn flowing(pieces: &[String], width: usize) -> Vec<String> {
+fn pack_lines(pieces: &[String], width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for piece in pieces {
         match lines.last_mut() {
@@ -202,36 +202,36 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-fn draw_table(paper: &mut Paper<'_>, model: &Model) {
+fn draw_table(out: &mut LineWriter<'_>, model: &UiState) {
     let rows = model.rows();
-    draw_head(paper, model, rows.len());
+    draw_head(out, model, rows.len());
     if rows.is_empty() {
         return;
     }
-    let fit = Fit::new(&rows, Some(model.sorted_by), paper.width());
+    let layout = TableLayout::new(&rows, Some(model.sorted_by), out.width());
     let head = |column: Column| match column == model.sorted_by {
         true if column.is_text() == model.is_reversed => format!("{}▼", column.header()),
         true => format!("{}▲", column.header()),
         false => column.header().to_owned(),
     };
-    paper.line(&fit.line(head), BOLD);
-    let chosen = model.chosen(&rows);
+    out.line(&layout.line(head), BOLD);
+    let selected = model.selected(&rows);
     // Why the chosen one cannot be asked, below the table.
-    let note = rows[chosen].trouble.as_ref().map(|why| format!("{}: {why}", rows[chosen].name));
-    let visible = paper.lines_left().saturating_sub(usize::from(note.is_some())).max(1);
-    let above = chosen.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
+    let note = rows[selected].error.as_ref().map(|why| format!("{}: {why}", rows[selected].name));
+    let visible = out.lines_left().saturating_sub(usize::from(note.is_some())).max(1);
+    let above = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
     for (at, row) in rows.iter().enumerate().skip(above).take(visible) {
-        let style = paper.state(&row.state);
-        let line = fit.line(|column| column.cell(row));
-        if at == chosen { paper.bar(&line, style.patch(REVERSED)) } else { paper.line(&line, style) }
+        let style = out.state(&row.state);
+        let line = layout.line(|column| column.cell(row));
+        if at == selected { out.bar(&line, style.patch(REVERSED)) } else { out.line(&line, style) }
     }
     if let Some(note) = note {
-        let style = paper.colour(Color::Yellow);
-        paper.line(&note, style);
+        let style = out.colour(Color::Yellow);
+        out.line(&note, style);
     }
 }
 
-fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
+fn draw_head(out: &mut LineWriter<'_>, model: &UiState, rows: usize) {
     let totals = model.cluster.totals();
     let name = model.cluster.name().unwrap_or("servers");
     let alive = format!("{} of {} nodes alive", totals.alive, totals.nodes);
@@ -242,40 +242,40 @@ fn draw_head(paper: &mut Paper<'_>, model: &Model, rows: usize) {
         _ => String::new(),
     };
     let titles = [format!("{name}: {alive}{down}"), format!("{name}: {alive}")];
-    let title = titles.iter().find(|title| Span::raw(*title).width() <= paper.width());
-    paper.line(title.unwrap_or(&alive), BOLD);
-    if let Some(trouble) = model.cluster.trouble() {
-        let style = paper.colour(Color::Red);
+    let title = titles.iter().find(|title| Span::raw(*title).width() <= out.width());
+    out.line(title.unwrap_or(&alive), BOLD);
+    if let Some(error) = model.cluster.error() {
+        let style = out.colour(Color::Red);
         // The head of the table and a node have their lines first.
-        let lines = paper.lines_left().saturating_sub(2).clamp(1, TROUBLE_LINES_MAX);
-        for line in wrapped(&trouble, paper.width()).iter().take(lines) {
-            paper.line(line, style);
+        let lines = out.lines_left().saturating_sub(2).clamp(1, ERROR_LINES_MAX);
+        for line in wrapped(&error, out.width()).iter().take(lines) {
+            out.line(line, style);
         }
     }
     if rows == 0 {
         return;
     }
-    let above = paper.lines_left().saturating_sub(1 + rows.min(ROWS_MIN));
-    let pieces = pieces(&totals);
-    let lines = flowing(&pieces, paper.width()).len();
+    let above = out.lines_left().saturating_sub(1 + rows.min(ROWS_MIN));
+    let pieces = total_labels(&totals);
+    let lines = pack_lines(&pieces, out.width()).len();
     if above >= 2 {
         let operations = |totals: &Totals| totals.operations_per_s.map(|operations| operations as u64);
         let label = format!("{:5} {:>5} ", "ops/s", totals.operations_per_s.map_or_else(dash, count));
-        curve(paper, &label, Color::Cyan, model.cluster.history().map(operations), None);
+        draw_sparkline(out, &label, Color::Cyan, model.cluster.history().map(operations), None);
         let hits = |totals: &Totals| totals.hit_rate.map(|share| (share * 1000.0) as u64);
         let label = format!("{:5} {:>5} ", "hits", totals.hit_rate.map_or_else(dash, percent));
-        curve(paper, &label, Color::Green, model.cluster.history().map(hits), Some(1000));
+        draw_sparkline(out, &label, Color::Green, model.cluster.history().map(hits), Some(1000));
     }
     if above >= 2 + lines {
-        paper.flow(&pieces);
+        out.flow(&pieces);
     }
     if above > 2 + lines {
-        paper.line("", Style::new());
+        out.line("", Style::new());
     }
 }
 
 /// What the nodes have together.
-fn pieces(totals: &Totals) -> Vec<String> {
+fn total_labels(totals: &Totals) -> Vec<String> {
     let mut pieces = vec![format!("memory {}/{}", bytes(totals.bytes), bytes(totals.limit_bytes))];
     if totals.disk_limit_bytes > 0 {
         pieces.push(format!("disk {}/{}", bytes(totals.disk_bytes), bytes(totals.disk_limit_bytes)));
@@ -293,56 +293,56 @@ fn dash() -> String {
 }
 
 /// Figures as bars beside their label, the latest at the right.
-fn curve(
-    paper: &mut Paper<'_>,
+fn draw_sparkline(
+    out: &mut LineWriter<'_>,
     label: &str,
     colour: Color,
     values: impl Iterator<Item = Option<u64>>,
     max: Option<u64>,
 ) {
-    let style = paper.colour(colour);
-    let line = paper.area;
-    paper.line(label, Style::new());
+    let style = out.colour(colour);
+    let line = out.area;
+    out.line(label, Style::new());
     let taken = (label.len() as u16).min(line.width);
     let bars = Rect { x: line.x + taken, width: line.width - taken, height: line.height.min(1), ..line };
     let values: Vec<Option<u64>> = values.take(usize::from(bars.width)).collect();
     let max = max.or_else(|| values.iter().copied().flatten().max()).unwrap_or_default().max(1);
     let sparkline = Sparkline::default().data(values).max(max).direction(RenderDirection::RightToLeft);
-    sparkline.absent_value_symbol(" ").style(style).render(bars, paper.buffer);
+    sparkline.absent_value_symbol(" ").style(style).render(bars, out.buffer);
 }
 
-fn draw_usage(paper: &mut Paper<'_>, model: &Model) {
+fn draw_usage(out: &mut LineWriter<'_>, model: &UiState) {
     let usage = ClusterUsage::new(&model.cluster);
-    paper.line(&usage.title(), BOLD);
-    let style = paper.colour(Color::Yellow);
-    usage.notes.iter().take(TROUBLE_LINES_MAX).for_each(|note| paper.line(note, style));
-    for table in usage.tables(paper.lines_left()) {
-        paper.line("", Style::new());
-        paper.line(&table.head, BOLD);
-        table.rows.iter().for_each(|row| paper.line(row, Style::new()));
+    out.line(&usage.title(), BOLD);
+    let style = out.colour(Color::Yellow);
+    usage.notes.iter().take(ERROR_LINES_MAX).for_each(|note| out.line(note, style));
+    for table in usage.tables(out.lines_left()) {
+        out.line("", Style::new());
+        out.line(&table.head, BOLD);
+        table.rows.iter().for_each(|row| out.line(row, Style::new()));
     }
 }
 
-fn row_of(model: &Model, page: &Page) -> NodeRow {
+fn row_of(model: &UiState, page: &NodePage) -> NodeRow {
     model.cluster.rows().into_iter().find(|row| row.name == page.node).unwrap_or_default()
 }
 
-fn draw_page(paper: &mut Paper<'_>, model: &Model, page: &Page) {
+fn draw_page(out: &mut LineWriter<'_>, model: &UiState, page: &NodePage) {
     let Some(node) = model.cluster.node(&page.node) else {
-        return paper.line(&format!("{} has left the cluster.", page.node), BOLD);
+        return out.line(&format!("{} has left the cluster.", page.node), BOLD);
     };
     let row = row_of(model, page);
-    let about = about(node, &row, paper.area);
+    let lines_above = summary_lines(node, &row, out.area);
     let state = if row.state == "failed" { " is down".to_owned() } else { format!(": {}", row.state) };
-    paper.line(&format!("{}{state}", row.name), BOLD);
-    about.iter().for_each(|line| paper.line(line, Style::new()));
+    out.line(&format!("{}{state}", row.name), BOLD);
+    lines_above.iter().for_each(|line| out.line(line, Style::new()));
     let open = format!("[{}]", page.tab.title());
-    let titles = PARTS.map(|tab| if tab == page.tab { open.clone() } else { tab.title().to_owned() }).join(" ");
-    paper.line(if titles.len() <= paper.width() { &titles } else { &open }, BOLD);
+    let titles = TABS.map(|tab| if tab == page.tab { open.clone() } else { tab.title().to_owned() }).join(" ");
+    out.line(if titles.len() <= out.width() { &titles } else { &open }, BOLD);
     let (head, lines) = page.tab.lines(node);
-    paper.line(head, BOLD);
-    let above = page.above.min(lines.len().saturating_sub(paper.lines_left()));
-    for line in lines.iter().skip(above).take(paper.lines_left()) {
-        paper.line(line, Style::new());
+    out.line(head, BOLD);
+    let above = page.scroll.min(lines.len().saturating_sub(out.lines_left()));
+    for line in lines.iter().skip(above).take(out.lines_left()) {
+        out.line(line, Style::new());
     }
 }

@@ -11,22 +11,22 @@ use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModif
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use super::model::Press;
-use super::screen::abandon;
+use super::model::KeyAction;
+use super::screen::leave_raw_mode;
 
 /// Events that wait. Whoever types faster than a terminal draws waits too.
 const QUEUE_CAPACITY: usize = 64;
 
 /// How long a screen may take to end after a signal. A terminal that takes no more bytes would hold it for ever.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lines of a page up or down.
 const PAGE_LINES: isize = 10;
 
 /// See the top of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Happened {
-    Pressed(Press),
+pub(super) enum TerminalEvent {
+    Pressed(KeyAction),
     /// The terminal has another size.
     Resized,
     /// The process was stopped, and goes on.
@@ -36,7 +36,7 @@ pub(super) enum Happened {
 }
 
 /// Listens until the process ends. Not to be called where tokio runs: signals have a runtime of their own.
-pub(super) fn listen() -> io::Result<Receiver<Happened>> {
+pub(super) fn listen() -> io::Result<Receiver<TerminalEvent>> {
     let (sender, receiver) = channel(QUEUE_CAPACITY);
     let keys = sender.clone();
     Builder::new().name("top-keys".to_owned()).spawn(move || read_keys(&keys))?;
@@ -46,52 +46,52 @@ pub(super) fn listen() -> io::Result<Receiver<Happened>> {
         let _entered = runtime.enter();
         Signals::new()?
     };
-    Builder::new().name("top-signals".to_owned()).spawn(move || runtime.block_on(signals.pass_on(&sender)))?;
+    Builder::new().name("top-signals".to_owned()).spawn(move || runtime.block_on(signals.forward(&sender)))?;
     Ok(receiver)
 }
 
 /// Ends when there is nothing to read from, or nobody to tell.
-fn read_keys(happened: &Sender<Happened>) {
+fn read_keys(events: &Sender<TerminalEvent>) {
     while let Ok(event) = read() {
         let event = match event {
-            Event::Key(key) => meaning(key).map(Happened::Pressed),
-            Event::Resize(..) => Some(Happened::Resized),
+            Event::Key(key) => key_binding(key).map(TerminalEvent::Pressed),
+            Event::Resize(..) => Some(TerminalEvent::Resized),
             _ => None,
         };
-        if event.is_some_and(|event| happened.blocking_send(event).is_err()) {
+        if event.is_some_and(|event| events.blocking_send(event).is_err()) {
             return;
         }
     }
 }
 
 /// What a key stands for.
-fn meaning(key: KeyEvent) -> Option<Press> {
+fn key_binding(key: KeyEvent) -> Option<KeyAction> {
     if key.kind == KeyEventKind::Release {
         return None;
     }
     if key.modifiers.contains(KeyModifiers::CONTROL) {
         return match key.code {
-            KeyCode::Char('c') => Some(Press::Leave),
-            KeyCode::Char('z') => Some(Press::Suspend),
-            _ => Some(Press::Other),
+            KeyCode::Char('c') => Some(KeyAction::Quit),
+            KeyCode::Char('z') => Some(KeyAction::Suspend),
+            _ => Some(KeyAction::Other),
         };
     }
     Some(match key.code {
-        KeyCode::Char('q') => Press::Leave,
-        KeyCode::Char('?' | 'h') | KeyCode::F(1) => Press::Help,
-        KeyCode::Char('r') => Press::Reverse,
-        KeyCode::Char('u') => Press::Usage,
-        KeyCode::Char('k') | KeyCode::Up => Press::Move(-1),
-        KeyCode::Char('j') | KeyCode::Down => Press::Move(1),
-        KeyCode::PageUp => Press::Move(-PAGE_LINES),
-        KeyCode::PageDown | KeyCode::Char(' ') => Press::Move(PAGE_LINES),
-        KeyCode::Home => Press::First,
-        KeyCode::End => Press::Last,
-        KeyCode::Left | KeyCode::Char('<') | KeyCode::BackTab => Press::Left,
-        KeyCode::Right | KeyCode::Char('>') | KeyCode::Tab => Press::Right,
-        KeyCode::Enter => Press::Enter,
-        KeyCode::Esc | KeyCode::Backspace => Press::Back,
-        _ => Press::Other,
+        KeyCode::Char('q') => KeyAction::Quit,
+        KeyCode::Char('?' | 'h') | KeyCode::F(1) => KeyAction::Help,
+        KeyCode::Char('r') => KeyAction::Reverse,
+        KeyCode::Char('u') => KeyAction::Usage,
+        KeyCode::Char('k') | KeyCode::Up => KeyAction::Move(-1),
+        KeyCode::Char('j') | KeyCode::Down => KeyAction::Move(1),
+        KeyCode::PageUp => KeyAction::Move(-PAGE_LINES),
+        KeyCode::PageDown | KeyCode::Char(' ') => KeyAction::Move(PAGE_LINES),
+        KeyCode::Home => KeyAction::First,
+        KeyCode::End => KeyAction::Last,
+        KeyCode::Left | KeyCode::Char('<') | KeyCode::BackTab => KeyAction::Left,
+        KeyCode::Right | KeyCode::Char('>') | KeyCode::Tab => KeyAction::Right,
+        KeyCode::Enter => KeyAction::Enter,
+        KeyCode::Esc | KeyCode::Backspace => KeyAction::Back,
+        _ => KeyAction::Other,
     })
 }
 
@@ -100,7 +100,7 @@ struct Signals {
     terminate: Signal,
     hang_up: Signal,
     quit: Signal,
-    go_on: Signal,
+    resume: Signal,
 }
 
 impl Signals {
@@ -110,28 +110,28 @@ impl Signals {
             terminate: signal(SignalKind::terminate())?,
             hang_up: signal(SignalKind::hangup())?,
             quit: signal(SignalKind::quit())?,
-            go_on: signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))?,
+            resume: signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))?,
         })
     }
 
-    async fn pass_on(mut self, happened: &Sender<Happened>) {
+    async fn forward(mut self, events: &Sender<TerminalEvent>) {
         let number = loop {
             tokio::select! {
                 _ = self.interrupt.recv() => break SignalKind::interrupt(),
                 _ = self.terminate.recv() => break SignalKind::terminate(),
                 _ = self.hang_up.recv() => break SignalKind::hangup(),
                 _ = self.quit.recv() => break SignalKind::quit(),
-                _ = self.go_on.recv() => {
-                    if happened.send(Happened::Continued).await.is_err() {
+                _ = self.resume.recv() => {
+                    if events.send(TerminalEvent::Continued).await.is_err() {
                         return;
                     }
                 }
             }
         };
         let number = number.as_raw_value();
-        let _ = tokio::time::timeout(LAST_WORDS, happened.send(Happened::Terminated(number))).await;
-        tokio::time::sleep(LAST_WORDS).await;
-        abandon();
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, events.send(TerminalEvent::Terminated(number))).await;
+        tokio::time::sleep(EXIT_TIMEOUT).await;
+        leave_raw_mode();
         exit(128 + number);
     }
 }

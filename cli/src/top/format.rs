@@ -56,17 +56,17 @@ fn scaled(number: f64, step: f64, units: &[&str]) -> String {
 }
 
 /// Text of others as one line that does nothing to a terminal, nor to the order or the width of the text beside it.
-pub(super) fn plain(text: &[u8]) -> String {
-    let steers = |letter: char| {
-        matches!(letter, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
+pub(super) fn sanitize(text: &[u8]) -> String {
+    let is_invisible = |c: char| {
+        matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
             | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
     };
-    let escaped = |letter: char| if steers(letter) { letter.escape_unicode().to_string() } else { letter.into() };
+    let escaped = |c: char| if is_invisible(c) { c.escape_unicode().to_string() } else { c.into() };
     keys::escaped(text).chars().map(escaped).collect()
 }
 
 /// As people count: `cache-2` comes before `cache-10`.
-pub(super) fn natural(left: &str, right: &str) -> Ordering {
+pub(super) fn natural_cmp(left: &str, right: &str) -> Ordering {
     let (mut left, mut right) = (left, right);
     loop {
         let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
@@ -123,15 +123,15 @@ mod tests {
 
     #[test]
     fn foreign_text_steers_no_terminal() {
-        assert_eq!(plain("grün\u{1b}[2J\r\n\u{9b}1m".as_bytes()), "grün\\u{1b}[2J\\r\\n\\u{9b}1m");
-        assert_eq!(plain("a\u{202e}b\u{200b}".as_bytes()), "a\\u{202e}b\\u{200b}");
-        assert_eq!(plain(b"\xff"), "\\xff");
+        assert_eq!(sanitize("grün\u{1b}[2J\r\n\u{9b}1m".as_bytes()), "grün\\u{1b}[2J\\r\\n\\u{9b}1m");
+        assert_eq!(sanitize("a\u{202e}b\u{200b}".as_bytes()), "a\\u{202e}b\\u{200b}");
+        assert_eq!(sanitize(b"\xff"), "\\xff");
     }
 
     #[test]
     fn names_with_numbers_stand_in_their_order() {
         let mut names = ["n10", "n2", "n", "m3", "n2b", "n02", "ä1"];
-        names.sort_by(|a, b| natural(a, b));
+        names.sort_by(|a, b| natural_cmp(a, b));
         assert_eq!(names, ["m3", "n", "n2", "n02", "n2b", "n10", "ä1"]);
     }
 }

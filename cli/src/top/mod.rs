@@ -9,7 +9,6 @@
 //!
 //! Must not know what servers answer.
 
-mod calls;
 mod cluster;
 mod columns;
 mod draw;
@@ -18,6 +17,7 @@ mod format;
 mod model;
 mod node;
 mod page;
+mod pool;
 mod query;
 mod sample;
 mod screen;
@@ -37,20 +37,20 @@ use memring_server::config;
 use rustix::process::{Signal, kill_current_process_group};
 use tokio::sync::mpsc::Receiver;
 
-use self::calls::{Calls, Completion};
 use self::cluster::ClusterMonitor;
-use self::events::Happened;
-use self::model::{LoopControl, Model};
+use self::events::TerminalEvent;
+use self::model::{LoopControl, UiState};
+use self::pool::{Completion, QueryPool};
 use self::screen::Screen;
 use crate::outcome::{self, Failure};
 use crate::servers::{self, Servers};
-use crate::{json, say};
+use crate::{json, print};
 
 /// Below it, a terminal flickers and nodes are asked more than they are used; above it, nothing is watched.
 const INTERVALS: std::ops::RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 
 /// Until a process that was told to stop has stopped. Where there is no shell to wake it, it is not stopped.
-const STOPPING: Duration = Duration::from_millis(50);
+const SUSPEND_DELAY: Duration = Duration::from_millis(50);
 
 pub(crate) fn command() -> Command {
     Command::new("top")
@@ -101,14 +101,14 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     let as_json = json::is_enabled(matches);
     if as_json || matches.get_flag("once") || !has_screen() {
         return outcome::block_on(async {
-            let cluster = measured(Calls::new(servers), cluster).await?;
-            say(&if as_json { table::json(&cluster) } else { table::text(&cluster) });
+            let cluster = measure_once(QueryPool::new(servers), cluster).await?;
+            print(&if as_json { table::json(&cluster) } else { table::text(&cluster) });
             Ok(ExitCode::SUCCESS)
         });
     }
     match events::listen() {
-        Ok(happened) => outcome::block_on(watch(Calls::new(servers), Model::new(cluster), happened)),
-        Err(error) => outcome::exit_code(Err(failed(error))),
+        Ok(events) => outcome::block_on(watch(QueryPool::new(servers), UiState::new(cluster), events)),
+        Err(error) => outcome::exit_code(Err(terminal_error(error))),
     }
 }
 
@@ -117,21 +117,21 @@ fn has_screen() -> bool {
     std::io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
 }
 
-fn failed(error: std::io::Error) -> Failure {
+fn terminal_error(error: std::io::Error) -> Failure {
     Failure::Failed(format!("the terminal failed: {error}"))
 }
 
 /// The cluster, when all that can be known of it is.
-async fn measured(mut calls: Calls, mut cluster: ClusterMonitor) -> Result<ClusterMonitor, Failure> {
+async fn measure_once(mut pool: QueryPool, mut cluster: ClusterMonitor) -> Result<ClusterMonitor, Failure> {
     let start = now();
     while !cluster.is_measured() {
-        if cluster.is_lost() {
-            return Err(Failure::Failed(cluster.trouble().unwrap_or_default()));
+        if cluster.is_unreachable() {
+            return Err(Failure::Failed(cluster.error().unwrap_or_default()));
         }
         cluster.on_time(start.elapsed());
-        cluster.next_queries().into_iter().for_each(|query| calls.start(query));
+        cluster.next_queries().into_iter().for_each(|query| pool.start(query));
         tokio::select! {
-            (query, answer) = calls.next() => cluster.on_answer(start.elapsed(), &query, answer),
+            (query, answer) = pool.next() => cluster.on_answer(start.elapsed(), &query, answer),
             () = sleep_until(start, cluster.next_round()) => {}
         }
     }
@@ -139,58 +139,62 @@ async fn measured(mut calls: Calls, mut cluster: ClusterMonitor) -> Result<Clust
 }
 
 /// Draws what happens until somebody leaves.
-async fn watch(mut calls: Calls, mut model: Model, mut happened: Receiver<Happened>) -> Result<ExitCode, Failure> {
-    let unwanted = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
+async fn watch(
+    mut pool: QueryPool,
+    mut model: UiState,
+    mut events: Receiver<TerminalEvent>,
+) -> Result<ExitCode, Failure> {
+    let no_color = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
     let start = now();
-    let mut screen = Screen::open().map_err(failed)?;
+    let mut screen = Screen::open().map_err(terminal_error)?;
     loop {
         model.cluster.on_time(start.elapsed());
-        model.cluster.next_queries().into_iter().for_each(|query| calls.start(query));
-        if screen.draw(|frame| draw::draw(frame, &model, !unwanted)).is_err() {
+        model.cluster.next_queries().into_iter().for_each(|query| pool.start(query));
+        if screen.draw(|frame| draw::draw(frame, &model, !no_color)).is_err() {
             // The terminal is gone, and nobody is there to be told.
             return Ok(ExitCode::from(outcome::FAILED));
         }
         let next = tokio::select! {
-            answered = calls.next() => Next::Answered(answered),
-            event = happened.recv() => Next::Happened(event),
+            answered = pool.next() => Wakeup::Answered(answered),
+            event = events.recv() => Wakeup::Event(event),
             () = sleep_until(start, model.cluster.next_round()) => continue,
         };
         match next {
-            Next::Answered(first) => {
+            Wakeup::Answered(first) => {
                 // Nodes answer together: they are drawn together.
                 let mut answered = Some(first);
                 while let Some((query, answer)) = answered {
                     model.cluster.on_answer(start.elapsed(), &query, answer);
-                    answered = calls.next_ready();
+                    answered = pool.next_ready();
                 }
             }
-            Next::Happened(Some(Happened::Pressed(press))) => {
-                match model.on_press(press, draw::overflow(&model, screen.area())) {
-                    LoopControl::Stay => {}
-                    LoopControl::Leave => return Ok(ExitCode::SUCCESS),
+            Wakeup::Event(Some(TerminalEvent::Pressed(press))) => {
+                match model.on_key(press, draw::overflow(&model, screen.area())) {
+                    LoopControl::Continue => {}
+                    LoopControl::Quit => return Ok(ExitCode::SUCCESS),
                     LoopControl::Suspend => suspend(&mut screen).await,
                 }
             }
-            Next::Happened(Some(Happened::Resized)) => {}
-            Next::Happened(Some(Happened::Continued)) => screen.forget(),
-            Next::Happened(Some(Happened::Terminated(signal))) => {
+            Wakeup::Event(Some(TerminalEvent::Resized)) => {}
+            Wakeup::Event(Some(TerminalEvent::Continued)) => screen.invalidate(),
+            Wakeup::Event(Some(TerminalEvent::Terminated(signal))) => {
                 return Ok(ExitCode::from(u8::try_from(128 + signal).unwrap_or(outcome::FAILED)));
             }
-            Next::Happened(None) => return Ok(ExitCode::SUCCESS),
+            Wakeup::Event(None) => return Ok(ExitCode::SUCCESS),
         }
     }
 }
 
-enum Next {
+enum Wakeup {
     Answered(Completion),
-    Happened(Option<Happened>),
+    Event(Option<TerminalEvent>),
 }
 
 /// As Ctrl-Z does where a terminal sees to it: the shell gets its screen back, and all processes of this job stop.
 async fn suspend(screen: &mut Screen) {
     screen.close();
     if kill_current_process_group(Signal::TSTP).is_ok() {
-        tokio::time::sleep(STOPPING).await;
+        tokio::time::sleep(SUSPEND_DELAY).await;
     }
 }
 

@@ -8,7 +8,7 @@ use super::node::NodeRow;
 
 /// What was pressed, whichever key it is on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Press {
+pub(super) enum KeyAction {
     /// Lines up or down.
     Move(isize),
     First,
@@ -20,7 +20,7 @@ pub(super) enum Press {
     Enter,
     Back,
     Help,
-    Leave,
+    Quit,
     Suspend,
     /// A key without a meaning of its own.
     Other,
@@ -29,47 +29,47 @@ pub(super) enum Press {
 /// What that asks of the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoopControl {
-    Stay,
-    Leave,
+    Continue,
+    Quit,
     Suspend,
 }
 
 /// The parts of a node's page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Part {
+pub(super) enum Tab {
     HotKeys,
     Slow,
     Statistics,
 }
 
 /// From left to right.
-pub(super) const PARTS: [Part; 3] = [Part::HotKeys, Part::Slow, Part::Statistics];
+pub(super) const TABS: [Tab; 3] = [Tab::HotKeys, Tab::Slow, Tab::Statistics];
 
 /// The page of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Page {
+pub(super) struct NodePage {
     pub(super) node: String,
-    pub(super) tab: Part,
+    pub(super) tab: Tab,
     /// Lines above the first that is shown.
-    pub(super) above: usize,
+    pub(super) scroll: usize,
 }
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Model {
+pub(super) struct UiState {
     pub(super) cluster: ClusterMonitor,
     pub(super) sorted_by: Column,
     pub(super) is_reversed: bool,
     /// By name: it stays the chosen one wherever it moves.
-    chosen: Option<String>,
-    pub(super) page: Option<Page>,
-    pub(super) has_help: bool,
+    selected: Option<String>,
+    pub(super) page: Option<NodePage>,
+    pub(super) shows_help: bool,
 }
 
-impl Model {
+impl UiState {
     /// Of a cluster of which nothing is known yet.
     pub(super) fn new(cluster: ClusterMonitor) -> Self {
-        Self { cluster, sorted_by: Column::Name, is_reversed: false, chosen: None, page: None, has_help: false }
+        Self { cluster, sorted_by: Column::Name, is_reversed: false, selected: None, page: None, shows_help: false }
     }
 
     /// The table, in its order.
@@ -80,71 +80,73 @@ impl Model {
     }
 
     /// Where the chosen node is among these.
-    pub(super) fn chosen(&self, rows: &[NodeRow]) -> usize {
-        rows.iter().position(|row| Some(&row.name) == self.chosen.as_ref()).unwrap_or_default()
+    pub(super) fn selected(&self, rows: &[NodeRow]) -> usize {
+        rows.iter().position(|row| Some(&row.name) == self.selected.as_ref()).unwrap_or_default()
     }
 
     /// Does what was pressed. `overflow` is how many lines of an open page do not fit.
-    pub(super) fn on_press(&mut self, press: Press, overflow: usize) -> LoopControl {
-        match press {
-            Press::Leave => return LoopControl::Leave,
-            Press::Suspend => return LoopControl::Suspend,
-            Press::Help => self.has_help = !self.has_help,
-            _ if self.has_help => self.has_help = false,
-            Press::Usage => self.cluster.set_polls_usage(!self.cluster.polls_usage()),
-            _ if self.cluster.polls_usage() => self.cluster.set_polls_usage(press != Press::Back),
-            press => match self.page.take() {
-                Some(page) => self.page = self.on_page(page, press, overflow),
-                None => self.on_table(press),
+    pub(super) fn on_key(&mut self, action: KeyAction, overflow: usize) -> LoopControl {
+        match action {
+            KeyAction::Quit => return LoopControl::Quit,
+            KeyAction::Suspend => return LoopControl::Suspend,
+            KeyAction::Help => self.shows_help = !self.shows_help,
+            _ if self.shows_help => self.shows_help = false,
+            KeyAction::Usage => self.cluster.set_polls_usage(!self.cluster.polls_usage()),
+            _ if self.cluster.polls_usage() => self.cluster.set_polls_usage(action != KeyAction::Back),
+            action => match self.page.take() {
+                Some(page) => self.page = self.on_page(page, action, overflow),
+                None => self.on_table(action),
             },
         }
-        LoopControl::Stay
+        LoopControl::Continue
     }
 
-    fn on_table(&mut self, press: Press) {
+    fn on_table(&mut self, action: KeyAction) {
         let rows = self.rows();
         let last = rows.len().saturating_sub(1);
-        let at = match press {
-            Press::Move(lines) => self.chosen(&rows).saturating_add_signed(lines).min(last),
-            Press::First => 0,
-            Press::Last => last,
-            Press::Left => return self.sort_beside(columns::ALL.len() - 1, &rows),
-            Press::Right => return self.sort_beside(1, &rows),
-            Press::Reverse => {
+        let at = match action {
+            KeyAction::Move(lines) => self.selected(&rows).saturating_add_signed(lines).min(last),
+            KeyAction::First => 0,
+            KeyAction::Last => last,
+            KeyAction::Left => return self.cycle_sort(columns::ALL.len() - 1, &rows),
+            KeyAction::Right => return self.cycle_sort(1, &rows),
+            KeyAction::Reverse => {
                 self.is_reversed = !self.is_reversed;
                 return;
             }
-            Press::Enter => self.chosen(&rows),
+            KeyAction::Enter => self.selected(&rows),
             _ => return,
         };
-        self.chosen = rows.get(at).map(|row| row.name.clone());
-        if press == Press::Enter
-            && let Some(node) = self.chosen.clone()
+        self.selected = rows.get(at).map(|row| row.name.clone());
+        if action == KeyAction::Enter
+            && let Some(node) = self.selected.clone()
         {
-            self.cluster.look_into(Some(&node));
-            self.page = Some(Page { node, tab: Part::HotKeys, above: 0 });
+            self.cluster.inspect(Some(&node));
+            self.page = Some(NodePage { node, tab: Tab::HotKeys, scroll: 0 });
         }
     }
 
-    fn sort_beside(&mut self, steps: usize, rows: &[NodeRow]) {
-        let next = self.sorted_by.beside(steps);
-        let column = if next.is_unused(rows) { next.beside(steps) } else { next };
+    fn cycle_sort(&mut self, steps: usize, rows: &[NodeRow]) {
+        let next = self.sorted_by.cycle(steps);
+        let column = if next.is_unused(rows) { next.cycle(steps) } else { next };
         (self.sorted_by, self.is_reversed) = (column, false);
     }
 
-    fn on_page(&mut self, page: Page, press: Press, overflow: usize) -> Option<Page> {
-        let at = PARTS.iter().position(|tab| *tab == page.tab).unwrap_or_default();
-        let switch_tab = |steps: usize| Page { tab: PARTS[(at + steps) % PARTS.len()], above: 0, ..page.clone() };
-        match press {
-            Press::Back => {
-                self.cluster.look_into(None);
+    fn on_page(&mut self, page: NodePage, action: KeyAction, overflow: usize) -> Option<NodePage> {
+        let at = TABS.iter().position(|tab| *tab == page.tab).unwrap_or_default();
+        let switch_tab = |steps: usize| NodePage { tab: TABS[(at + steps) % TABS.len()], scroll: 0, ..page.clone() };
+        match action {
+            KeyAction::Back => {
+                self.cluster.inspect(None);
                 None
             }
-            Press::Left => Some(switch_tab(PARTS.len() - 1)),
-            Press::Right | Press::Enter => Some(switch_tab(1)),
-            Press::Move(lines) => Some(Page { above: page.above.saturating_add_signed(lines).min(overflow), ..page }),
-            Press::First => Some(Page { above: 0, ..page }),
-            Press::Last => Some(Page { above: overflow, ..page }),
+            KeyAction::Left => Some(switch_tab(TABS.len() - 1)),
+            KeyAction::Right | KeyAction::Enter => Some(switch_tab(1)),
+            KeyAction::Move(lines) => {
+                Some(NodePage { scroll: page.scroll.saturating_add_signed(lines).min(overflow), ..page })
+            }
+            KeyAction::First => Some(NodePage { scroll: 0, ..page }),
+            KeyAction::Last => Some(NodePage { scroll: overflow, ..page }),
             _ => Some(page),
         }
     }

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::format::plain;
-use super::query::{Group, PollErrorKind, Reply, Trouble};
-use super::sample::{CounterSample, Series, Speed, Stats, parse_stat};
+use super::format::sanitize;
+use super::query::{PollError, PollErrorKind, StatsGroup, StatsReply};
+use super::sample::{CounterSample, RateTracker, Rates, Stats, parse_stat};
 use super::view::MemberView;
 
 /// By then all members know that one has failed. If they still see a node alive that does not answer here, the way to it is
 /// what fails.
-const AGREED: Duration = Duration::from_secs(5);
+const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(5);
 
 /// What the table shows of a node. Figures that nobody knows are missing.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
@@ -38,51 +38,52 @@ pub(super) struct NodeRow {
     pub(super) evictions_per_s: Option<f64>,
     /// Why the node itself cannot be asked.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub(super) error: Option<String>,
 }
 
 /// What came of the last question.
 #[derive(Clone, PartialEq, Debug, Default)]
-enum Reach {
+enum Reachability {
     #[default]
-    Unasked,
-    Answers,
-    Troubled {
-        trouble: Trouble,
+    NotPolled,
+    Reachable,
+    Failing {
+        error: PollError,
         since: Duration,
         /// It has answered before.
-        is_loss: bool,
+        was_reachable: bool,
     },
 }
 
 /// See the top of the file.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Node {
+pub(super) struct NodeMonitor {
     pub(super) member: MemberView,
     /// The server that told of the cluster, if this is the node behind it: another way to it.
     pub(super) seed_address: Option<String>,
     /// It is to be asked, as soon as it has answered the last question.
     pub(super) is_due: bool,
     pub(super) is_pending: bool,
-    way: usize,
-    reach: Reach,
-    direct: Series,
-    reported: Series,
+    address_index: usize,
+    reach: Reachability,
+    direct: RateTracker,
+    reported: RateTracker,
     /// Its last answers.
-    answers: BTreeMap<Group, Reply>,
+    answers: BTreeMap<StatsGroup, StatsReply>,
     /// When it told its last counts, and those before with how long before.
     counted_at: Duration,
     earlier: Option<(Stats, Duration)>,
 }
 
-impl Node {
+impl NodeMonitor {
     /// One that is new: it need not wait for the next round.
-    pub(super) fn unasked() -> Self {
+    pub(super) fn new() -> Self {
         Self { is_due: true, ..Self::default() }
     }
 
     /// Where it can be asked, and whether somebody else might answer there.
-    fn ways(&self) -> Vec<(&str, bool)> {
+    fn addresses(&self) -> Vec<(&str, bool)> {
         let seed = self.seed_address.iter().filter(|seed| self.member.client.as_ref() != Some(*seed));
         let client = self.member.client.iter().map(|client| (client.as_str(), false));
         client.chain(seed.map(|seed| (seed.as_str(), true))).collect()
@@ -90,12 +91,12 @@ impl Node {
 
     /// The way that is tried now.
     pub(super) fn address(&self) -> Option<(&str, bool)> {
-        let ways = self.ways();
-        ways.get(self.way % ways.len().max(1)).copied()
+        let addresses = self.addresses();
+        addresses.get(self.address_index % addresses.len().max(1)).copied()
     }
 
     /// Whether it has refused a group: it would again.
-    pub(super) fn refuses(&self, group: Group) -> bool {
+    pub(super) fn refuses(&self, group: StatsGroup) -> bool {
         self.answers.get(&group).is_some_and(Result::is_err)
     }
 
@@ -103,31 +104,31 @@ impl Node {
     pub(super) fn on_member(&mut self, member: MemberView, now: Duration) {
         match member.load {
             Some(load) => self.reported.push(CounterSample { at: now, load, evictions: None }),
-            None => self.reported = Series::default(),
+            None => self.reported = RateTracker::default(),
         }
         self.member = member;
     }
 
     /// Takes what the node says.
-    pub(super) fn on_answer(&mut self, groups: Vec<(Group, Reply)>, now: Duration) {
+    pub(super) fn on_answer(&mut self, groups: Vec<(StatsGroup, StatsReply)>, now: Duration) {
         let stats_of = |requested| groups.iter().find(|(group, _)| *group == requested)?.1.as_ref().ok();
-        let other = stats_of(Group::Settings).and_then(|stats| {
+        let other = stats_of(StatsGroup::Settings).and_then(|stats| {
             let (_, name) = stats.iter().find(|(name, _)| name == "node_name")?;
-            (plain(name.as_bytes()) != self.member.name).then_some(name)
+            (sanitize(name.as_bytes()) != self.member.name).then_some(name)
         });
         if let Some(other) = other {
             let why = format!("{other} answers there instead");
-            return self.on_trouble(Trouble { kind: PollErrorKind::Unwilling, why }, now);
+            return self.on_error(PollError { kind: PollErrorKind::Rejected, why }, now);
         }
-        let Some(sample) = stats_of(Group::Counts).and_then(|stats| CounterSample::from_stats(stats, now)) else {
+        let Some(sample) = stats_of(StatsGroup::Counts).and_then(|stats| CounterSample::from_stats(stats, now)) else {
             let why = "its statistics are not those of memcached".to_owned();
-            return self.on_trouble(Trouble { kind: PollErrorKind::Unwilling, why }, now);
+            return self.on_error(PollError { kind: PollErrorKind::Rejected, why }, now);
         };
-        self.reach = Reach::Answers;
+        self.reach = Reachability::Reachable;
         for (group, stats) in groups {
-            if group == Group::Counts {
-                let passed = now.saturating_sub(std::mem::replace(&mut self.counted_at, now));
-                self.earlier = self.answers.remove(&group).and_then(Result::ok).map(|before| (before, passed));
+            if group == StatsGroup::Counts {
+                let elapsed = now.saturating_sub(std::mem::replace(&mut self.counted_at, now));
+                self.earlier = self.answers.remove(&group).and_then(Result::ok).map(|before| (before, elapsed));
                 self.direct.push(sample);
             }
             self.answers.insert(group, stats);
@@ -135,18 +136,18 @@ impl Node {
     }
 
     /// Takes that it said nothing.
-    pub(super) fn on_trouble(&mut self, trouble: Trouble, now: Duration) {
-        let (since, is_loss) = match &self.reach {
-            Reach::Troubled { since, is_loss, .. } => (*since, *is_loss),
-            Reach::Answers => (now, true),
-            Reach::Unasked => (now, false),
+    pub(super) fn on_error(&mut self, error: PollError, now: Duration) {
+        let (since, was_reachable) = match &self.reach {
+            Reachability::Failing { since, was_reachable, .. } => (*since, *was_reachable),
+            Reachability::Reachable => (now, true),
+            Reachability::NotPolled => (now, false),
         };
-        self.reach = Reach::Troubled { trouble, since, is_loss };
-        self.way += 1;
+        self.reach = Reachability::Failing { error, since, was_reachable };
+        self.address_index += 1;
         // Another way, where there is one, is tried at once.
-        self.is_due |= !self.way.is_multiple_of(self.ways().len().max(1));
+        self.is_due |= !self.address_index.is_multiple_of(self.addresses().len().max(1));
         // Whoever answers next may have started anew, and know more.
-        (self.direct, self.earlier) = (Series::default(), None);
+        (self.direct, self.earlier) = (RateTracker::default(), None);
         self.answers.clear();
     }
 
@@ -154,27 +155,28 @@ impl Node {
     /// said something; `None` if nobody speaks for it.
     fn state(&self, seen_at: Option<Duration>) -> &str {
         let reported = self.member.state.as_str();
-        let (kind, since, is_loss) = match &self.reach {
-            Reach::Troubled { trouble, since, is_loss } if ["alive", "suspect", ""].contains(&reported) => {
-                (trouble.kind, *since, *is_loss)
+        let (kind, since, was_reachable) = match &self.reach {
+            Reachability::Failing { error, since, was_reachable } if ["alive", "suspect", ""].contains(&reported) => {
+                (error.kind, *since, *was_reachable)
             }
-            Reach::Answers if reported.is_empty() => return "alive",
+            Reachability::Reachable if reported.is_empty() => return "alive",
             _ if reported.is_empty() => return "-",
             _ => return reported,
         };
-        let is_seen = !reported.is_empty() && seen_at.is_some_and(|seen_at| !is_loss || seen_at >= since + AGREED);
+        let is_seen = !reported.is_empty()
+            && seen_at.is_some_and(|seen_at| !was_reachable || seen_at >= since + FAILURE_DETECTION_TIME);
         match kind {
-            PollErrorKind::Gone if !is_seen => "failed",
+            PollErrorKind::Disconnected if !is_seen => "failed",
             _ if reported == "suspect" => reported,
-            PollErrorKind::Silent => "silent",
+            PollErrorKind::TimedOut => "silent",
             _ => "unreachable",
         }
     }
 
     /// Why it cannot be asked, for people.
-    pub(super) fn trouble(&self) -> Option<String> {
+    pub(super) fn error(&self) -> Option<String> {
         match &self.reach {
-            Reach::Troubled { trouble, .. } => Some(plain(trouble.why.as_bytes())),
+            Reachability::Failing { error, .. } => Some(sanitize(error.why.as_bytes())),
             _ if self.address().is_none() => Some("it has no address for clients".to_owned()),
             _ => None,
         }
@@ -183,40 +185,42 @@ impl Node {
     /// Whether another answer would tell nothing new in kind.
     pub(super) fn is_measured(&self) -> bool {
         match &self.reach {
-            Reach::Unasked => self.address().is_none(),
-            Reach::Answers => self.direct.speed.is_some(),
-            Reach::Troubled { .. } => !self.is_due && (self.reported.last.is_none() || self.reported.speed.is_some()),
+            Reachability::NotPolled => self.address().is_none(),
+            Reachability::Reachable => self.direct.rates.is_some(),
+            Reachability::Failing { .. } => {
+                !self.is_due && (self.reported.last.is_none() || self.reported.rates.is_some())
+            }
         }
     }
 
     /// The last answer of a group.
-    pub(super) fn answer(&self, group: Group) -> Option<&Reply> {
+    pub(super) fn answer(&self, group: StatsGroup) -> Option<&StatsReply> {
         self.answers.get(&group)
     }
 
     /// What is known of a group.
-    pub(super) fn stats(&self, group: Group) -> Option<&Stats> {
+    pub(super) fn stats(&self, group: StatsGroup) -> Option<&Stats> {
         self.answer(group)?.as_ref().ok()
     }
 
     /// How much a count has grown by the second.
     pub(super) fn growth(&self, name: &str) -> Option<f64> {
-        let (earlier, passed) = self.earlier.as_ref()?;
-        let now = parse_stat(self.stats(Group::Counts)?, name)?;
+        let (earlier, elapsed) = self.earlier.as_ref()?;
+        let now = parse_stat(self.stats(StatsGroup::Counts)?, name)?;
         let grown = now.checked_sub(parse_stat(earlier, name)?)?;
-        (grown > 0 && !passed.is_zero()).then(|| grown as f64 / passed.as_secs_f64())
+        (grown > 0 && !elapsed.is_zero()).then(|| grown as f64 / elapsed.as_secs_f64())
     }
 
     /// What the table shows.
     pub(super) fn row(&self, seen_at: Option<Duration>) -> NodeRow {
         let state = self.state(seen_at).to_owned();
         // What a process last said of itself is gone with it.
-        let runs = self.reach == Reach::Answers || !matches!(state.as_str(), "failed" | "restarting");
+        let runs = self.reach == Reachability::Reachable || !matches!(state.as_str(), "failed" | "restarting");
         let series = if self.direct.last.is_some() { self.direct } else { self.reported };
         let load = series.last.filter(|_| runs).map(|sample| sample.load);
-        let speed = series.speed.filter(|_| runs);
+        let rates = series.rates.filter(|_| runs);
         let disks = load.filter(|load| load.disk_limit_bytes > 0 || load.disks_failing > 0);
-        let latency = self.stats(Group::Latency).filter(|_| runs);
+        let latency = self.stats(StatsGroup::Latency).filter(|_| runs);
         NodeRow {
             name: self.member.name.clone(),
             state,
@@ -227,13 +231,13 @@ impl Node {
             disk_bytes: disks.map(|load| load.disk_bytes),
             disk_limit_bytes: disks.map(|load| load.disk_limit_bytes),
             disks_failing: disks.map(|load| load.disks_failing),
-            operations_per_s: speed.map(|speed| speed.operations),
-            hits_per_s: speed.map(|speed| speed.hits),
-            misses_per_s: speed.map(|speed| speed.misses),
-            hit_rate: speed.as_ref().and_then(Speed::hit_rate),
+            operations_per_s: rates.map(|rates| rates.operations),
+            hits_per_s: rates.map(|rates| rates.hits),
+            misses_per_s: rates.map(|rates| rates.misses),
+            hit_rate: rates.as_ref().and_then(Rates::hit_rate),
             p99_us: latency.and_then(|stats| parse_stat(stats, "p99_us")),
-            evictions_per_s: speed.and_then(|speed| speed.evictions),
-            trouble: self.trouble(),
+            evictions_per_s: rates.and_then(|rates| rates.evictions),
+            error: self.error(),
         }
     }
 }

@@ -7,16 +7,16 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 
 use super::columns::Column;
-use super::format::{age, count, micros, plain, spaced_micros};
-use super::model::Part;
-use super::node::{Node, NodeRow};
-use super::query::Group;
+use super::format::{age, count, micros, sanitize, spaced_micros};
+use super::model::Tab;
+use super::node::{NodeMonitor, NodeRow};
+use super::query::StatsGroup;
 use super::sample::{Stats, parse_stat};
 
 /// Before there is an answer.
 const WAITING: &str = "…";
 
-impl Part {
+impl Tab {
     /// Its name on the page.
     pub(super) fn title(self) -> &'static str {
         match self {
@@ -27,39 +27,39 @@ impl Part {
     }
 
     /// The head of its columns, and its lines.
-    pub(super) fn lines(self, node: &Node) -> (&'static str, Vec<String>) {
-        let (group, head, read): (_, _, fn(&Node, &Stats) -> Vec<String>) = match self {
-            Self::HotKeys => (Group::HotKeys, "READS KEY", |_, stats| hot_keys(stats)),
-            Self::Slow => (Group::Slow, " AGO  TIME CMD    RESULT KEY", slow),
-            Self::Statistics => (Group::Counts, "     VALUE PER S NAME", statistics),
+    pub(super) fn lines(self, node: &NodeMonitor) -> (&'static str, Vec<String>) {
+        let (group, head, read): (_, _, fn(&NodeMonitor, &Stats) -> Vec<String>) = match self {
+            Self::HotKeys => (StatsGroup::HotKeys, "READS KEY", |_, stats| hot_keys(stats)),
+            Self::Slow => (StatsGroup::Slow, " AGO  TIME CMD    RESULT KEY", slow),
+            Self::Statistics => (StatsGroup::Counts, "     VALUE PER S NAME", statistics),
         };
-        if let Some(why) = node.trouble() {
+        if let Some(why) = node.error() {
             return ("", vec![format!("The node cannot be asked: {why}")]);
         }
         match node.answer(group) {
             None => (head, vec![WAITING.to_owned()]),
             Some(Ok(stats)) => (head, read(node, stats)),
-            Some(Err(words)) => ("", vec![refused(group, words)]),
+            Some(Err(message)) => ("", vec![refused(group, message)]),
         }
     }
 }
 
 /// Why a group is missing.
-pub(super) fn refused(group: Group, words: &str) -> String {
-    match words {
-        "ERROR" => format!("This node does not know \"stats {}\".", group.words()),
-        words => format!("The node refuses \"stats {}\": {}", group.words(), plain(words.as_bytes())),
+pub(super) fn refused(group: StatsGroup, message: &str) -> String {
+    match message {
+        "ERROR" => format!("This node does not know \"stats {}\".", group.argument()),
+        message => format!("The node refuses \"stats {}\": {}", group.argument(), sanitize(message.as_bytes())),
     }
 }
 
 /// What stands above the parts, a piece each.
-pub(super) fn summary(node: &Node, row: &NodeRow) -> Vec<String> {
-    let count_of = |name| parse_stat(node.stats(Group::Counts)?, name);
+pub(super) fn summary(node: &NodeMonitor, row: &NodeRow) -> Vec<String> {
+    let count_of = |name| parse_stat(node.stats(StatsGroup::Counts)?, name);
     let cell = |(name, column): (&str, Column)| format!("{name} {}", column.cell(row));
     let time =
-        |(shown, name)| Some(format!("{shown} {}", spaced_micros(parse_stat(node.stats(Group::Latency)?, name)?)));
+        |(shown, name)| Some(format!("{shown} {}", spaced_micros(parse_stat(node.stats(StatsGroup::Latency)?, name)?)));
     let mut pieces = Vec::new();
-    pieces.extend(node.address().map(|(address, _)| plain(address.as_bytes())));
+    pieces.extend(node.address().map(|(address, _)| sanitize(address.as_bytes())));
     pieces.extend(Some(format!("zone {}", row.zone)).filter(|_| !row.zone.is_empty()));
     pieces.extend(count_of("uptime").map(|seconds| format!("up {}", age(Duration::from_secs(seconds)))));
     pieces.extend(count_of("curr_connections").map(|connections| format!("connections {connections}")));
@@ -76,7 +76,7 @@ fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
 }
 
 fn decoded(text: &str) -> String {
-    plain(&percent_decode_str(text).collect::<Vec<u8>>())
+    sanitize(&percent_decode_str(text).collect::<Vec<u8>>())
 }
 
 /// A key as people read it.
@@ -94,24 +94,25 @@ fn hot_keys(stats: &Stats) -> Vec<String> {
     or_none(lines, "No key is read often.")
 }
 
-fn slow(node: &Node, stats: &Stats) -> Vec<String> {
+fn slow(node: &NodeMonitor, stats: &Stats) -> Vec<String> {
     // By the node's clock: this computer's may differ.
-    let now = node.stats(Group::Counts).and_then(|stats| parse_stat(stats, "time"));
+    let now = node.stats(StatsGroup::Counts).and_then(|stats| parse_stat(stats, "time"));
     let lines = stats.iter().map(|(_, line)| {
         let at = field(line, "at").and_then(|at| at.split('.').next()?.parse::<u64>().ok());
         let ago = now.zip(at).map(|(now, at)| age(Duration::from_secs(now.saturating_sub(at))));
         let time = field(line, "us").and_then(|us| us.parse().ok()).map(micros);
         let [ago, time] = [ago, time].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-        let [command, outcome] = ["command", "outcome"].map(|name| plain(field(line, name).unwrap_or("-").as_bytes()));
+        let [command, outcome] =
+            ["command", "outcome"].map(|name| sanitize(field(line, name).unwrap_or("-").as_bytes()));
         format!("{ago:>4} {time:>5} {command:6} {outcome:6} {}", key(line))
     });
     or_none(lines.collect(), "No slow request.")
 }
 
-fn statistics(node: &Node, stats: &Stats) -> Vec<String> {
+fn statistics(node: &NodeMonitor, stats: &Stats) -> Vec<String> {
     let line = |(name, value): &(String, String)| {
         let growth = node.growth(name).map(count).unwrap_or_default();
-        format!("{:>10} {growth:>5} {}", plain(value.as_bytes()), plain(name.as_bytes()))
+        format!("{:>10} {growth:>5} {}", sanitize(value.as_bytes()), sanitize(name.as_bytes()))
     };
     stats.iter().map(line).collect()
 }

@@ -7,22 +7,22 @@ use super::sample::Stats;
 /// A question to one server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PollQuery {
-    pub(super) about: About,
+    pub(super) subject: Subject,
     pub(super) address: String,
 }
 
 /// Whom it is about.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum About {
+pub(super) enum Subject {
     /// All members, as this one sees them.
     Cluster,
     /// The member of this name, and which of its statistics.
-    Node(String, Vec<Group>),
+    Node(String, Vec<StatsGroup>),
 }
 
 /// A group of a node's statistics.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Group {
+pub(super) enum StatsGroup {
     Counts,
     Latency,
     Settings,
@@ -31,9 +31,9 @@ pub(super) enum Group {
     Usage,
 }
 
-impl Group {
+impl StatsGroup {
     /// What comes after `stats`.
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn argument(self) -> &'static str {
         match self {
             Self::Counts => "",
             Self::Latency => "latency",
@@ -46,7 +46,7 @@ impl Group {
 }
 
 /// A group of statistics, or in which words the node refuses it.
-pub(super) type Reply = Result<Stats, String>;
+pub(super) type StatsReply = Result<Stats, String>;
 
 /// An answer.
 #[derive(Clone, PartialEq, Debug)]
@@ -54,12 +54,12 @@ pub(super) enum PollResponse {
     /// JSON; `None` of a server that knows no cluster.
     Cluster(Option<String>),
     /// The groups that were asked for.
-    Node(Vec<(Group, Reply)>),
+    Node(Vec<(StatsGroup, StatsReply)>),
 }
 
 /// Why there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Trouble {
+pub(super) struct PollError {
     pub(super) kind: PollErrorKind,
     pub(super) why: String,
 }
@@ -68,9 +68,9 @@ pub(super) struct Trouble {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PollErrorKind {
     /// Nobody is there.
-    Gone,
+    Disconnected,
     /// It takes too long.
-    Silent,
+    TimedOut,
     /// It is there, and wants something else: a login, TLS.
-    Unwilling,
+    Rejected,
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use memring_server::OPERATIONS;
 
-use super::view::Load;
+use super::view::NodeLoad;
 
 /// Names and values of `stats`.
 pub(super) type Stats = Vec<(String, String)>;
 
 /// Answers that are closer together than this tell no speed.
-const SHORTEST: Duration = Duration::from_millis(20);
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The figure of this name.
 pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> {
@@ -23,7 +23,7 @@ pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CounterSample {
     pub(super) at: Duration,
-    pub(super) load: Load,
+    pub(super) load: NodeLoad,
     /// Not in the status of a cluster.
     pub(super) evictions: Option<u64>,
 }
@@ -32,7 +32,7 @@ impl CounterSample {
     /// What a node says of itself; `None` if that is no memcached's answer.
     pub(super) fn from_stats(stats: &[(String, String)], at: Duration) -> Option<Self> {
         let count = |name| parse_stat(stats, name).unwrap_or_default();
-        let load = Load {
+        let load = NodeLoad {
             items: parse_stat(stats, "curr_items")?,
             bytes: count("bytes"),
             limit_bytes: count("limit_maxbytes"),
@@ -49,23 +49,23 @@ impl CounterSample {
 
 /// By the second.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(super) struct Speed {
+pub(super) struct Rates {
     pub(super) operations: f64,
     pub(super) hits: f64,
     pub(super) misses: f64,
     pub(super) evictions: Option<f64>,
 }
 
-impl Speed {
+impl Rates {
     /// `None` if counts have shrunk: they began anew.
     fn between(then: &CounterSample, now: &CounterSample) -> Option<Self> {
         let seconds = now.at.saturating_sub(then.at).as_secs_f64();
-        let grown = |now: u64, then: u64| Some(now.checked_sub(then)? as f64 / seconds);
+        let rate = |now: u64, then: u64| Some(now.checked_sub(then)? as f64 / seconds);
         Some(Self {
-            operations: grown(now.load.operations, then.load.operations)?,
-            hits: grown(now.load.get_hits, then.load.get_hits)?,
-            misses: grown(now.load.get_misses, then.load.get_misses)?,
-            evictions: now.evictions.zip(then.evictions).and_then(|(now, then)| grown(now, then)),
+            operations: rate(now.load.operations, then.load.operations)?,
+            hits: rate(now.load.get_hits, then.load.get_hits)?,
+            misses: rate(now.load.get_misses, then.load.get_misses)?,
+            evictions: now.evictions.zip(then.evictions).and_then(|(now, then)| rate(now, then)),
         })
     }
 
@@ -78,21 +78,21 @@ impl Speed {
 
 /// The last sample of a node, and its speed since the one before.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(super) struct Series {
+pub(super) struct RateTracker {
     pub(super) last: Option<CounterSample>,
-    pub(super) speed: Option<Speed>,
+    pub(super) rates: Option<Rates>,
 }
 
-impl Series {
+impl RateTracker {
     /// Takes the next sample.
     pub(super) fn push(&mut self, next: CounterSample) {
         let Some(last) = self.last.replace(next) else { return };
-        if next.at.saturating_sub(last.at) < SHORTEST {
+        if next.at.saturating_sub(last.at) < INTERVAL_MIN {
             // The speed counts from the earlier one still.
             self.last = Some(last);
             return;
         }
-        self.speed = Speed::between(&last, &next);
+        self.rates = Rates::between(&last, &next);
     }
 }
 
@@ -117,12 +117,12 @@ pub(super) mod tests {
 
     #[test]
     fn a_speed_counts_from_the_sample_before() {
-        let mut series = Series::default();
+        let mut series = RateTracker::default();
         let mut push = |ms, gets, hits| {
             series.push(
                 CounterSample::from_stats(&stats(gets, hits, gets), Duration::from_millis(ms)).expect("a sample"),
             );
-            series.speed.map(|speed| (speed.operations, speed.hits, speed.hit_rate(), speed.evictions))
+            series.rates.map(|rates| (rates.operations, rates.hits, rates.hit_rate(), rates.evictions))
         };
         assert_eq!(push(0, 100, 90), None);
         assert_eq!(push(500, 200, 180), Some((200.0, 180.0, Some(0.9), Some(200.0))));

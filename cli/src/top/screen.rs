@@ -40,7 +40,7 @@ impl Screen {
 
     /// Draws what has changed; all of it, if the terminal has another size. Nothing, while a shell has the terminal.
     pub(super) fn draw(&mut self, draw: impl FnOnce(&mut Frame<'_>)) -> io::Result<()> {
-        if !is_ours() {
+        if !is_foreground() {
             self.is_open = false;
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl Screen {
     }
 
     /// A shell may have changed the terminal: the next picture begins anew.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.is_open = false;
     }
 
@@ -94,21 +94,21 @@ impl Drop for Screen {
 }
 
 /// Whether the terminal listens to this process. In the background, the first touch of its modes would stop the process.
-fn is_ours() -> bool {
+fn is_foreground() -> bool {
     tcgetpgrp(stdout()).map_or(true, |group| group == getpgrp())
 }
 
 /// Gives the user's screen back. A terminal that is gone wants nothing.
 fn restore() {
-    if is_ours() {
+    if is_foreground() {
         let _ = execute!(stdout(), Show, LeaveAlternateScreen);
         let _ = disable_raw_mode();
     }
 }
 
 /// The same for a terminal that takes no more bytes: who waits for it holds the standard output.
-pub(super) fn abandon() {
-    if is_ours() {
+pub(super) fn leave_raw_mode() {
+    if is_foreground() {
         let _ = disable_raw_mode();
     }
 }

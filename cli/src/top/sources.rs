@@ -7,18 +7,18 @@
 pub(super) struct StatusSources {
     given: Vec<String>,
     /// Where the members' clients find them, as far as no user named them.
-    learnt: Vec<String>,
+    discovered: Vec<String>,
     current: String,
     /// How many have failed, one after the other.
     failed: usize,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
 impl StatusSources {
     /// Those that the user named, at least one.
     pub(super) fn new(given: &[String]) -> Self {
         let current = given.first().cloned().unwrap_or_default();
-        Self { given: given.to_vec(), learnt: Vec::new(), current, failed: 0, trouble: None }
+        Self { given: given.to_vec(), discovered: Vec::new(), current, failed: 0, error: None }
     }
 
     /// The one to ask.
@@ -32,34 +32,34 @@ impl StatusSources {
     }
 
     /// Why nobody tells anything; `None` while somebody does.
-    pub(super) fn trouble(&self) -> Option<&str> {
-        self.trouble.as_deref()
+    pub(super) fn error(&self) -> Option<&str> {
+        self.error.as_deref()
     }
 
     /// Whether all were asked in vain.
     pub(super) fn are_exhausted(&self) -> bool {
-        self.failed >= self.given.len() + self.learnt.len()
+        self.failed >= self.given.len() + self.discovered.len()
     }
 
     /// The current one has told where others are.
     pub(super) fn on_answer(&mut self, members: impl Iterator<Item = String>) {
-        (self.failed, self.trouble) = (0, None);
-        let learnt: Vec<String> = members.filter(|address| !self.given.contains(address)).collect();
-        if !learnt.is_empty() {
-            self.learnt = learnt;
+        (self.failed, self.error) = (0, None);
+        let discovered: Vec<String> = members.filter(|address| !self.given.contains(address)).collect();
+        if !discovered.is_empty() {
+            self.discovered = discovered;
         }
     }
 
     /// The current one has failed: the next one is current. Returns whether to ask it at once.
-    pub(super) fn on_trouble(&mut self, why: &str) -> bool {
+    pub(super) fn on_error(&mut self, why: &str) -> bool {
         let why = format!("{}: {why}", self.current);
         // After a whole round, the last words of each were heard.
-        self.trouble = Some(match self.trouble.take() {
+        self.error = Some(match self.error.take() {
             Some(before) if self.failed > 0 && !self.are_exhausted() => format!("{before}; {why}"),
             _ => why,
         });
         self.failed = if self.are_exhausted() { 1 } else { self.failed + 1 };
-        let all = || self.given.iter().chain(&self.learnt);
+        let all = || self.given.iter().chain(&self.discovered);
         let after = all().position(|address| *address == self.current).map_or(0, |at| at + 1);
         self.current = all().cycle().nth(after).cloned().unwrap_or_default();
         !self.are_exhausted()
@@ -73,16 +73,16 @@ mod tests {
     #[test]
     fn the_next_known_server_is_queried() {
         let mut sources = StatusSources::new(&["a:1".to_owned(), "b:1".to_owned()]);
-        assert!(sources.on_trouble("refused") && sources.current() == "b:1");
-        assert!(!sources.on_trouble("no answer") && sources.current() == "a:1");
-        assert_eq!(sources.trouble(), Some("a:1: refused; b:1: no answer"));
+        assert!(sources.on_error("refused") && sources.current() == "b:1");
+        assert!(!sources.on_error("no answer") && sources.current() == "a:1");
+        assert_eq!(sources.error(), Some("a:1: refused; b:1: no answer"));
         assert!(sources.are_exhausted());
-        assert!(sources.on_trouble("refused"), "another round");
-        assert_eq!(sources.trouble(), Some("a:1: refused"));
+        assert!(sources.on_error("refused"), "another round");
+        assert_eq!(sources.error(), Some("a:1: refused"));
         sources.on_answer(["b:1", "c:1"].map(str::to_owned).into_iter());
-        assert_eq!((sources.current(), sources.trouble()), ("b:1", None));
-        assert!(sources.on_trouble("refused") && sources.current() == "c:1");
-        assert!(sources.on_trouble("refused") && sources.current() == "a:1");
-        assert!(!sources.on_trouble("refused") && sources.are_exhausted());
+        assert_eq!((sources.current(), sources.error()), ("b:1", None));
+        assert!(sources.on_error("refused") && sources.current() == "c:1");
+        assert!(sources.on_error("refused") && sources.current() == "a:1");
+        assert!(!sources.on_error("refused") && sources.are_exhausted());
     }
 }

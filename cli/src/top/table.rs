@@ -5,7 +5,7 @@
 use serde_json::json;
 
 use super::cluster::ClusterMonitor;
-use super::columns::{Column, Fit};
+use super::columns::{Column, TableLayout};
 use super::node::NodeRow;
 use super::usage::ClusterUsage;
 
@@ -20,13 +20,13 @@ pub(super) fn text(cluster: &ClusterMonitor) -> String {
     let rows = rows(cluster);
     let mut lines = Vec::new();
     if rows.is_empty() {
-        lines.push(cluster.trouble().unwrap_or_else(|| "no nodes".to_owned()));
+        lines.push(cluster.error().unwrap_or_else(|| "no nodes".to_owned()));
     } else {
-        let fit = Fit::new(&rows, None, usize::MAX);
-        lines.push(fit.line(|column| column.header().to_owned()));
-        lines.extend(rows.iter().map(|row| fit.line(|column| column.cell(row))));
+        let layout = TableLayout::new(&rows, None, usize::MAX);
+        lines.push(layout.line(|column| column.header().to_owned()));
+        lines.extend(rows.iter().map(|row| layout.line(|column| column.cell(row))));
     }
-    lines.extend(rows.iter().filter_map(|row| Some(format!("{}: {}", row.name, row.trouble.as_ref()?))));
+    lines.extend(rows.iter().filter_map(|row| Some(format!("{}: {}", row.name, row.error.as_ref()?))));
     if cluster.polls_usage() {
         let usage = ClusterUsage::new(cluster);
         lines.extend([String::new(), usage.title()]);

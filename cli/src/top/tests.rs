@@ -8,13 +8,13 @@ use ratatui::layout::Rect;
 
 use super::cluster::ClusterMonitor;
 use super::draw::{HELP_KEYS, PAGE_KEYS, TABLE_KEYS, USAGE_KEYS, draw, overflow};
-use super::model::{LoopControl, Model, Press};
-use super::query::{About, Group, PollErrorKind, PollQuery, PollResponse, Reply, Trouble};
+use super::model::{KeyAction, LoopControl, UiState};
+use super::query::{PollError, PollErrorKind, PollQuery, PollResponse, StatsGroup, StatsReply, Subject};
 use super::sample::tests::stats;
 
 /// A cluster of three as it answers, and the time.
 struct Scenario {
-    model: Model,
+    model: UiState,
     now: Duration,
     sent: Vec<PollQuery>,
     /// Nodes that are there, by their number.
@@ -29,7 +29,7 @@ impl Scenario {
     fn new() -> Self {
         let cluster = ClusterMonitor::new(&["n1:1".to_owned()], Duration::from_secs(1));
         Self {
-            model: Model::new(cluster),
+            model: UiState::new(cluster),
             now: Duration::ZERO,
             sent: Vec::new(),
             alive: [true; 3],
@@ -63,12 +63,12 @@ impl Scenario {
         }
     }
 
-    fn respond(&self, query: &PollQuery) -> Result<PollResponse, Trouble> {
+    fn respond(&self, query: &PollQuery) -> Result<PollResponse, PollError> {
         let number: usize = query.address[1..2].parse().expect("n1:1");
         if !self.alive[number - 1] {
-            return Err(Trouble { kind: PollErrorKind::Gone, why: "connection refused".to_owned() });
+            return Err(PollError { kind: PollErrorKind::Disconnected, why: "connection refused".to_owned() });
         }
-        let About::Node(name, groups) = &query.about else {
+        let Subject::Node(name, groups) = &query.subject else {
             let member = |number: usize| {
                 let state = self.states[number - 1];
                 format!(r#"{{"name":"n{number}","state":"{state}","zone":"z","client":"n{number}:1"}}"#)
@@ -82,10 +82,10 @@ impl Scenario {
         Ok(PollResponse::Node(groups.iter().map(|group| (*group, self.stats(*group, number as u64))).collect()))
     }
 
-    fn stats(&self, group: Group, number: u64) -> Reply {
+    fn stats(&self, group: StatsGroup, number: u64) -> StatsReply {
         let one = |name: &str, value: String| Ok(vec![(name.to_owned(), value)]);
         match group {
-            Group::Counts => {
+            StatsGroup::Counts => {
                 let gets = 1000 * number * self.now.as_secs();
                 let mut stats = stats(gets, gets / 2, 0);
                 stats.push(("time".to_owned(), "1766553700".to_owned()));
@@ -93,23 +93,25 @@ impl Scenario {
             }
             // The third is of an earlier release.
             _ if number == 3 => Err("ERROR".to_owned()),
-            Group::Latency => one("p99_us", (100 * number).to_string()),
-            Group::Slow if number == 2 => Err("command not allowed for this user".to_owned()),
-            Group::Usage => {
+            StatsGroup::Latency => one("p99_us", (100 * number).to_string()),
+            StatsGroup::Slow if number == 2 => Err("command not allowed for this user".to_owned()),
+            StatsGroup::Usage => {
                 let row = |name: &str| format!("ops=600 bytes=2048 reads=400 hits={} name={name}", 100 * number);
                 let mut stats = vec![("seconds".to_owned(), "30".to_owned()), ("client_1".to_owned(), row("10.0.0.7"))];
                 stats.extend((0..9).map(|rank| (format!("prefix_{rank}"), row(&format!("{number}{rank}%1B:")))));
                 Ok(stats)
             }
-            Group::Settings => one("node_name", format!("n{number}")),
-            Group::HotKeys => one("1", format!("reads=12800 key={}", self.hot_key)),
-            Group::Slow => one("1", "at=1766553600.123 us=15320 command=get outcome=hit key=slow%0Akey".to_owned()),
+            StatsGroup::Settings => one("node_name", format!("n{number}")),
+            StatsGroup::HotKeys => one("1", format!("reads=12800 key={}", self.hot_key)),
+            StatsGroup::Slow => {
+                one("1", "at=1766553600.123 us=15320 command=get outcome=hit key=slow%0Akey".to_owned())
+            }
         }
     }
 
-    fn press(&mut self, press: Press) -> LoopControl {
+    fn press(&mut self, press: KeyAction) -> LoopControl {
         let area = Rect::new(0, 0, self.size.0, self.size.1);
-        let wish = self.model.on_press(press, overflow(&self.model, area));
+        let wish = self.model.on_key(press, overflow(&self.model, area));
         self.answer();
         wish
     }
@@ -152,7 +154,7 @@ fn a_node_that_dies_has_failed_before_the_others_know() {
         text.contains("prod: 2 of 3 nodes alive; n1 is down\n") && text.contains("n1: connection refused"),
         "{text}"
     );
-    let next = PollQuery { about: About::Cluster, address: "n2:1".to_owned() };
+    let next = PollQuery { subject: Subject::Cluster, address: "n2:1".to_owned() };
     assert_eq!(scenario.sent.last(), Some(&next));
     scenario.states[0] = "suspect";
     scenario = scenario.after(1);
@@ -188,7 +190,7 @@ fn when_nobody_answers_all_are_queried_again_each_round() {
     scenario.alive = [false; 3];
     scenario.sent.clear();
     let mut scenario = scenario.after(2);
-    let sent = scenario.sent.iter().filter(|query| query.about == About::Cluster).count();
+    let sent = scenario.sent.iter().filter(|query| query.subject == Subject::Cluster).count();
     assert_eq!(sent, 2 * 3);
     let text = scenario.drawn(80, 24);
     assert!(text.contains("prod: 0 of 3 nodes alive\nn1:1: connection refused; n2:1: connection refused;"), "{text}");
@@ -202,26 +204,26 @@ fn when_nobody_answers_all_are_queried_again_each_round() {
 #[test]
 fn the_page_of_a_node_has_all_that_it_reports() {
     let mut scenario = Scenario::new().after(2);
-    assert_eq!(scenario.press(Press::Enter), LoopControl::Stay);
+    assert_eq!(scenario.press(KeyAction::Enter), LoopControl::Continue);
     let text = scenario.drawn(80, 24);
     assert!(text.starts_with("n1: alive\nn1:1  zone z  memory 1M/64M  items 12  ops/s "), "{text}");
     assert!(text.contains("[Hot keys] Slow Statistics\nREADS KEY\n  12k foo bar\n"), "{text}");
-    scenario.press(Press::Right);
+    scenario.press(KeyAction::Right);
     assert!(scenario.drawn(80, 24).contains("100s  15ms get    hit    slow\\nkey\n"));
-    scenario.press(Press::Right);
+    scenario.press(KeyAction::Right);
     let mut scenario = scenario.after(1);
     let text = scenario.drawn(80, 24);
     let line = text.lines().find(|line| line.ends_with(" cmd_get"));
     assert_eq!(line.map(|line| line.split_whitespace().collect()), Some(vec!["3000", "1k", "cmd_get"]), "{text}");
-    scenario.press(Press::Back);
-    scenario.press(Press::Move(1));
-    scenario.press(Press::Enter);
-    scenario.press(Press::Right);
+    scenario.press(KeyAction::Back);
+    scenario.press(KeyAction::Move(1));
+    scenario.press(KeyAction::Enter);
+    scenario.press(KeyAction::Right);
     let text = scenario.drawn(80, 24);
     assert!(text.contains("The node refuses \"stats slow\": command not allowed for this user\n"), "{text}");
-    scenario.press(Press::Back);
-    scenario.press(Press::Last);
-    scenario.press(Press::Enter);
+    scenario.press(KeyAction::Back);
+    scenario.press(KeyAction::Last);
+    scenario.press(KeyAction::Enter);
     let text = scenario.drawn(80, 24);
     assert!(text.starts_with("n3: alive\n") && text.contains("This node does not know \"stats hotkeys\"."), "{text}");
 }
@@ -229,10 +231,10 @@ fn the_page_of_a_node_has_all_that_it_reports() {
 #[test]
 fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
     let polls_usage =
-        |query: &PollQuery| matches!(&query.about, About::Node(_, groups) if groups.contains(&Group::Usage));
+        |query: &PollQuery| matches!(&query.subject, Subject::Node(_, groups) if groups.contains(&StatsGroup::Usage));
     let mut scenario = Scenario::new().after(2);
     assert!(!scenario.sent.iter().any(polls_usage));
-    scenario.press(Press::Usage);
+    scenario.press(KeyAction::Usage);
     let lines = [
         "Usage in the last 30 s, sampled",
         "n3: This node does not know \"stats usage\".",
@@ -246,7 +248,7 @@ fn the_usage_of_all_nodes_is_summed_while_it_is_shown() {
         USAGE_KEYS,
     ];
     assert_eq!(scenario.drawn(80, 10).lines().collect::<Vec<_>>(), lines);
-    scenario.press(Press::Back);
+    scenario.press(KeyAction::Back);
     scenario.sent.clear();
     let scenario = scenario.after(1);
     assert!(scenario.drawn(80, 10).contains("NAME▲") && !scenario.sent.iter().any(polls_usage));
@@ -258,22 +260,22 @@ fn the_smallest_screen_shows_what_matters() {
     scenario.size = (20, 5);
     let table = "3 of 3 nodes alive\nNAME▲ STATE OPS/S\nn1    alive    1k\nn2    alive    2k\nq quit  ? help\n";
     assert_eq!(scenario.drawn(20, 5), table);
-    scenario.press(Press::Enter);
-    scenario.press(Press::Left);
+    scenario.press(KeyAction::Enter);
+    scenario.press(KeyAction::Left);
     let page = "n1: alive\n[Statistics]\n     VALUE PER S NA…\n        12       cu…\nq quit  ? help\n";
     assert_eq!(scenario.drawn(20, 5), page);
     // The last line can be reached, and no line below it.
-    scenario.press(Press::Last);
+    scenario.press(KeyAction::Last);
     assert!(scenario.drawn(20, 5).contains("\n1766553700       ti…\n"));
-    scenario.press(Press::Move(1));
-    scenario.press(Press::Move(-1));
+    scenario.press(KeyAction::Move(1));
+    scenario.press(KeyAction::Move(-1));
     assert!(scenario.drawn(20, 5).contains("\n         0       ev…\n"));
 }
 
 #[test]
 fn a_key_does_nothing_to_the_terminal() {
     let mut scenario = Scenario { hot_key: "%1B%5B2J%C2%9B%E2%80%AEx%FF", ..Scenario::new() }.after(1);
-    scenario.press(Press::Enter);
+    scenario.press(KeyAction::Enter);
     let text = scenario.drawn(80, 24);
     assert!(text.contains(r"12k \u{1b}[2J\u{9b}\u{202e}x\xff"), "{text}");
 }
@@ -283,23 +285,23 @@ fn the_chosen_node_stays_chosen_wherever_it_moves() {
     let mut scenario = Scenario::new().after(3);
     let name = |scenario: &Scenario| {
         let rows = scenario.model.rows();
-        rows[scenario.model.chosen(&rows)].name.clone()
+        rows[scenario.model.selected(&rows)].name.clone()
     };
-    scenario.press(Press::Move(1));
+    scenario.press(KeyAction::Move(1));
     assert_eq!(name(&scenario), "n2");
-    scenario.press(Press::Reverse);
-    scenario.press(Press::Move(-1));
+    scenario.press(KeyAction::Reverse);
+    scenario.press(KeyAction::Move(-1));
     assert_eq!(name(&scenario), "n3");
     // By operations a second: the third is the busiest.
-    (0..5).for_each(|_| assert_eq!(scenario.press(Press::Right), LoopControl::Stay));
+    (0..5).for_each(|_| assert_eq!(scenario.press(KeyAction::Right), LoopControl::Continue));
     let names: Vec<String> = scenario.model.rows().into_iter().map(|row| row.name).collect();
     assert_eq!((names.join(" ").as_str(), name(&scenario).as_str()), ("n3 n2 n1", "n3"));
-    scenario.press(Press::Move(-5));
-    scenario.press(Press::Move(50));
+    scenario.press(KeyAction::Move(-5));
+    scenario.press(KeyAction::Move(50));
     assert_eq!(name(&scenario), "n1");
     assert_eq!(
-        (scenario.press(Press::Suspend), scenario.press(Press::Leave)),
-        (LoopControl::Suspend, LoopControl::Leave)
+        (scenario.press(KeyAction::Suspend), scenario.press(KeyAction::Quit)),
+        (LoopControl::Suspend, LoopControl::Quit)
     );
 }
 
@@ -318,9 +320,9 @@ fn every_size_can_be_drawn() {
             0 => scenario = scenario.after(2),
             1 => scenario.alive = [false, true, false],
             2 => scenario = scenario.after(1),
-            3 => assert_eq!(scenario.press(Press::Enter), LoopControl::Stay),
-            4 => assert_eq!(scenario.press(Press::Usage), LoopControl::Stay),
-            _ => assert_eq!(scenario.press(Press::Help), LoopControl::Stay),
+            3 => assert_eq!(scenario.press(KeyAction::Enter), LoopControl::Continue),
+            4 => assert_eq!(scenario.press(KeyAction::Usage), LoopControl::Continue),
+            _ => assert_eq!(scenario.press(KeyAction::Help), LoopControl::Continue),
         }
     }
 }
@@ -337,14 +339,14 @@ fn servers_without_a_cluster_are_rows_too() {
                 break;
             }
             for query in queries {
-                let answer = match &query.about {
-                    About::Cluster => Ok(PollResponse::Cluster(None)),
-                    About::Node(..) if query.address == "b:1" => {
-                        Err(Trouble { kind: PollErrorKind::Unwilling, why: "a login".to_owned() })
+                let answer = match &query.subject {
+                    Subject::Cluster => Ok(PollResponse::Cluster(None)),
+                    Subject::Node(..) if query.address == "b:1" => {
+                        Err(PollError { kind: PollErrorKind::Rejected, why: "a login".to_owned() })
                     }
-                    About::Node(..) => Ok(PollResponse::Node(vec![
-                        (Group::Counts, Ok(stats(second * 10, second, 0))),
-                        (Group::Latency, Err("ERROR".to_owned())),
+                    Subject::Node(..) => Ok(PollResponse::Node(vec![
+                        (StatsGroup::Counts, Ok(stats(second * 10, second, 0))),
+                        (StatsGroup::Latency, Err("ERROR".to_owned())),
                     ])),
                 };
                 cluster.on_answer(now, &query, answer);

@@ -3,9 +3,9 @@
 use memring_server::{UsageReport, UsageRow};
 
 use super::cluster::ClusterMonitor;
-use super::format::{bytes, count, percent, plain};
+use super::format::{bytes, count, percent, sanitize};
 use super::page::refused;
-use super::query::Group;
+use super::query::StatsGroup;
 
 /// The sum over the nodes that report their usage.
 pub(super) struct ClusterUsage {
@@ -24,13 +24,13 @@ impl ClusterUsage {
     pub(super) fn new(cluster: &ClusterMonitor) -> Self {
         let (mut reports, mut notes) = (Vec::new(), Vec::new());
         for node in cluster.nodes() {
-            let note = match node.answer(Group::Usage) {
+            let note = match node.answer(StatsGroup::Usage) {
                 Some(Ok(stats)) => {
                     reports.push(UsageReport::from_stats(stats));
                     None
                 }
-                Some(Err(words)) => Some(refused(Group::Usage, words)),
-                None => node.trouble(),
+                Some(Err(message)) => Some(refused(StatsGroup::Usage, message)),
+                None => node.error(),
             };
             notes.extend(note.map(|note| format!("{}: {note}", node.member.name)));
         }
@@ -71,6 +71,6 @@ fn line(row: &UsageRow) -> String {
     let (operations, bytes) = (count(row.operations_per_second), bytes(row.bytes_per_second as u64));
     let hit_rate = row.hit_rate.map_or_else(|| "-".to_owned(), percent);
     // The node has escaped the name already, so its backslashes stay as they are.
-    let name: Vec<String> = row.name.split('\\').map(|part| plain(part.as_bytes())).collect();
+    let name: Vec<String> = row.name.split('\\').map(|part| sanitize(part.as_bytes())).collect();
     format!("{operations:>5} {bytes:>7} {hit_rate:>5} {}", name.join("\\"))
 }

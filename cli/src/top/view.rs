@@ -4,7 +4,7 @@
 
 use serde::Deserialize;
 
-use super::format::plain;
+use super::format::sanitize;
 
 /// More members than a ring can have: each has a number of 10 bits.
 const MEMBERS_MAX: usize = 1024;
@@ -12,7 +12,7 @@ const MEMBERS_MAX: usize = 1024;
 /// A cluster, as one of its nodes sees it.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct View {
+pub(super) struct StatusView {
     pub(super) cluster: String,
     /// The node that says so.
     pub(super) node: String,
@@ -32,12 +32,12 @@ pub(super) struct MemberView {
     pub(super) client: Option<String>,
     /// Not of members that did not answer.
     #[serde(flatten)]
-    pub(super) load: Option<Load>,
+    pub(super) load: Option<NodeLoad>,
 }
 
 /// What a node holds, and what its clients have asked since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
-pub(super) struct Load {
+pub(super) struct NodeLoad {
     pub(super) items: u64,
     pub(super) bytes: u64,
     pub(super) limit_bytes: u64,
@@ -53,7 +53,7 @@ pub(super) struct Load {
     pub(super) disks_failing: u64,
 }
 
-impl View {
+impl StatusView {
     /// Reads the JSON. Its text does nothing to a terminal.
     pub(super) fn parse(json: &str) -> Result<Self, String> {
         let mut view: Self = serde_json::from_str(json).map_err(|error| format!("cannot parse the answer: {error}"))?;
@@ -61,7 +61,7 @@ impl View {
         let members =
             view.members.iter_mut().flat_map(|member| [&mut member.name, &mut member.state, &mut member.zone]);
         for text in members.chain([&mut view.cluster, &mut view.node]).chain(&mut view.waiting) {
-            *text = plain(text.as_bytes());
+            *text = sanitize(text.as_bytes());
         }
         Ok(view)
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_view_is_read_whatever_else_it_has() {
-        let view = View::parse(
+        let view = StatusView::parse(
             r#"{"cluster": "a\u001bb", "node": "n1", "later": 1, "members": [
                 {"name": "n1", "state": "alive", "client": "127.0.0.1:11211", "items": 1, "bytes": 2, "limit_bytes": 3,
                  "get_hits": 4, "get_misses": 5, "operations": 6}, {"name": "n2", "state": "failed", "client": null}]}"#,
@@ -82,6 +82,6 @@ mod tests {
         assert_eq!((view.cluster.as_str(), view.members.len()), ("a\\u{1b}b", 2));
         assert_eq!(view.members[0].load.map(|load| load.operations), Some(6));
         assert_eq!((view.members[1].load, &view.members[1].client), (None, &None));
-        assert!(View::parse("<html>").expect_err("no JSON").starts_with("cannot parse the answer: "));
+        assert!(StatusView::parse("<html>").expect_err("no JSON").starts_with("cannot parse the answer: "));
     }
 }

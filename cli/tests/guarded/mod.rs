@@ -22,7 +22,7 @@ pub(crate) const CLUSTER: &str = "prod";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One process that listens with TLS, and for this test without it, too.
-pub(crate) struct Node {
+pub(crate) struct TlsNode {
     pub(crate) name: String,
     #[expect(dead_code, reason = "dropping it stops the node")]
     process: Process,
@@ -74,7 +74,7 @@ pub(crate) fn sign(files: &Authority, name: &str) {
     files.sign(name, &names(name, CLUSTER).each_ref().map(String::as_str), for_days(2));
 }
 
-impl Node {
+impl TlsNode {
     /// Starts it; its log is `NAME.log` in this folder.
     pub(crate) fn start(name: &str, logs: &Path, serve: &mut Command) -> Self {
         let log = logs.join(format!("{name}.log"));
@@ -141,7 +141,7 @@ fn lines(log: &Path) -> Vec<String> {
 /// See the top of the file.
 pub(crate) struct TlsCluster {
     pub(crate) files: Authority,
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<TlsNode>,
 }
 
 impl TlsCluster {
@@ -154,22 +154,22 @@ impl TlsCluster {
     pub(crate) fn start_beside(address: &str, serve: impl Fn(&Authority, &str) -> Command) -> Self {
         let files = Authority::new();
         write_key(&files, '1');
-        let mut nodes: Vec<Node> = Vec::new();
+        let mut nodes: Vec<TlsNode> = Vec::new();
         for name in ["n1", "n2", "n3"] {
             sign(&files, name);
             let mut serve = serve(&files, name);
             if let Some(first) = nodes.first() {
                 serve.args(["--join", &format!("{},{address}", first.peers)]);
             }
-            nodes.push(Node::start(name, &files.path(""), &mut serve));
+            nodes.push(TlsNode::start(name, &files.path(""), &mut serve));
         }
         let cluster = Self { files, nodes };
-        eventually("a whole ring", || cluster.is_whole().then_some(()));
+        eventually("a whole ring", || cluster.is_healthy().then_some(()));
         cluster
     }
 
     /// Whether all see the same three members.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node| node.whole_members() == ["n1", "n2", "n3"])
     }
 

@@ -20,7 +20,7 @@ pub(crate) fn memring(arguments: &[&str]) -> Command {
 }
 
 /// Exit code, standard output and standard error.
-pub(crate) fn ended(command: &mut Command) -> (Option<i32>, String, String) {
+pub(crate) fn capture(command: &mut Command) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = command.output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (status.code(), text(stdout), text(stderr))

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::view::View;
+use super::view::ClusterView;
 use super::{Client, ClientState};
 use crate::answer::Answer;
 use crate::error::Error;
@@ -46,7 +46,7 @@ impl Client {
                 continue;
             };
             let link = view.link(server).expect("a server that may be asked has a link");
-            match link.call(request(), call.attempt_deadline(), call.within).await {
+            match link.call(request(), call.attempt_deadline(), call.timeout).await {
                 Ok(answer) => {
                     return into_result(answer, read).map_err(|error| self.with_server(link.address(), error));
                 }
@@ -62,7 +62,13 @@ impl Client {
     }
 
     /// The last error of a call for this key, which `asked` a server, if any.
-    pub(super) fn final_error(&self, view: &View, key: &[u8], last_server: Option<usize>, error: Error) -> Error {
+    pub(super) fn final_error(
+        &self,
+        view: &ClusterView,
+        key: &[u8],
+        last_server: Option<usize>,
+        error: Error,
+    ) -> Error {
         if !self.call_options.names_servers {
             return error;
         }
@@ -81,14 +87,14 @@ impl Client {
     }
 
     /// The limits of a call that begins now.
-    pub(super) fn begin_call(&self, view: &View, purpose: Purpose) -> CallLimits {
+    pub(super) fn begin_call(&self, view: &ClusterView, purpose: Purpose) -> CallLimits {
         let may_retry = purpose == Purpose::Read || self.call_options.retries_writes;
         let has_others = view.topology.is_one_cache() && view.topology.servers().len() > 1;
-        let within = self.call_options.deadline;
+        let timeout = self.call_options.deadline;
         CallLimits {
-            within,
-            deadline: Instant::now() + within,
-            attempt_timeout: if may_retry && has_others { self.shared.options.attempt } else { within },
+            timeout,
+            deadline: Instant::now() + timeout,
+            attempt_timeout: if may_retry && has_others { self.shared.options.attempt } else { timeout },
             may_retry,
         }
     }
@@ -98,7 +104,7 @@ impl Client {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
     /// Its whole time, and its end.
-    pub(super) within: Duration,
+    pub(super) timeout: Duration,
     deadline: Instant,
     /// The time for one server.
     attempt_timeout: Duration,
@@ -109,7 +115,7 @@ pub(super) struct CallLimits {
 impl CallLimits {
     /// The end of the time for the present server.
     pub(super) fn attempt_deadline(&self) -> Instant {
-        if self.attempt_timeout >= self.within {
+        if self.attempt_timeout >= self.timeout {
             self.deadline
         } else {
             self.deadline.min(Instant::now() + self.attempt_timeout)

@@ -34,12 +34,12 @@ impl Client {
     }
 
     async fn read(&self, key: &[u8], with_cas: bool) -> Result<Option<Value>, Error> {
-        let request = self.reading(key, with_cas)?;
+        let request = self.read_request(key, with_cas)?;
         self.send(key, Purpose::Read, request, only_value).await
     }
 
     /// The request for one key.
-    pub(super) fn reading<'a>(
+    pub(super) fn read_request<'a>(
         &self,
         key: &'a [u8],
         with_cas: bool,
@@ -282,8 +282,8 @@ impl Client {
         request: impl Fn() -> LinkRequest,
         read: impl Fn(Answer) -> Option<T>,
     ) -> Vec<(String, Result<T, Error>)> {
-        let (view, within) = (self.shared.view.load_full(), self.call_options.deadline);
-        let deadline = Instant::now() + within;
+        let (view, timeout) = (self.shared.view.load_full(), self.call_options.deadline);
+        let deadline = Instant::now() + timeout;
         let mut pending = Vec::new();
         for link in view.links() {
             pending.push((link.address().to_owned(), link.begin(request(), deadline).await));
@@ -291,7 +291,7 @@ impl Client {
         let mut answers = Vec::with_capacity(pending.len());
         for (address, pending) in pending {
             let answer = match pending {
-                Ok(pending) => pending.answer(deadline, within).await,
+                Ok(pending) => pending.answer(deadline, timeout).await,
                 Err(error) => Err(error),
             };
             answers.push((address, answer.and_then(|answer| into_result(answer, &read))));

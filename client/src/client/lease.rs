@@ -120,11 +120,11 @@ impl Drop for Lease {
     }
 }
 
-type Request = Pin<Box<dyn Future<Output = Result<Lease, Error>> + Send + Sync>>;
+type BoxedRequest = Pin<Box<dyn Future<Output = Result<Lease, Error>> + Send + Sync>>;
 
 /// A request for a lease. If it is dropped, it finishes in the background, because the server may have granted the lease.
 struct LeaseFuture {
-    request: Option<Request>,
+    request: Option<BoxedRequest>,
     runtime: Handle,
 }
 

@@ -10,7 +10,7 @@ use memring_protocol::text::is_sendable_key;
 
 use super::Client;
 use super::attempts::{CallLimits, NO_SERVER, allows_second_round, into_result};
-use super::view::View;
+use super::view::ClusterView;
 use crate::answer::{Answer, Value};
 use crate::error::Error;
 use crate::link::{BATCH_KEYS_MAX, LinkRequest};
@@ -55,10 +55,10 @@ impl Client {
         shared.calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let view = shared.view.load_full();
         let call = self.begin_call(&view, Purpose::Read);
-        let way = |index: usize| {
+        let route_of = |index: usize| {
             (index, Route::of(&view.topology, &shared.options.zone, keys[index].as_ref(), Purpose::Read))
         };
-        let mut remaining: Group = (0..keys.len()).map(way).collect();
+        let mut remaining: Group = (0..keys.len()).map(route_of).collect();
         let mut unread = Vec::new();
         let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
         let mut is_second_round = false;
@@ -67,7 +67,7 @@ impl Client {
             remaining = Group::new();
             if !unroutable.is_empty() && !is_second_round && allows_second_round(&failure) {
                 is_second_round = true;
-                remaining.extend(unroutable.into_iter().map(way));
+                remaining.extend(unroutable.into_iter().map(route_of));
             } else {
                 unread.extend(unroutable);
             }
@@ -97,7 +97,7 @@ impl Client {
     /// Asks for all groups at once.
     async fn send_groups<K: AsRef<[u8]>>(
         &self,
-        view: &View,
+        view: &ClusterView,
         call: &CallLimits,
         keys: &[K],
         with_cas: bool,
@@ -123,7 +123,7 @@ impl Client {
         let mut outcomes = Vec::with_capacity(pending.len());
         for (server, group, started) in pending {
             let answer = match started {
-                Ok(started) => started.answer(deadline, call.within).await,
+                Ok(started) => started.answer(deadline, call.timeout).await,
                 Err(error) => Err(error),
             };
             outcomes.push((server, group, answer.and_then(|answer| into_result(answer, values_of))));
@@ -133,7 +133,7 @@ impl Client {
 
     fn group_request<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool, group: &Group) -> Result<LinkRequest, Error> {
         if let ([(index, _)], true) = (&group[..], self.call_options.level.is_some()) {
-            return Ok(self.reading(keys[*index].as_ref(), with_cas)?());
+            return Ok(self.read_request(keys[*index].as_ref(), with_cas)?());
         }
         let keys = group.iter().map(|(index, _)| Bytes::copy_from_slice(keys[*index].as_ref()));
         Ok(LinkRequest::Read { keys: keys.collect(), with_cas })
@@ -141,7 +141,7 @@ impl Client {
 }
 
 /// The keys by the next server of each, and the places of those without one.
-fn by_server(view: &View, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
+fn by_server(view: &ClusterView, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
     let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
     let mut unroutable = Vec::new();
     for (index, mut route) in keys {

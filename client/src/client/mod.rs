@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use self::budget::RetryBucket;
 use self::load::Loads;
 use self::options::Options;
-use self::view::View;
+use self::view::ClusterView;
 use crate::access::Access;
 use crate::error::Error;
 use crate::link::LinkConfig;
@@ -80,7 +80,7 @@ struct ClientState {
     seeds: Vec<String>,
     options: Options,
     link_config: LinkConfig,
-    view: ArcSwap<View>,
+    view: ArcSwap<ClusterView>,
     budget: Mutex<RetryBucket>,
     /// When the budget began to fill.
     began: Instant,

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::ClientState;
 use super::options::Options;
-use super::view::View;
+use super::view::ClusterView;
 use crate::chance::chance;
 use crate::error::Error;
 use crate::link::{AnswerValidator, Link, LinkConfig, LinkRequest};
@@ -35,7 +35,7 @@ pub(super) async fn discover_initial(
     options: &Options,
     config: &LinkConfig,
     refresh_signal: &Arc<Notify>,
-) -> Result<View, Error> {
+) -> Result<ClusterView, Error> {
     if seeds.is_empty() {
         return Err(Error::NotSent("no server was named"));
     }
@@ -46,7 +46,7 @@ pub(super) async fn discover_initial(
         match discover(&link, &discovery_params(seeds, options, None)).await {
             Ok(topology) => {
                 links.push(link);
-                return Ok(View::of(topology, &links, config, refresh_signal));
+                return Ok(ClusterView::of(topology, &links, config, refresh_signal));
             }
             Err(error) => failure = error,
         }
@@ -56,7 +56,7 @@ pub(super) async fn discover_initial(
 }
 
 fn discovery_params<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> DiscoveryParams<'a> {
-    DiscoveryParams { seeds, hash: options.hash, before, within: options.attempt.min(options.deadline) }
+    DiscoveryParams { seeds, hash: options.hash, before, timeout: options.attempt.min(options.deadline) }
 }
 
 /// Runs as long as the client exists.
@@ -144,12 +144,12 @@ async fn refresh(shared: &ClientState, round: usize) {
 }
 
 /// Uses a new topology, unless it equals the present one or is an earlier one of the same ring.
-fn install(shared: &ClientState, view: &View, topology: Topology) {
+fn install(shared: &ClientState, view: &ClusterView, topology: Topology) {
     if topology == *view.topology || is_outdated(&view.topology, &topology) {
         return;
     }
     let links: Vec<Arc<Link>> = view.links().cloned().collect();
-    shared.view.store(Arc::new(View::of(topology, &links, &shared.link_config, &shared.refresh_signal)));
+    shared.view.store(Arc::new(ClusterView::of(topology, &links, &shared.link_config, &shared.refresh_signal)));
 }
 
 /// Whether the new topology is older, because it came from a node that lags behind.

@@ -65,7 +65,7 @@ impl<T: Serialize + DeserializeOwned> Typed<T> {
     /// [`Error::Json`] also if JSON cannot express the value, such as a map whose keys are structs.
     pub async fn set(&self, key: impl AsRef<[u8]>, value: &T, ttl: Duration) -> Result<(), Error> {
         let key = key.as_ref();
-        let json = serde_json::to_vec(value).map_err(|error| wrong(key, "cannot be JSON", &error))?;
+        let json = serde_json::to_vec(value).map_err(|error| json_error(key, "cannot be JSON", &error))?;
         self.cache.set_for(key, json, ttl).await
     }
 
@@ -99,11 +99,11 @@ impl Value {
     /// [`Error::Json`] if it is not.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let not = || format!("not a {}", type_name::<T>());
-        serde_json::from_slice(&self.bytes).map_err(|error| wrong(&self.key, &not(), &error))
+        serde_json::from_slice(&self.bytes).map_err(|error| json_error(&self.key, &not(), &error))
     }
 }
 
-fn wrong(key: &[u8], what: &str, error: &serde_json::Error) -> Error {
+fn json_error(key: &[u8], what: &str, error: &serde_json::Error) -> Error {
     let escape = |text: &str, chars_max| -> String {
         text.chars()
             .take(chars_max)
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn what_json_cannot_express_is_reported() {
         let error = serde_json::to_vec(&BTreeMap::from([((1, 2), 3)])).unwrap_err();
-        let message = wrong(b"map", "cannot be JSON", &error).to_string();
+        let message = json_error(b"map", "cannot be JSON", &error).to_string();
         assert_eq!(message, "map: cannot be JSON: key must be a string");
     }
 }

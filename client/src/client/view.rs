@@ -11,13 +11,13 @@ use crate::topology::Topology;
 
 /// See the top of the file.
 #[derive(Debug)]
-pub(super) struct View {
+pub(super) struct ClusterView {
     pub(super) topology: Arc<Topology>,
     /// One for each server; `None` without a known address.
     links: Vec<Option<Arc<Link>>>,
 }
 
-impl View {
+impl ClusterView {
     /// A view of a topology. Links from `before` to servers that are still there stay, with their connections.
     pub(super) fn of(
         topology: Topology,

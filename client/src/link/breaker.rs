@@ -40,13 +40,13 @@ pub(crate) enum ServerFailure {
 /// The breaker of one server.
 #[derive(Debug)]
 pub(crate) struct Breaker {
-    state: State,
+    state: BreakerState,
     /// How often in a row it has opened, or a trial has failed.
     opened: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum BreakerState {
     /// Callers ask the server.
     Closed { silent_calls: u32, since: Option<Instant> },
     /// They do not. The next trial is due at this time.
@@ -56,30 +56,32 @@ enum State {
 impl Breaker {
     /// Closed: a server is trusted until it fails.
     pub(crate) fn new() -> Self {
-        Self { state: State::Closed { silent_calls: 0, since: None }, opened: 0 }
+        Self { state: BreakerState::Closed { silent_calls: 0, since: None }, opened: 0 }
     }
 
     /// Whether callers may ask the server.
     pub(crate) fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed { .. })
+        matches!(self.state, BreakerState::Closed { .. })
     }
 
     /// When the next trial is due; `None` if none is.
     pub(crate) fn trial_at(&self) -> Option<Instant> {
         match self.state {
-            State::Closed { .. } => None,
-            State::Open { trial_at, .. } => Some(trial_at),
+            BreakerState::Closed { .. } => None,
+            BreakerState::Open { trial_at, .. } => Some(trial_at),
         }
     }
 
     /// A call, or a trial, was answered.
     pub(crate) fn on_success(&mut self, now: Instant) {
         self.state = match self.state {
-            State::Closed { since, .. } => State::Closed { silent_calls: 0, since },
-            State::Open { succeeded, .. } if succeeded + 1 >= TRIALS_TO_CLOSE => {
-                State::Closed { silent_calls: 0, since: Some(now) }
+            BreakerState::Closed { since, .. } => BreakerState::Closed { silent_calls: 0, since },
+            BreakerState::Open { succeeded, .. } if succeeded + 1 >= TRIALS_TO_CLOSE => {
+                BreakerState::Closed { silent_calls: 0, since: Some(now) }
             }
-            State::Open { succeeded, .. } => State::Open { trial_at: now + NEXT_TRIAL_AFTER, succeeded: succeeded + 1 },
+            BreakerState::Open { succeeded, .. } => {
+                BreakerState::Open { trial_at: now + NEXT_TRIAL_AFTER, succeeded: succeeded + 1 }
+            }
         };
     }
 
@@ -89,24 +91,24 @@ impl Breaker {
         if self.trial_at().is_some_and(|trial_at| now < trial_at) {
             return;
         }
-        if let State::Closed { silent_calls, since } = self.state {
+        if let BreakerState::Closed { silent_calls, since } = self.state {
             if since.is_some_and(|since| now.duration_since(since) >= FORGET_AFTER) {
                 self.opened = 0;
             }
             if failure == ServerFailure::Silent && silent_calls + 1 < SILENT_CALLS_MAX {
-                self.state = State::Closed { silent_calls: silent_calls + 1, since };
+                self.state = BreakerState::Closed { silent_calls: silent_calls + 1, since };
                 return;
             }
         }
         let wait = WAIT_MIN.saturating_mul(1 << self.opened.min(16)).min(WAIT_MAX);
         self.opened += 1;
         // Half of the wait is random, so that many clients do not return at the same moment.
-        self.state = State::Open { trial_at: now + wait.mul_f64(0.5 + chance / 2.0), succeeded: 0 };
+        self.state = BreakerState::Open { trial_at: now + wait.mul_f64(0.5 + chance / 2.0), succeeded: 0 };
     }
 
     /// Whether there is a failure that a success would clear.
     pub(crate) fn has_failures(&self) -> bool {
-        !matches!(self.state, State::Closed { silent_calls: 0, .. })
+        !matches!(self.state, BreakerState::Closed { silent_calls: 0, .. })
     }
 }
 

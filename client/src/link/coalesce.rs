@@ -33,7 +33,7 @@ struct BatchKey {
 
 /// One `get` or `gets`: its keys, each once, and the values that its readers have so far.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct GetBatch {
     with_cas: bool,
     entries: Vec<BatchKey>,
     /// The values so far, by reader and by the key's place.
@@ -48,7 +48,7 @@ pub(crate) struct Line {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct UnexpectedValue;
 
-impl Line {
+impl GetBatch {
     /// A line without keys.
     pub(crate) fn new(with_cas: bool) -> Self {
         Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, table: [0; TABLE_SIZE] }
@@ -140,18 +140,18 @@ fn hash(key: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    fn line(readers: &[&[&'static str]]) -> Line {
-        let mut line = Line::new(false);
+    fn line(readers: &[&[&'static str]]) -> GetBatch {
+        let mut line = GetBatch::new(false);
         readers.iter().for_each(|keys| line.add_reader(keys.iter().map(|key| Bytes::from(*key))));
         line
     }
 
-    fn requested(line: &Line) -> Vec<String> {
+    fn requested(line: &GetBatch) -> Vec<String> {
         line.keys().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
     }
 
     /// What each reader is given when these keys are hits, as `key=value`.
-    fn given(mut line: Line, hits: &[&str]) -> Vec<Vec<String>> {
+    fn given(mut line: GetBatch, hits: &[&str]) -> Vec<Vec<String>> {
         for hit in hits {
             line.on_value(hit.as_bytes(), 0, None, hit.to_uppercase().as_bytes()).expect("it is due");
         }
@@ -178,13 +178,13 @@ mod tests {
 
     #[test]
     fn a_line_takes_a_hundred_keys_or_one_reader() {
-        let mut full = Line::new(false);
+        let mut full = GetBatch::new(false);
         for number in 0..BATCH_KEYS_MAX {
             assert!(full.has_capacity(false, 1) && !full.has_capacity(true, 1));
             full.add_reader([Bytes::from(format!("key-{number}"))]);
         }
         assert!(!full.has_capacity(false, 1));
-        let mut large = Line::new(false);
+        let mut large = GetBatch::new(false);
         assert!(large.has_capacity(false, 1000));
         large.add_reader((0..1000).map(|number| Bytes::from(format!("key-{}", number % 500))));
         assert!(large.keys().count() >= 500);
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn many_keys_are_kept_apart() {
-        let mut all = Line::new(true);
+        let mut all = GetBatch::new(true);
         for number in 0..BATCH_KEYS_MAX {
             all.add_reader([Bytes::from(format!("{}", number / 2))]);
         }

@@ -11,12 +11,12 @@ use bytes::{Buf, BytesMut};
 use memring_protocol::text::{ReplyStep, parse_reply};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Health;
+use super::LinkHealth;
 use super::flight::InFlight;
 use super::queue::{Job, Queue};
 use super::socket::Socket;
 use crate::access::Access;
-use crate::error::{Error, late};
+use crate::error::{Error, timed_out};
 use crate::stream::Stream;
 
 /// The size of a batch before it is written. Larger batches cost memory and save few system calls.
@@ -44,7 +44,7 @@ pub(super) struct DriverConfig {
 }
 
 /// Serves a queue until it is closed. Connects when a request waits, and again after the connection has ended.
-pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, config: DriverConfig) {
+pub(super) async fn drive(queue: Arc<Queue>, health: Arc<LinkHealth>, config: DriverConfig) {
     loop {
         while queue.is_empty() {
             if queue.is_closed() {
@@ -56,9 +56,9 @@ pub(super) async fn drive(queue: Arc<Queue>, health: Arc<Health>, config: Driver
             Ok(stream) => {
                 health.on_connected();
                 let mut session = DriverSession::new(stream.into(), &queue, &config);
-                let ended = session.run().await;
-                session.end(&ended);
-                if matches!(ended, SessionEnd::Closed) {
+                let outcome = session.run().await;
+                session.end(&outcome);
+                if matches!(outcome, SessionEnd::Closed) {
                     return;
                 }
                 health.on_lost();
@@ -77,7 +77,7 @@ async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     if let Some(login) = &config.access.login {
         let logged_in = timeout(config.connect_timeout, login.on(&mut stream)).await;
         // Nothing that waits has been sent.
-        let logged_in = logged_in.unwrap_or_else(|_elapsed| Err(Error::Connect(late(config.connect_timeout))));
+        let logged_in = logged_in.unwrap_or_else(|_elapsed| Err(Error::Connect(timed_out(config.connect_timeout))));
         let failure = match logged_in.map_err(|error| error.of_server(&config.address)) {
             Ok(_) => return Ok(stream),
             Err(Error::Broken(error)) => Error::Connect(error),
@@ -188,7 +188,7 @@ impl<'a> DriverSession<'a> {
         if self.flight.is_empty() {
             self.progress_at = Instant::now();
         }
-        self.flight.say(self.jobs.drain(..), &mut self.out);
+        self.flight.encode(self.jobs.drain(..), &mut self.out);
     }
 
     /// Writes as much as the socket takes.
@@ -263,8 +263,8 @@ impl<'a> DriverSession<'a> {
     }
 
     /// Tells the callers whose answers were due how the connection has ended.
-    fn end(&mut self, ended: &SessionEnd) {
-        let error = match ended {
+    fn end(&mut self, outcome: &SessionEnd) {
+        let error = match outcome {
             SessionEnd::Failed(error) => error,
             SessionEnd::Closed | SessionEnd::Idle => &Error::Closed,
         };

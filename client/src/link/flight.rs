@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 use memring_protocol::text::{ReplyLine, encode_get};
 
-use super::coalesce::Line;
+use super::coalesce::GetBatch;
 use super::queue::{AnswerSender, AnswerValidator, Job, LinkRequest};
 use crate::answer::{Answer, PartialAnswer, refusal};
 use crate::error::Error;
@@ -23,20 +23,20 @@ struct SentRequest {
 
 #[derive(Debug)]
 enum RequestKind {
-    Line { batch: Box<Line>, waiting: Vec<AnswerSender> },
-    Said { partial: PartialAnswer, validator: AnswerValidator, reply_to: AnswerSender },
+    Batch { batch: Box<GetBatch>, waiting: Vec<AnswerSender> },
+    Single { partial: PartialAnswer, validator: AnswerValidator, reply_to: AnswerSender },
 }
 
 impl RequestKind {
     fn answer(self, result: &mut dyn FnMut() -> Result<Answer, Error>) -> usize {
         match self {
-            Self::Line { waiting, .. } => {
+            Self::Batch { waiting, .. } => {
                 let count = waiting.len();
                 // A caller that has gone needs no answer.
                 waiting.into_iter().for_each(|reply_to| drop(reply_to.send(result())));
                 count
             }
-            Self::Said { reply_to, .. } => {
+            Self::Single { reply_to, .. } => {
                 let _ = reply_to.send(result());
                 1
             }
@@ -60,8 +60,8 @@ impl InFlight {
 
     /// Appends requests as bytes to `out`. Requests that wait at the same time have no order among them, so reads go
     /// last, joined to lines of several keys.
-    pub(crate) fn say(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
-        let mut batches: Vec<(Box<Line>, Vec<AnswerSender>)> = Vec::new();
+    pub(crate) fn encode(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
+        let mut batches: Vec<(Box<GetBatch>, Vec<AnswerSender>)> = Vec::new();
         for Job { request, reply_to } in jobs {
             match request {
                 LinkRequest::Read { keys, with_cas } => {
@@ -72,7 +72,7 @@ impl InFlight {
                             waiting.push(reply_to);
                         }
                         None => {
-                            let mut batch = Box::new(Line::new(with_cas));
+                            let mut batch = Box::new(GetBatch::new(with_cas));
                             batch.add_reader(keys);
                             batches.push((batch, vec![reply_to]));
                         }
@@ -82,7 +82,7 @@ impl InFlight {
                     out.extend_from_slice(&bytes);
                     self.push(
                         bytes.len(),
-                        RequestKind::Said { partial: PartialAnswer::new(expected), validator, reply_to },
+                        RequestKind::Single { partial: PartialAnswer::new(expected), validator, reply_to },
                     );
                 }
             }
@@ -90,7 +90,7 @@ impl InFlight {
         for (batch, waiting) in batches {
             let before = out.len();
             encode_get(batch.keys(), batch.with_cas(), out);
-            self.push(out.len() - before, RequestKind::Line { batch, waiting });
+            self.push(out.len() - before, RequestKind::Batch { batch, waiting });
         }
     }
 
@@ -105,14 +105,14 @@ impl InFlight {
             return Err(Error::OutOfProtocol("more answers than requests".to_owned()));
         };
         let answer = match &mut due.kind {
-            RequestKind::Said { partial, validator, .. } => match partial.take(reply)? {
+            RequestKind::Single { partial, validator, .. } => match partial.take(reply)? {
                 None => return Ok(0),
                 Some(answer) if validator.allows(&answer) => answer,
                 Some(answer) => {
                     return Err(Error::OutOfProtocol(format!("{answer:?} does not answer the request")));
                 }
             },
-            RequestKind::Line { batch, .. } => match reply {
+            RequestKind::Batch { batch, .. } => match reply {
                 ReplyLine::Value { key, flags, cas, value } => {
                     let due = batch.on_value(key, flags, cas, value);
                     due.map_err(|_| Error::OutOfProtocol("a value that was not asked for".to_owned()))?;
@@ -131,7 +131,7 @@ impl InFlight {
 
     /// The first line is complete: its readers get their values.
     fn complete_batch(&mut self) -> usize {
-        let Some(SentRequest { kind: RequestKind::Line { batch, waiting }, .. }) = self.due.pop_front() else {
+        let Some(SentRequest { kind: RequestKind::Batch { batch, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
         };
         let count = waiting.len();
@@ -182,7 +182,7 @@ mod tests {
         )
     }
 
-    fn say(words: &'static str) -> (Job, Waiting) {
+    fn encode(words: &'static str) -> (Job, Waiting) {
         let (reply_to, answer) = oneshot::channel();
         let validator = AnswerValidator::If(|answer| matches!(answer, Answer::Touched | Answer::Number(_)));
         (
@@ -198,7 +198,7 @@ mod tests {
     fn bytes_encoded(flight: &mut InFlight, jobs: Vec<(Job, Waiting)>) -> (String, Vec<Waiting>) {
         let (jobs, waiting): (Vec<Job>, Vec<Waiting>) = jobs.into_iter().unzip();
         let mut out = BytesMut::new();
-        flight.say(jobs, &mut out);
+        flight.encode(jobs, &mut out);
         (String::from_utf8_lossy(&out).into_owned(), waiting)
     }
 
@@ -226,7 +226,8 @@ mod tests {
     #[test]
     fn reads_that_wait_together_are_one_line_and_each_reader_has_its_own() {
         let mut flight = InFlight::default();
-        let (words, waiting) = bytes_encoded(&mut flight, vec![read("a"), say("touch t 1\r\n"), read("b"), read("a")]);
+        let (words, waiting) =
+            bytes_encoded(&mut flight, vec![read("a"), encode("touch t 1\r\n"), read("b"), read("a")]);
         assert_eq!(words, "touch t 1\r\nget a b\r\n");
         assert_eq!(hear(&mut flight, b"TOUCHED\r\nVALUE a 0 1\r\nA\r\nEND\r\n").unwrap(), 4);
         assert!(flight.is_empty());
@@ -236,7 +237,7 @@ mod tests {
     #[test]
     fn a_caller_that_has_gone_does_not_shift_the_answers_of_others() {
         let mut flight = InFlight::default();
-        let (_, mut waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n")]);
+        let (_, mut waiting) = bytes_encoded(&mut flight, vec![encode("incr a 1\r\n"), encode("incr b 1\r\n")]);
         let (_, more) = bytes_encoded(&mut flight, vec![read("a")]);
         drop(waiting.remove(0));
         assert_eq!(hear(&mut flight, b"1\r\n2\r\nVALUE a 0 1\r\n1\r\nEND\r\n").unwrap(), 3);
@@ -260,14 +261,15 @@ mod tests {
             assert!(matches!(hear(&mut flight, replies), Err(Error::OutOfProtocol(_))), "{}", replies.escape_ascii());
         }
         let mut flight = InFlight::default();
-        let (_, _waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n")]);
+        let (_, _waiting) = bytes_encoded(&mut flight, vec![encode("incr a 1\r\n")]);
         assert!(matches!(hear(&mut flight, b"DELETED\r\n"), Err(Error::OutOfProtocol(_))));
     }
 
     #[test]
     fn what_was_not_begun_when_a_connection_ends_was_certainly_not_done() {
         let mut flight = InFlight::default();
-        let (words, waiting) = bytes_encoded(&mut flight, vec![say("incr a 1\r\n"), say("incr b 1\r\n"), read("c")]);
+        let (words, waiting) =
+            bytes_encoded(&mut flight, vec![encode("incr a 1\r\n"), encode("incr b 1\r\n"), read("c")]);
         assert_eq!(words.find("incr b"), Some(10));
         assert_eq!(flight.fail(11, &Error::Closed), 3);
         let unsent = "nothing was sent: the connection ended before it was its turn";

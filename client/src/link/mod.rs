@@ -54,7 +54,7 @@ pub(crate) struct LinkConfig {
 
 /// What callers and drivers know of a server's health.
 #[derive(Debug)]
-pub(crate) struct Health {
+pub(crate) struct LinkHealth {
     breaker: Mutex<Breaker>,
     /// Whether the breaker is closed, for callers to read without its lock.
     is_closed: AtomicBool,
@@ -66,7 +66,7 @@ pub(crate) struct Health {
     refresh_signal: Arc<Notify>,
 }
 
-impl Health {
+impl LinkHealth {
     fn new(refresh_signal: Arc<Notify>) -> Self {
         let breaker = Mutex::new(Breaker::new());
         Self {
@@ -118,14 +118,14 @@ impl Health {
 pub(crate) struct Link {
     address: Arc<str>,
     queues: Box<[Arc<Queue>]>,
-    health: Arc<Health>,
+    health: Arc<LinkHealth>,
 }
 
 impl Link {
     /// A link that connects when there is a request. It needs a runtime for its tasks.
     pub(crate) fn new(address: &str, config: &LinkConfig, refresh_signal: &Arc<Notify>) -> Self {
         let address: Arc<str> = address.into();
-        let health = Arc::new(Health::new(Arc::clone(refresh_signal)));
+        let health = Arc::new(LinkHealth::new(Arc::clone(refresh_signal)));
         let limits = QueueLimits { requests_max: config.requests_max, bytes_max: config.request_bytes_max };
         let queues = (0..config.connections.max(1)).map(|_| {
             let queue = Arc::new(Queue::new(limits));
@@ -181,9 +181,9 @@ impl Link {
         &self,
         request: LinkRequest,
         deadline: Instant,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Answer, Error> {
-        self.begin(request, deadline).await?.answer(deadline, within).await
+        self.begin(request, deadline).await?.answer(deadline, timeout).await
     }
 
     /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
@@ -208,14 +208,14 @@ pub(crate) struct PendingAnswer<'a> {
 impl PendingAnswer<'_> {
     /// Waits for the answer until `deadline`, which is `within` after the start of the call. Silence counts as a
     /// failure of the server.
-    pub(crate) async fn answer(self, deadline: Instant, within: Duration) -> Result<Answer, Error> {
+    pub(crate) async fn answer(self, deadline: Instant, timeout: Duration) -> Result<Answer, Error> {
         let outcome = match timeout_at(deadline, self.answer).await {
             Ok(Ok(outcome)) => outcome,
             // Its driver has ended with the runtime.
             Ok(Err(_)) => Err(Error::Closed),
             Err(_) => {
                 self.link.health.on_failure(ServerFailure::Silent);
-                Err(Error::Deadline(within))
+                Err(Error::Deadline(timeout))
             }
         };
         if outcome.is_ok() {

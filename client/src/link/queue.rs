@@ -91,7 +91,7 @@ pub(crate) struct Job {
 #[derive(Debug)]
 pub(crate) struct Queue {
     limits: QueueLimits,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     /// Tells the driver that a request was added.
     not_empty: Notify,
     /// Tells callers that there is room.
@@ -99,7 +99,7 @@ pub(crate) struct Queue {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     jobs: VecDeque<Job>,
     bytes: usize,
     /// Requests that the driver has taken, without an answer so far.

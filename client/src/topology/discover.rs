@@ -26,7 +26,7 @@ pub(crate) struct DiscoveryParams<'a> {
     /// The last topology. Its placement is kept if it is still right.
     pub(crate) before: Option<&'a Topology>,
     /// How long an answer may take.
-    pub(crate) within: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// Asks for the ring. Nodes before 0.2 and memcached do not know it: ask them for their list of nodes.
@@ -42,7 +42,7 @@ pub(crate) async fn discover(link: &Link, params: &DiscoveryParams<'_>) -> Resul
             Err(_) => {}
         },
         // It would refuse any other question too.
-        Answer::Refused(words) if words == UNAUTHENTICATED => return Err(Error::Refused(words)),
+        Answer::Refused(message) if message == UNAUTHENTICATED => return Err(Error::Refused(message)),
         Answer::Refused(_) => {
             if !is_memring(link, params).await? {
                 let list = cluster(link, params).await?;
@@ -89,8 +89,8 @@ async fn query(link: &Link, params: &DiscoveryParams<'_>, add: impl FnOnce(&mut 
     let (bytes, expected) = request.into_only();
     link.call(
         LinkRequest::Encoded { bytes, expected, validator: AnswerValidator::If(|_| true) },
-        Instant::now() + params.within,
-        params.within,
+        Instant::now() + params.timeout,
+        params.timeout,
     )
     .await
 }

@@ -63,7 +63,7 @@ impl ClockSample {
 
 /// The clocks that a node has told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Shown {
+pub struct ReportedClocks {
     /// The time that it uses.
     pub time: UnixMillis,
     /// Its wall clock, or the same time if it does not tell one.
@@ -74,7 +74,7 @@ pub struct Shown {
 
 /// What a starting node may do.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Start {
+pub enum StartupDecision {
     /// Wait: too few clocks have been heard.
     Wait,
     /// Use this base.
@@ -95,14 +95,14 @@ pub struct PeerClocks {
 
 impl PeerClocks {
     /// A node was asked at `sent`, has answered at `now`, and shows this time.
-    pub fn record(&mut self, name: &NodeName, shows: &Shown, sent: Mono, now: Mono) {
+    pub fn record(&mut self, name: &NodeName, shows: &ReportedClocks, sent: Mono, now: Mono) {
         let rtt_ms = now.since(sent).as_millis() as u64;
         let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
-        let Shown { time, wall, is_synchronized } = *shows;
-        let reading = ClockSample { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
-        let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !reading.differs_from(known));
+        let ReportedClocks { time, wall, is_synchronized } = *shows;
+        let sample = ClockSample { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
+        let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !sample.differs_from(known));
         if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {
-            self.samples.insert(name.clone(), reading);
+            self.samples.insert(name.clone(), sample);
         }
         if is_synchronized {
             self.ring_time_seen_at.get_or_insert(now);
@@ -110,7 +110,7 @@ impl PeerClocks {
     }
 
     /// Notes which other nodes are visible now.
-    pub fn see<'a>(&mut self, now: Mono, names: impl Iterator<Item = &'a NodeName>) {
+    pub fn set_visible<'a>(&mut self, now: Mono, names: impl Iterator<Item = &'a NodeName>) {
         let before = std::mem::take(&mut self.seen_since);
         self.seen_since = names.map(|name| (name.clone(), before.get(name).copied().unwrap_or(now))).collect();
         self.samples.retain(|name, _| self.seen_since.contains_key(name));
@@ -129,32 +129,36 @@ impl PeerClocks {
     /// What a starting node may do; `own` is its own clock's base. If a ring is visible, the node uses the ring's time,
     /// whatever its own clock shows. Otherwise more than half of all clocks must be near their median: nobody can tell
     /// which of two clocks is right.
-    pub fn decide_startup(&self, now: Mono, own: u64) -> Start {
+    pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
         if let Some(ring_time_seen_at) = self.ring_time_seen_at {
             let synchronized: Vec<u64> =
-                self.fresh(now).filter(|reading| reading.is_synchronized).map(|r| r.base_ms).collect();
+                self.fresh(now).filter(|sample| sample.is_synchronized).map(|r| r.base_ms).collect();
             return match median(synchronized) {
-                Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => Start::Synchronize(base),
-                _ => Start::Wait,
+                Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => StartupDecision::Synchronize(base),
+                _ => StartupDecision::Wait,
             };
         }
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
-            let heard = self.samples.get(name).is_some_and(|reading| is_fresh(reading, now));
+            let heard = self.samples.get(name).is_some_and(|sample| is_fresh(sample, now));
             !heard && now.since(*since) < SAMPLE_TIMEOUT
         };
         if self.seen_since.iter().any(is_awaited) {
-            return Start::Wait;
+            return StartupDecision::Wait;
         }
-        let all: Vec<u64> = self.fresh(now).map(|reading| reading.base_ms).chain([own]).collect();
+        let all: Vec<u64> = self.fresh(now).map(|sample| sample.base_ms).chain([own]).collect();
         let count = all.len();
-        let Some(base) = median(all.clone()) else { return Start::Synchronize(own) };
+        let Some(base) = median(all.clone()) else { return StartupDecision::Synchronize(own) };
         let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
-        if near * 2 > count { Start::Synchronize(base) } else { Start::Skewed(self.describe_skew(now, own)) }
+        if near * 2 > count {
+            StartupDecision::Synchronize(base)
+        } else {
+            StartupDecision::Skewed(self.describe_skew(now, own))
+        }
     }
 
     /// The base that a node with a settled time should move to; `None`: stay.
     pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
-        let synchronized = self.fresh(now).filter(|reading| reading.is_synchronized).map(|reading| reading.base_ms);
+        let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms);
         median(synchronized.chain([own]).collect()).filter(|base| base.abs_diff(own) > FOLLOW_ABOVE_MS)
     }
 
@@ -164,7 +168,7 @@ impl PeerClocks {
     /// It is the median of the clocks. If two are in the middle, it is the value between them that is nearest to
     /// cluster time, so that one of two nodes alone cannot move it.
     pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
-        let mut walls: Vec<u64> = self.fresh(now).map(|reading| reading.wall_ms).chain([own]).collect();
+        let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_ms).chain([own]).collect();
         walls.sort_unstable();
         let (count, middle) = (walls.len(), walls.len() / 2);
         let agreed = base.clamp(walls[(count - 1) / 2], walls[middle]);
@@ -173,21 +177,21 @@ impl PeerClocks {
 
     /// This machine and its monotonic clock were suspended. The clocks of the others have gone on.
     pub fn note_suspended(&mut self, millis: u64) {
-        for reading in self.samples.values_mut() {
-            reading.base_ms = reading.base_ms.saturating_add(millis);
-            reading.wall_ms = reading.wall_ms.saturating_add(millis);
+        for sample in self.samples.values_mut() {
+            sample.base_ms = sample.base_ms.saturating_add(millis);
+            sample.wall_ms = sample.wall_ms.saturating_add(millis);
         }
     }
 
     fn fresh(&self, now: Mono) -> impl Iterator<Item = &ClockSample> {
-        self.samples.values().filter(move |reading| is_fresh(reading, now))
+        self.samples.values().filter(move |sample| is_fresh(sample, now))
     }
 
     fn describe_skew(&self, now: Mono, own: u64) -> String {
-        let skews = self.samples.iter().filter(|(_, reading)| is_fresh(reading, now));
+        let skews = self.samples.iter().filter(|(_, sample)| is_fresh(sample, now));
         let skews: Vec<String> = skews
-            .map(|(name, reading)| {
-                let seconds = (reading.base_ms as f64 - own as f64) / 1000.0;
+            .map(|(name, sample)| {
+                let seconds = (sample.base_ms as f64 - own as f64) / 1000.0;
                 format!("{name} {:.1} s {}", seconds.abs(), if seconds < 0.0 { "behind" } else { "ahead" })
             })
             .collect();
@@ -199,8 +203,8 @@ impl PeerClocks {
     }
 }
 
-fn is_fresh(reading: &ClockSample, now: Mono) -> bool {
-    now.since(reading.at) < SAMPLE_TTL
+fn is_fresh(sample: &ClockSample, now: Mono) -> bool {
+    now.since(sample.at) < SAMPLE_TTL
 }
 
 /// Of two in the middle the later one.
@@ -222,15 +226,15 @@ mod tests {
     }
 
     /// The same on both clocks.
-    fn shown(time: u64, is_synchronized: bool) -> Shown {
-        Shown { time: UnixMillis(time), wall: UnixMillis(time), is_synchronized }
+    fn shown(time: u64, is_synchronized: bool) -> ReportedClocks {
+        ReportedClocks { time: UnixMillis(time), wall: UnixMillis(time), is_synchronized }
     }
 
     /// Other nodes whose clocks are off by so much, heard at a second.
     fn heard(offsets: &[i64], is_synchronized: bool) -> PeerClocks {
         let mut clocks = PeerClocks::default();
         let names: Vec<NodeName> = (1..=offsets.len()).map(name).collect();
-        clocks.see(Mono(0), names.iter());
+        clocks.set_visible(Mono(0), names.iter());
         for (name, offset) in names.iter().zip(offsets) {
             let shows = UnixMillis((OWN + 1000).saturating_add_signed(*offset));
             clocks.record(name, &shown(shows.0, is_synchronized), Mono(1_000_000), Mono(1_000_000));
@@ -248,10 +252,18 @@ mod tests {
             (&[0, 5, 3_600_000], OWN + 5),
         ] {
             let clocks = heard(offsets, true);
-            assert_eq!(clocks.decide_startup(Mono(1_299_999), OWN), Start::Wait, "{offsets:?}: others may answer yet");
-            assert_eq!(clocks.decide_startup(late, OWN), Start::Synchronize(base), "{offsets:?}");
+            assert_eq!(
+                clocks.decide_startup(Mono(1_299_999), OWN),
+                StartupDecision::Wait,
+                "{offsets:?}: others may answer yet"
+            );
+            assert_eq!(clocks.decide_startup(late, OWN), StartupDecision::Synchronize(base), "{offsets:?}");
         }
-        assert_eq!(heard(&[0], true).decide_startup(Mono(61_100_000), OWN), Start::Wait, "what it heard is too old");
+        assert_eq!(
+            heard(&[0], true).decide_startup(Mono(61_100_000), OWN),
+            StartupDecision::Wait,
+            "what it heard is too old"
+        );
     }
 
     #[test]
@@ -271,11 +283,13 @@ mod tests {
         ] {
             let start = heard(offsets, false).decide_startup(now, OWN);
             match base {
-                Some(base) => assert_eq!(start, Start::Synchronize(base), "{offsets:?}"),
-                None => assert!(matches!(start, Start::Skewed(_)), "{offsets:?}: {start:?}"),
+                Some(base) => assert_eq!(start, StartupDecision::Synchronize(base), "{offsets:?}"),
+                None => assert!(matches!(start, StartupDecision::Skewed(_)), "{offsets:?}: {start:?}"),
             }
         }
-        let Start::Skewed(why) = heard(&[-3_600_000], false).decide_startup(now, OWN) else { panic!("an hour apart") };
+        let StartupDecision::Skewed(why) = heard(&[-3_600_000], false).decide_startup(now, OWN) else {
+            panic!("an hour apart")
+        };
         assert_eq!(
             why,
             "no ring can be founded while clocks differ by more than 2 s (n1 3600.0 s behind): correct them, for example \
@@ -286,12 +300,20 @@ mod tests {
     #[test]
     fn a_node_that_is_seen_is_listened_to_for_a_while() {
         let mut clocks = PeerClocks::default();
-        clocks.see(Mono(0), [name(1), name(2)].iter());
+        clocks.set_visible(Mono(0), [name(1), name(2)].iter());
         clocks.record(&name(1), &shown(OWN + 1000, false), Mono(1_000_000), Mono(1_000_000));
-        assert_eq!(clocks.decide_startup(Mono(1_999_999), OWN), Start::Wait);
-        assert_eq!(clocks.decide_startup(Mono(2_000_000), OWN), Start::Synchronize(OWN), "n2 may never answer");
-        clocks.see(Mono(1_000_000), [name(1)].iter());
-        assert_eq!(clocks.decide_startup(Mono(1_000_000), OWN), Start::Synchronize(OWN), "n2 is not seen any more");
+        assert_eq!(clocks.decide_startup(Mono(1_999_999), OWN), StartupDecision::Wait);
+        assert_eq!(
+            clocks.decide_startup(Mono(2_000_000), OWN),
+            StartupDecision::Synchronize(OWN),
+            "n2 may never answer"
+        );
+        clocks.set_visible(Mono(1_000_000), [name(1)].iter());
+        assert_eq!(
+            clocks.decide_startup(Mono(1_000_000), OWN),
+            StartupDecision::Synchronize(OWN),
+            "n2 is not seen any more"
+        );
     }
 
     #[test]
@@ -315,7 +337,7 @@ mod tests {
     #[test]
     fn the_quickest_of_several_readings_counts_until_it_is_old() {
         let mut clocks = PeerClocks::default();
-        clocks.see(Mono(0), [name(1)].iter());
+        clocks.set_visible(Mono(0), [name(1)].iter());
         let base = |clocks: &PeerClocks| clocks.samples[&name(1)].base_ms;
         clocks.record(&name(1), &shown(OWN + 1000, true), Mono(1_000_000), Mono(1_020_000));
         assert_eq!(base(&clocks), OWN - 10);
@@ -330,7 +352,7 @@ mod tests {
     #[test]
     fn a_clock_that_was_set_is_noticed_at_once_though_the_answer_was_slow() {
         let mut clocks = heard(&[0], true);
-        let corrected = Shown { wall: UnixMillis(OWN + 2000 - HOUR_MS), ..shown(OWN + 2000, true) };
+        let corrected = ReportedClocks { wall: UnixMillis(OWN + 2000 - HOUR_MS), ..shown(OWN + 2000, true) };
         clocks.record(&name(1), &corrected, Mono(1_900_000), Mono(2_100_000));
         assert_eq!(clocks.samples[&name(1)].wall_ms, OWN - HOUR_MS);
         assert_eq!(clocks.samples[&name(1)].base_ms, OWN);

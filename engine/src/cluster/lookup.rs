@@ -10,7 +10,7 @@ use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};
 use smallvec::SmallVec;
 
-use super::quorum::{Quorum, Slots, Verdict};
+use super::quorum::{Quorum, QuorumState, Slots};
 use super::witness::witnesses_needed;
 
 /// What the leader itself has of the key.
@@ -77,8 +77,8 @@ impl QuorumLookup {
     }
 
     /// Whether a majority has answered.
-    pub fn verdict(&self) -> Verdict {
-        self.quorum.verdict()
+    pub fn verdict(&self) -> QuorumState {
+        self.quorum.state()
     }
 
     /// Whether a replica may still answer.

@@ -3,7 +3,7 @@
 //! Must not know replication: the leader passes in the newest live item, and carries out the result.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
+use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
     MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
@@ -156,13 +156,13 @@ fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) ->
     if value.len() > value_bytes_max {
         return (MutationOutcome::TooLarge, KeyChange::Keep);
     }
-    let mut marks = if binary_key { Marks::BINARY_KEY } else { Marks::NONE };
+    let mut marks = if binary_key { ItemMarks::BINARY_KEY } else { ItemMarks::NONE };
     let mut expiry = expiry;
     if let Some(item) = newer {
         expiry = item.expiry;
-        marks = marks.with(Marks::STALE);
-        if item.marks.has(Marks::WON) {
-            marks = marks.with(Marks::WON);
+        marks = marks.with(ItemMarks::STALE);
+        if item.marks.has(ItemMarks::WON) {
+            marks = marks.with(ItemMarks::WON);
         }
     }
     put(Item { value, flags, expiry, marks, cas: 0 }, new.token)
@@ -181,7 +181,7 @@ fn replacing(item: Item, token: Option<u64>) -> NewItem {
 
 /// An item without a value.
 fn empty(expiry: Expiry) -> Item {
-    Item { value: Bytes::new(), flags: 0, cas: 0, expiry, marks: Marks::NONE }
+    Item { value: Bytes::new(), flags: 0, cas: 0, expiry, marks: ItemMarks::NONE }
 }
 
 /// append and prepend: flags and expiry stay. A result above the limit is NOT_STORED, as in memcached.
@@ -198,7 +198,7 @@ fn concatenate(
     let mut value = BytesMut::with_capacity(first.len() + second.len());
     value.put_slice(first);
     value.put_slice(second);
-    put(Item { value: value.freeze(), marks: Marks::NONE, ..item.clone() }, new.token)
+    put(Item { value: value.freeze(), marks: ItemMarks::NONE, ..item.clone() }, new.token)
 }
 
 /// incr, decr and ma: flags and expiry stay. The text never gets shorter: spaces fill it up (protocol.txt,
@@ -229,7 +229,7 @@ fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyC
     text.resize(width.max(text.len()), b' ');
     let value = Bytes::from(text);
     let is_update = value.len() == width;
-    let marks = if is_update { item.marks } else { Marks::NONE };
+    let marks = if is_update { item.marks } else { ItemMarks::NONE };
     let before = held.map_or(Expiry::NEVER, |item| item.expiry);
     let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), old_expiry: before, expiry: item.expiry };
     let put = NewItem { is_update, ..replacing(Item { value, marks, ..item }, by.token) };
@@ -253,7 +253,7 @@ fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Mutat
     let counts_as_read = !options.is_peek;
     let Some(item) = held else {
         let Some(expiry) = options.create else { return (MutationOutcome::Miss, KeyChange::Keep) };
-        let put = replacing(Item { marks: Marks::WON, ..empty(expiry) }, options.token);
+        let put = replacing(Item { marks: ItemMarks::WON, ..empty(expiry) }, options.token);
         let (item, seen) = (put.item.clone(), AccessInfo::default());
         let fetched = ItemResult { item, access: seen, old_expiry: Expiry::NEVER, won: true, created: true };
         return (MutationOutcome::Item(fetched), KeyChange::Put(NewItem { counts_as_read, ..put }));
@@ -262,8 +262,8 @@ fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Mutat
     let compared = if options.recache_after_touch { expiry } else { item.expiry };
     // memcached compares whole seconds. After setting 30 s, a client that asks for less than 30 s left gets a no.
     let expires_soon = options.recache.is_some_and(|recache| compared.is_seconds_before(recache));
-    let won = !item.marks.has(Marks::WON) && (expires_soon || item.marks.has(Marks::STALE));
-    let marks = if won { item.marks.with(Marks::WON) } else { item.marks };
+    let won = !item.marks.has(ItemMarks::WON) && (expires_soon || item.marks.has(ItemMarks::STALE));
+    let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };
     let next = Item { expiry, marks, ..item.clone() };
     let change = match (expiry == item.expiry && !won, counts_as_read) {
         (false, counts_as_read) => update_item(next.clone(), false, counts_as_read),
@@ -294,7 +294,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> KeyChange {
     };
     if instead.stale {
         next.expiry = instead.expiry.unwrap_or(next.expiry);
-        next.marks = next.marks.with(Marks::STALE).without(Marks::WON);
+        next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);
     }
     if let Some(token) = instead.token {
         next.cas = token;

@@ -35,7 +35,7 @@ struct RetiringBatch {
 #[derive(Clone, Copy, Debug)]
 enum ComparisonRound {
     Collect,
-    Spread,
+    Distribute,
     Confirm,
 }
 
@@ -60,8 +60,8 @@ impl PrefixRetention {
             return None;
         }
         (batch.round, batch.begins) = match batch.round {
-            ComparisonRound::Collect => (ComparisonRound::Spread, now),
-            ComparisonRound::Spread => (ComparisonRound::Confirm, now.after(retention)),
+            ComparisonRound::Collect => (ComparisonRound::Distribute, now),
+            ComparisonRound::Distribute => (ComparisonRound::Confirm, now.after(retention)),
             ComparisonRound::Confirm => return self.0.take().map(|batch| batch.newest),
         };
         None

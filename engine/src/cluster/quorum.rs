@@ -18,7 +18,7 @@ pub const REPLICAS_MAX: usize = 64;
 
 /// The state of a count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum QuorumState {
     /// More answers can still decide it.
     Pending,
     /// Enough said yes.
@@ -47,13 +47,13 @@ impl ReplicaSet {
         self.replicas.iter().position(|replica| *replica == slot).map_or(0, |index| 1 << index)
     }
 
-    fn verdict(&self) -> Verdict {
+    fn state(&self) -> QuorumState {
         if self.yes.count_ones() as usize >= self.needed {
-            Verdict::Reached
+            QuorumState::Reached
         } else if self.replicas.len() - ((self.no & !self.yes).count_ones() as usize) < self.needed {
-            Verdict::Impossible
+            QuorumState::Impossible
         } else {
-            Verdict::Pending
+            QuorumState::Pending
         }
     }
 }
@@ -110,11 +110,11 @@ impl Quorum {
     }
 
     /// Where the count stands.
-    pub fn verdict(&self) -> Verdict {
-        match (self.current.verdict(), self.next.as_deref().map(ReplicaSet::verdict)) {
-            (Verdict::Impossible, _) | (_, Some(Verdict::Impossible)) => Verdict::Impossible,
-            (Verdict::Reached, None | Some(Verdict::Reached)) => Verdict::Reached,
-            _ => Verdict::Pending,
+    pub fn state(&self) -> QuorumState {
+        match (self.current.state(), self.next.as_deref().map(ReplicaSet::state)) {
+            (QuorumState::Impossible, _) | (_, Some(QuorumState::Impossible)) => QuorumState::Impossible,
+            (QuorumState::Reached, None | Some(QuorumState::Reached)) => QuorumState::Reached,
+            _ => QuorumState::Pending,
         }
     }
 
@@ -168,7 +168,7 @@ mod tests {
     }
 
     /// `answers` is a word of slot digits with + (synced yes), ~ (yes, not synced) or - behind each.
-    fn check(current: &[u16], next: Option<&[u16]>, copies: u8, answers: &str, expected: Verdict) {
+    fn check(current: &[u16], next: Option<&[u16]>, copies: u8, answers: &str, expected: QuorumState) {
         let mut quorum = Quorum::for_writes(&slots(current), next.map(slots).as_deref(), copies);
         for pair in answers.as_bytes().chunks(2) {
             let slot = Slot::new(u16::from(pair[0] - b'0')).unwrap();
@@ -178,12 +178,12 @@ mod tests {
                 _ => quorum.no(slot),
             }
         }
-        assert_eq!(quorum.verdict(), expected, "{current:?} {next:?} copies {copies}: {answers}");
+        assert_eq!(quorum.state(), expected, "{current:?} {next:?} copies {copies}: {answers}");
     }
 
     #[test]
     fn a_level_is_at_least_a_majority_and_each_replica_counts_once() {
-        use Verdict::{Impossible, Pending, Reached};
+        use QuorumState::{Impossible, Pending, Reached};
         check(&[0, 1, 2], None, 1, "0+", Pending);
         check(&[0, 1, 2], None, 1, "0+0+", Pending);
         check(&[0, 1, 2], None, 1, "0+1+", Reached);
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn all_are_all_of_each_set() {
-        use Verdict::{Impossible, Pending, Reached};
+        use QuorumState::{Impossible, Pending, Reached};
         check(&[0, 1, 2], None, COPIES_ALL, "0+1+", Pending);
         check(&[0, 1, 2], None, COPIES_ALL, "0+1+2+", Reached);
         check(&[0, 1, 2], Some(&[0, 1, 2, 3]), COPIES_ALL, "0+1+2+", Pending);
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_not_synced_counts_only_in_the_next_set() {
-        use Verdict::{Impossible, Pending, Reached};
+        use QuorumState::{Impossible, Pending, Reached};
         check(&[0, 1, 2], None, 2, "0+1~", Pending);
         check(&[0, 1, 2], None, 2, "0+1~2~", Impossible);
         check(&[0], Some(&[0, 1]), 1, "0+", Pending);

@@ -137,12 +137,12 @@ impl ReadOp {
 
     /// Asks this home next, if it has not been asked, the level needs several answers, and no member moves.
     pub fn prefer(&mut self, slot: Slot) {
-        let unasked = &mut self.candidates[self.queried..];
+        let unqueried = &mut self.candidates[self.queried..];
         if self.miss_retry == MissRetry::Never
             && self.staying == 0
-            && let Some(index) = unasked.iter().position(|candidate| *candidate == slot)
+            && let Some(index) = unqueried.iter().position(|candidate| *candidate == slot)
         {
-            unasked[..=index].rotate_right(1);
+            unqueried[..=index].rotate_right(1);
         }
     }
 
@@ -321,7 +321,7 @@ impl ReadOp {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::entry::{Expiry, Item, Marks};
+    use memring_protocol::entry::{Expiry, Item, ItemMarks};
     use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
@@ -340,7 +340,7 @@ mod tests {
 
     fn item_entry(stamp: u64) -> Entry {
         let value = bytes::Bytes::from_static(b"v");
-        let item = Item { value, flags: 0, cas: stamp, expiry: Expiry::NEVER, marks: Marks::NONE };
+        let item = Item { value, flags: 0, cas: stamp, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         Entry { body: Body::Item(item), ..entry(stamp) }
     }
 

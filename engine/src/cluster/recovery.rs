@@ -26,7 +26,7 @@ use memring_protocol::version::{EvictionMark, Slot};
 
 use self::partition_map::PartitionMap;
 pub use self::progress::SourceStatus;
-use self::progress::{Progress, RecoverySource, Transfer};
+use self::progress::{PartitionRecovery, RecoverySource, Transfer};
 use super::saved_copies::SavedCopyQuorum;
 use super::witness::Witnesses;
 use crate::now::Mono;
@@ -59,7 +59,7 @@ pub struct RecoveredPartition {
 /// The partitions of a node with incomplete copies.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    pending: PartitionMap<Progress>,
+    pending: PartitionMap<PartitionRecovery>,
     /// How much clients want each partition, by its number. Empty at first.
     demand: Vec<u32>,
     /// The order in which partitions are fetched: those that clients want most come first.
@@ -92,8 +92,16 @@ impl Recovery {
         self.is_order_stale |= before.is_none();
         self.attempts += 1;
         let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
-        let progress =
-            Progress { needed, witnesses: 0, is_stale, is_incoming, cover: None, attempt, claimed_by, sources };
+        let progress = PartitionRecovery {
+            needed,
+            witnesses: 0,
+            is_stale,
+            is_incoming,
+            cover: None,
+            attempt,
+            claimed_by,
+            sources,
+        };
         self.pending.insert(partition, progress);
     }
 
@@ -303,7 +311,7 @@ impl Recovery {
 
     /// The saved copies that will not get their cover. `single_copies` is as for [`Cover::needed`].
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
-        let is_uncovered = |progress: &Progress| {
+        let is_uncovered = |progress: &PartitionRecovery| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
                 && !progress.awaits(SourceStatus::Reachable, &status)
                 && !progress.awaits(SourceStatus::Down, &status)
@@ -426,7 +434,7 @@ mod tests {
         assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Gone).len(), 1, "it is gone for good");
+        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Lost).len(), 1, "it is gone for good");
     }
 
     #[test]
@@ -445,7 +453,7 @@ mod tests {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Down), []);
-        let recovered = recovery.take_recovered(false, |_| SourceStatus::Gone);
+        let recovered = recovery.take_recovered(false, |_| SourceStatus::Lost);
         assert_eq!(recovered, [recovered_from(1, true)]);
     }
 

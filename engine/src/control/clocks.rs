@@ -14,7 +14,7 @@ use memring_protocol::message::{ControlReply, NodeStatus, Reply};
 use memring_protocol::ring::{NodeName, RingConfig};
 
 use super::machine::{Control, Timekeeping};
-use crate::cluster::clocks::{FOLLOW_ABOVE_MS, SKEW_MAX_MS, Shown, Start};
+use crate::cluster::clocks::{FOLLOW_ABOVE_MS, ReportedClocks, SKEW_MAX_MS, StartupDecision};
 use crate::effect::Effect;
 use crate::now::{ClusterTime, LocalClock, Mono, Now};
 
@@ -52,16 +52,18 @@ impl Control {
         match self.decide_startup(now, own) {
             // The node that told of the ring has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
-            Start::Synchronize(base) if self.time.clocks.has_ring_time() || self.time.held.is_some() => {
+            StartupDecision::Synchronize(base) if self.time.clocks.has_ring_time() || self.time.held.is_some() => {
                 self.synchronize(now, base, effects);
             }
             // The clocks agreed when the ring was founded.
-            Start::Skewed(_) if self.time.held.is_some() => self.synchronize(now, own, effects),
-            Start::Skewed(why) if self.time.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) => {
+            StartupDecision::Skewed(_) if self.time.held.is_some() => self.synchronize(now, own, effects),
+            StartupDecision::Skewed(why)
+                if self.time.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) =>
+            {
                 self.time.skew_logged_at = Some(now.mono);
                 tracing::error!("{why}");
             }
-            Start::Synchronize(_) | Start::Skewed(_) | Start::Wait => {}
+            StartupDecision::Synchronize(_) | StartupDecision::Skewed(_) | StartupDecision::Wait => {}
         }
     }
 
@@ -100,9 +102,9 @@ impl Control {
     }
 
     /// What a starting node may do. It founds a ring only if the clocks that it hears agree.
-    fn decide_startup(&mut self, now: Now, own: u64) -> Start {
+    fn decide_startup(&mut self, now: Now, own: u64) -> StartupDecision {
         let start = self.time.clocks.decide_startup(now.mono, own);
-        self.keeper.hold_founding(!matches!(start, Start::Synchronize(_)));
+        self.keeper.hold_founding(!matches!(start, StartupDecision::Synchronize(_)));
         start
     }
 
@@ -110,7 +112,7 @@ impl Control {
     pub(super) fn skew_reason(&self, now: Now) -> Option<String> {
         let (own, _) = self.time.own?;
         match self.time.clocks.decide_startup(now.mono, own) {
-            Start::Skewed(why) if !self.time.is_synchronized => Some(why),
+            StartupDecision::Skewed(why) if !self.time.is_synchronized => Some(why),
             _ => None,
         }
     }
@@ -172,13 +174,13 @@ impl Control {
     /// Takes in the clocks of a node that has answered a ping.
     pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
         let wall = status.wall.unwrap_or(status.now);
-        let shown = Shown { time: status.now, wall, is_synchronized: status.is_cluster_time };
+        let shown = ReportedClocks { time: status.now, wall, is_synchronized: status.is_cluster_time };
         self.time.clocks.record(&status.name, &shown, sent, now.mono);
     }
 
     /// Notes which other nodes are visible. A new one must be heard before a ring is founded.
     pub(super) fn set_visible_clocks<'a>(&mut self, now: Now, names: impl Iterator<Item = &'a NodeName>) {
-        self.time.clocks.see(now.mono, names);
+        self.time.clocks.set_visible(now.mono, names);
         if let (false, Some((own, _))) = (self.time.is_synchronized, self.time.own) {
             self.decide_startup(now, own);
         }

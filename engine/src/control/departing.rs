@@ -19,7 +19,7 @@ use std::time::Duration;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, List, Refusal, Request,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Refusal, Request, VersionList,
 };
 use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
@@ -304,7 +304,7 @@ fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> boo
 }
 
 /// A list without entries that asks for none.
-fn empty_list(partition: Partition) -> List {
+fn empty_list(partition: Partition) -> VersionList {
     let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
-    List { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }
+    VersionList { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_protocol::version::Slot;
 
 use super::machine::{Control, Watch, Watched};
-use crate::cluster::pace::WINDOW;
+use crate::cluster::slow_peers::WINDOW;
 use crate::now::{Mono, Now};
 
 /// With fewer replies than this in a window, pings show how fast a peer is.

@@ -16,8 +16,8 @@ use crate::now::Now;
 impl Control {
     /// The result of an [`Effect::HintDisk`].
     pub fn on_hint_disk(&mut self, now: Now, answer: HintDiskResult, effects: &mut Vec<Effect>) {
-        let trouble = self.shared.hints.lock().on_disk(answer);
-        if let Some((segment, error)) = trouble {
+        let damage = self.shared.hints.lock().on_disk(answer);
+        if let Some((segment, error)) = damage {
             tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
         }
         self.poll_hint_disk(now, effects);

@@ -16,7 +16,7 @@ use crate::cluster::ring::VisibleNode;
 use crate::now::{Mono, Now};
 use crate::state::PingReport;
 use crate::state::flush_sync::FLUSH_SYNC_TTL;
-use crate::state::topology::Peer;
+use crate::state::topology::TopologyPeer;
 
 impl Control {
     /// Updates the topology's liveness. Returns the nodes that the ring keeper must see.
@@ -28,7 +28,7 @@ impl Control {
         let topology = self.shared.topology();
         let mut peers = Vec::new();
         for member in &members {
-            if let Some(mut heard) = self.shared.heard.get_mut(member.id.name.as_str()) {
+            if let Some(mut heard) = self.shared.ping_reports.get_mut(member.id.name.as_str()) {
                 heard.client_port = member.id.client_port;
                 heard.admin_port = member.id.admin_port;
                 if std::mem::replace(&mut heard.generation, member.id.generation) != member.id.generation {
@@ -38,12 +38,12 @@ impl Control {
             } else {
                 let NodeId { generation, client_port, admin_port, .. } = member.id;
                 let heard = PingReport { generation, client_port, admin_port, ..PingReport::default() };
-                self.shared.heard.insert(member.id.name.to_string(), heard);
+                self.shared.ping_reports.insert(member.id.name.to_string(), heard);
             }
             let Some(slot) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) else {
                 continue;
             };
-            let peer = Peer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
+            let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
             peers.push((slot.slot, peer));
         }
         let refreshed = topology.with_peers(&peers);
@@ -54,7 +54,7 @@ impl Control {
         self.watch.retain(|address| addresses.contains(address));
         self.shared.peers.retain(|address| addresses.contains(address));
         let names: std::collections::BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
-        self.shared.heard.retain(|name, _| names.contains(name.as_str()));
+        self.shared.ping_reports.retain(|name, _| names.contains(name.as_str()));
         members
             .into_iter()
             .map(|member| VisibleNode {
@@ -87,7 +87,7 @@ impl Control {
 
     /// Takes in what a peer says of itself, in a ping or in an answer.
     pub(super) fn record_status(&mut self, status: &NodeStatus) {
-        if let Some(mut heard) = self.shared.heard.get_mut(status.name.as_str()) {
+        if let Some(mut heard) = self.shared.ping_reports.get_mut(status.name.as_str()) {
             (heard.epoch, heard.synced_permille) = (status.epoch, status.synced_permille);
         }
         // Without the cluster's time this node cannot schedule a flush.
@@ -159,6 +159,6 @@ impl Control {
             return SourceStatus::Reachable;
         }
         let is_lost = self.is_long_absent(now, slot) && self.has_counted_majority(now);
-        if is_lost { SourceStatus::Gone } else { SourceStatus::Down }
+        if is_lost { SourceStatus::Lost } else { SourceStatus::Down }
     }
 }

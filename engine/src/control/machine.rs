@@ -23,11 +23,11 @@ use crate::cluster::clocks::PeerClocks;
 use crate::cluster::departure::OtherCopies;
 use crate::cluster::health::PeerHealth;
 use crate::cluster::membership::{JoinList, Membership, MembershipConfig, RingMerge};
-use crate::cluster::pace::Pace;
 use crate::cluster::ping_schedule::PingSchedule;
 use crate::cluster::recovery::{Recovery, SourceStatus};
 use crate::cluster::repair::RepairScheduler;
 use crate::cluster::ring::{KeeperConfig, RingKeeper};
+use crate::cluster::slow_peers::SlowPeerDetector;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, Mono, Now};
 use crate::replica::anti_entropy::SentList;
@@ -107,7 +107,7 @@ pub(super) struct Watched {
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     pub(super) peers: BTreeMap<SocketAddr, Watched>,
-    pub(super) pace: Pace<SocketAddr>,
+    pub(super) pace: SlowPeerDetector<SocketAddr>,
     pub(super) window_ends: Mono,
     /// Since when every tick was on time.
     pub(super) awake_since: Mono,

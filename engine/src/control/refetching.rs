@@ -38,7 +38,7 @@ impl Control {
         if is_older || (!is_saved && wants.iter().any(has_unverified)) {
             let want = |(partition, cursor)| FetchRange { partition, digest: store.digest(partition), cursor };
             let wants: Vec<FetchRange> = wants.into_iter().map(want).collect();
-            let (request, known) = self.naming_known(now, to, FetchRequest { epoch, wants: wants.clone() });
+            let (request, known) = self.naming_known(now, to, FetchRequest { epoch, ranges: wants.clone() });
             return (request, PendingFetch { attempts, wants, known, ..PendingFetch::default() });
         }
         let position = |(partition, cursor)| DeltaPosition {
@@ -47,7 +47,7 @@ impl Control {
             differing: self.recovery.differing(partition, to),
         };
         let (wants, listed) = delta::wants(store, now.cluster, wants.into_iter().map(position));
-        let request = DeltaRequest { epoch, saved: self.returning.provenance().filter(|_| is_saved), wants };
+        let request = DeltaRequest { epoch, saved: self.returning.provenance().filter(|_| is_saved), queries: wants };
         let fetch = PendingFetch { attempts, listed, ..PendingFetch::default() };
         (Request::Recovery(Box::new(RecoveryRequest::Delta(request))), fetch)
     }
@@ -121,7 +121,7 @@ impl Control {
             return (Request::Fetch(fetch), Vec::new());
         }
         let (mut known, mut until, mut covered) = (Vec::new(), None, 0);
-        while let (Some(want), None) = (fetch.wants.get(covered), until) {
+        while let (Some(want), None) = (fetch.ranges.get(covered), until) {
             let (first, capacity) = (Token(want.cursor), KNOWN_ENTRIES_MAX - known.len());
             let mut held = store.versions(now.cluster, want.partition, u64::MAX, first, capacity + 1).entries;
             held.extend(store.unverified(want.partition, first, capacity + 1));
@@ -137,7 +137,7 @@ impl Control {
         if known.is_empty() {
             return (Request::Fetch(fetch), known);
         }
-        fetch.wants.truncate(covered);
+        fetch.ranges.truncate(covered);
         known.sort_unstable();
         known.dedup();
         (Request::Refetch(Box::new(RefetchRequest { fetch, known: known.clone(), until })), known)

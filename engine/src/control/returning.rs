@@ -39,7 +39,7 @@ struct LastStopQuery {
 }
 
 /// What the owner must do with the saved items.
-pub(super) enum Verdict {
+pub(super) enum SavedCopyVerdict {
     /// Clear the partitions that are no candidates, and apply what was saved beside the items.
     Keep(Box<SavedCopies>),
     /// Clear these partitions.
@@ -89,7 +89,7 @@ impl SavedCopyTracker {
     }
 
     /// Takes in a ring config before the node uses it.
-    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first {
             let reason = if ring != config.ring_id {
@@ -141,7 +141,7 @@ impl SavedCopyTracker {
     }
 
     /// The verdict, once all founders have answered or their time is over.
-    pub(super) fn next_verdict(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<Verdict> {
+    pub(super) fn next_verdict(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
         let is_over = |query: &mut LastStopQuery| query.stops.len() == query.founders.len() || query.give_up_at <= now;
         let query = self.query.take_if(is_over)?;
         let saved: &RingConfig = &self.undecided.as_ref()?.config;
@@ -153,7 +153,7 @@ impl SavedCopyTracker {
         succession: Result<SavedPlacement, SavedCopyError>,
         layout: &Layout,
         me: &NodeName,
-    ) -> Option<Verdict> {
+    ) -> Option<SavedCopyVerdict> {
         let (succession, me) = match (succession, layout.config.member_named(me)) {
             (Ok(succession), Some(member)) => (succession, member.slot),
             (Ok(_), None) => return self.drop_all(SavedCopyError::Moved),
@@ -163,14 +163,14 @@ impl SavedCopyTracker {
         let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
         self.candidates =
             held.filter_map(|partition| Some((partition, succession.quorum_for(partition, me)?))).collect();
-        Some(Verdict::Keep(saved))
+        Some(SavedCopyVerdict::Keep(saved))
     }
 
-    fn drop_all(&mut self, reason: SavedCopyError) -> Option<Verdict> {
+    fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyVerdict> {
         self.query = None;
         let mut dropped: BTreeSet<Partition> = std::mem::take(&mut self.candidates).into_keys().collect();
         dropped.extend(self.undecided.take().into_iter().flat_map(|saved| saved.partitions));
-        (!dropped.is_empty()).then(|| Verdict::Drop(dropped.into_iter().collect(), reason))
+        (!dropped.is_empty()).then(|| SavedCopyVerdict::Drop(dropped.into_iter().collect(), reason))
     }
 
     /// What a saved copy needs before it counts; `None` if the partition is no candidate.

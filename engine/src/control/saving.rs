@@ -9,7 +9,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::Provenance;
 
 use super::machine::Control;
-use super::returning::Verdict;
+use super::returning::SavedCopyVerdict;
 use crate::cluster::witness::witnesses_to_copy;
 use crate::now::Now;
 use crate::state::saved::SavedCopies;
@@ -76,9 +76,9 @@ impl Control {
         self.recovery.restart(partition, witnesses_to_copy(replicas));
     }
 
-    pub(super) fn carry_out(&mut self, verdict: Verdict) {
+    pub(super) fn carry_out(&mut self, verdict: SavedCopyVerdict) {
         let dropped = match verdict {
-            Verdict::Keep(saved) => {
+            SavedCopyVerdict::Keep(saved) => {
                 // Not earlier: the flushes must not reach another ring, and only now is the clock right for a delayed one.
                 self.shared.merge_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
@@ -86,7 +86,7 @@ impl Control {
                 partitions.retain(|partition| self.returning.quorum(*partition).is_none());
                 partitions
             }
-            Verdict::Drop(partitions, objection) => {
+            SavedCopyVerdict::Drop(partitions, objection) => {
                 tracing::warn!("dropping the saved items of {} partitions: {objection}", partitions.len());
                 partitions
             }

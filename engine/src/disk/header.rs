@@ -65,7 +65,7 @@ impl FileIdentity {
     }
 
     /// What a head of [`BYTES`] says, or what is wrong with it.
-    pub(super) fn read(&self, header: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
+    pub(super) fn decode_header(&self, header: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
         const DAMAGED: &str = "its head is damaged";
         if header.iter().all(|byte| *byte == 0) {
             return Ok((None, 0));

@@ -104,7 +104,7 @@ impl DiskWriter {
             let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
             self.shared.settings().remove_after.is_some_and(|age_max| age > age_max)
         };
-        let reason = match self.identity.read(&header) {
+        let reason = match self.identity.decode_header(&header) {
             Ok((Some(closed), _)) if is_old(closed) => "it is older than --remove-after",
             Ok(read) => return read,
             Err(reason) => reason,

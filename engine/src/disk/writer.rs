@@ -13,7 +13,7 @@ use crate::now::{Mono, Now};
 use crate::state::Shared;
 use crate::store::DiskTier;
 use crate::store::disk::Stub;
-use crate::store::disk::footer::{END_BYTES, FooterChain, Next, SegmentLabel};
+use crate::store::disk::footer::{END_BYTES, FooterChain, FooterRead, SegmentLabel};
 
 /// A disk that has failed a write is tried again after this time.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -140,17 +140,17 @@ impl DiskWriter {
         let segment_bytes = self.tier.config.segment_bytes;
         loop {
             match chain.read(self.tier.number, &last) {
-                Next::Block(label, stubs) => {
+                FooterRead::Block(label, stubs) => {
                     footer.label = label;
                     footer.stubs.extend(stubs);
                 }
-                Next::Needs(len) if len <= segment_bytes => {
+                FooterRead::Needs(len) if len <= segment_bytes => {
                     let len = (len + END_BYTES).max(4 * last.len()).max(FOOTER_READ_BYTES).min(segment_bytes);
                     let Ok(more) = self.read(self.offset_from_end(slot, len), len) else { break };
                     last = more;
                 }
-                Next::Needs(_) | Next::Damaged => break,
-                Next::End => return footer,
+                FooterRead::Needs(_) | FooterRead::Damaged => break,
+                FooterRead::End => return footer,
             }
         }
         Footer { is_damaged: true, ..footer }

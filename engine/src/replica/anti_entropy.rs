@@ -7,8 +7,8 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::LISTED_ENTRIES_MAX;
 use memring_protocol::message::{
-    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, List,
-    Refusal, Watermark,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, Refusal,
+    VersionList, Watermark,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Version};
@@ -99,7 +99,7 @@ fn compare_list(
     topology: &Topology,
     now: UnixMillis,
     sender: Sender,
-    list: &List,
+    list: &VersionList,
 ) -> Result<CopyDifference, Refusal> {
     let partition = list.partition;
     check_comparable(shared, topology, sender, partition)?;
@@ -132,7 +132,7 @@ pub(crate) struct SentList {
 }
 
 /// The wanted lists, as many as fit into a message.
-pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (Vec<List>, Vec<SentList>) {
+pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (Vec<VersionList>, Vec<SentList>) {
     let (mut lists, mut sent) = (Vec::new(), Vec::new());
     let mut budget = LISTED_ENTRIES_MAX;
     for ListSpec { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
@@ -145,7 +145,7 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (V
         budget = budget.saturating_sub(entries.len());
         let next = next.map(|token| token.0);
         let last = next.map_or(u64::MAX, |next| next - 1);
-        lists.push(List { partition, buckets, first, last, agreed, evicted, upto, all, entries });
+        lists.push(VersionList { partition, buckets, first, last, agreed, evicted, upto, all, entries });
         sent.push(SentList { partition, next, all });
     }
     (lists, sent)

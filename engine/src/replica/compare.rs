@@ -19,19 +19,18 @@ pub(crate) fn holds_versions<'k>(
     mut holdings: impl Iterator<Item = KeyVersion<'k>>,
 ) -> bool {
     loop {
-        let together: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> =
-            holdings.by_ref().take(PREFETCH_KEYS_MAX).collect();
-        if together.is_empty() {
+        let batch: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> = holdings.by_ref().take(PREFETCH_KEYS_MAX).collect();
+        if batch.is_empty() {
             return true;
         }
-        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = together.iter().map(|(key, _)| *key).collect();
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = batch.iter().map(|(key, _)| *key).collect();
         shared.store.prefetch(&keys);
         let is_same = |(key, version): &KeyVersion<'_>| {
             admit(topology, epoch, key.partition()).is_ok()
                 && shared.counts_in_quorum(topology, key.partition())
                 && shared.store.version(now, *key, noticed) == *version
         };
-        if !together.iter().all(is_same) {
+        if !batch.iter().all(is_same) {
             return false;
         }
     }

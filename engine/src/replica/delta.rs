@@ -112,7 +112,7 @@ pub(crate) fn answer(
 ) -> (FetchReply, Vec<MissingValue>) {
     let store = &shared.store;
     let (mut answer, mut partitions, mut findings) = (DeltaReplyBuilder::default(), Vec::new(), Vec::new());
-    for (partition, want) in &request.wants {
+    for (partition, want) in &request.queries {
         let partition = *partition;
         let not_paused = if topology.was_paused() { Err(Refusal::Busy) } else { Ok(()) };
         let admitted = admit(topology, request.epoch, partition).and(not_paused).map_err(Denial::Refused);

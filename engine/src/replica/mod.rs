@@ -106,11 +106,11 @@ pub(crate) fn answer_read(
     let options = ReadOptions { epoch: read.epoch, want: read.mode, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
-    for together in read.keys.chunks(PREFETCH_KEYS_MAX) {
+    for batch in read.keys.chunks(PREFETCH_KEYS_MAX) {
         if budget > 0 {
-            prefetch(&shared.store, together.iter());
+            prefetch(&shared.store, batch.iter());
         }
-        for key in together {
+        for key in batch {
             let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, options, key) };
             if let ReadResult::Found(entry, _) = &result {
                 budget = budget.saturating_sub(entry.value_len());
@@ -280,7 +280,7 @@ pub(crate) fn answer_fetch(
     let mut reply =
         FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes, delta: None };
     let mut budget = FETCH_REPLY_BYTES;
-    for want in &fetch.wants {
+    for want in &fetch.ranges {
         let before = (reply.entries.len(), holes.len());
         let fetched =
             fetch_partition(shared, topology, now, fetch.epoch, (want, known), budget, (&mut reply, &mut holes));

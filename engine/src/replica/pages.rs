@@ -20,7 +20,7 @@ const PAGES_MAX: usize = 64;
 /// incomplete.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
-struct Page {
+struct PendingPage {
     link: LinkId,
     id: RequestId,
     reply: FetchReply,
@@ -33,7 +33,7 @@ struct Page {
 /// See the top of the file.
 #[derive(Default)]
 pub(crate) struct PendingPages {
-    pages: BTreeMap<u64, Page>,
+    pages: BTreeMap<u64, PendingPage>,
     holes: BTreeMap<DiskRead, Vec<(u64, MissingValue)>>,
     next: u64,
     late_since: Option<Mono>,
@@ -47,7 +47,7 @@ impl PendingPages {
         (reply, holes): (FetchReply, Vec<MissingValue>),
         effects: &mut Vec<Effect>,
     ) {
-        let page = Page { link, id, reply, missing: holes.len(), lost: Vec::new(), is_late: false };
+        let page = PendingPage { link, id, reply, missing: holes.len(), lost: Vec::new(), is_late: false };
         if holes.is_empty() {
             return effects.push(page.answer());
         }
@@ -85,7 +85,7 @@ impl PendingPages {
     }
 }
 
-impl Page {
+impl PendingPage {
     /// Lost values count as evicted: they raise the eviction marks of the page.
     fn answer(mut self) -> Effect {
         self.lost.sort_unstable_by_key(|hole| hole.entry);

@@ -180,7 +180,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     let mine = Some(member.slot) == topology.me();
     let peer = topology.peer(member.slot);
     let state = if mine { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
-    let heard = if mine {
+    let report = if mine {
         let synced_permille = shared.synced_permille.load(Ordering::Relaxed);
         PingReport {
             generation: settings.generation,
@@ -192,7 +192,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
             admin_port: settings.advertised_admin_port,
         }
     } else {
-        shared.heard.get(member.name.as_str()).map(|heard| heard.clone()).unwrap_or_default()
+        shared.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
     };
     let address = if mine { Some(settings.peer) } else { peer.map(|peer| peer.address) };
     let at = |port: Option<u16>| match (address, port) {
@@ -205,11 +205,11 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
         state: state_name(&member.standing, state),
         zone: member.share.zone.clone(),
         weight: f64::from(member.share.weight) / 100.0,
-        client: at(Some(heard.client_port)),
+        client: at(Some(report.client_port)),
         peer: at(None),
-        admin: at(Some(heard.admin_port)),
-        synced: f64::from(heard.synced_permille) / 1000.0,
-        started_at_ms: heard.generation,
+        admin: at(Some(report.admin_port)),
+        synced: f64::from(report.synced_permille) / 1000.0,
+        started_at_ms: report.generation,
         load: None,
     }
 }

@@ -33,7 +33,7 @@ impl Shared {
 
     /// Whether another member has reported complete copies for this ring config.
     pub(crate) fn has_synced(&self, member: &RingMember, layout: &Layout) -> bool {
-        let heard = self.heard.get(member.name.as_str());
-        heard.is_some_and(|heard| heard.synced_permille == 1000 && heard.epoch == layout.config.epoch)
+        let report = self.ping_reports.get(member.name.as_str());
+        report.is_some_and(|report| report.synced_permille == 1000 && report.epoch == layout.config.epoch)
     }
 }

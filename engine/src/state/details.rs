@@ -39,14 +39,14 @@ impl DetailStats {
     /// A storage command for a key.
     pub(crate) fn note_store(&self, key: &[u8]) {
         if self.is_on() {
-            count(&mut self.prefixes.lock(), key, |tally| tally.sets += 1);
+            count(&mut self.prefixes.lock(), key, |counts| counts.sets += 1);
         }
     }
 
     /// A delete of a key, whether it is there or not.
     pub(crate) fn note_delete(&self, key: &[u8]) {
         if self.is_on() {
-            count(&mut self.prefixes.lock(), key, |tally| tally.deletes += 1);
+            count(&mut self.prefixes.lock(), key, |counts| counts.deletes += 1);
         }
     }
 
@@ -57,9 +57,9 @@ impl DetailStats {
         }
         let mut prefixes = self.prefixes.lock();
         for (key, found) in reads {
-            count(&mut prefixes, key.as_bytes(), |tally| {
-                tally.gets += 1;
-                tally.hits += u64::from(found);
+            count(&mut prefixes, key.as_bytes(), |counts| {
+                counts.gets += 1;
+                counts.hits += u64::from(found);
             });
         }
     }
@@ -76,15 +76,15 @@ impl DetailStats {
 
     /// All prefixes, in their order, each with its counts.
     pub(crate) fn each(&self, mut show: impl FnMut(&[u8], &PrefixCounts)) {
-        self.prefixes.lock().iter().for_each(|(prefix, tally)| show(prefix, tally));
+        self.prefixes.lock().iter().for_each(|(prefix, counts)| show(prefix, counts));
     }
 }
 
 fn count(prefixes: &mut BTreeMap<Box<[u8]>, PrefixCounts>, key: &[u8], add: impl FnOnce(&mut PrefixCounts)) {
     let Some(end) = key.iter().position(|byte| *byte == DELIMITER) else { return };
     let prefix = &key[..end];
-    if let Some(tally) = prefixes.get_mut(prefix) {
-        add(tally);
+    if let Some(counts) = prefixes.get_mut(prefix) {
+        add(counts);
     } else if prefixes.len() < PREFIXES_MAX {
         add(prefixes.entry(prefix.into()).or_default());
     }
@@ -108,7 +108,7 @@ mod tests {
         details.note_delete(b":x");
         details.note_store(b"a:b:c");
         let mut reported = Vec::new();
-        details.each(|prefix, tally| reported.push((prefix.to_vec(), tally.sets, tally.deletes)));
+        details.each(|prefix, counts| reported.push((prefix.to_vec(), counts.sets, counts.deletes)));
         assert_eq!(reported, [(b"".to_vec(), 0, 1), (b"a".to_vec(), 1, 0)]);
     }
 }

@@ -27,6 +27,6 @@ impl Shared {
 
     /// Evicts a few items if the store exceeds its limit. Returns whether it fits now.
     pub fn shrink(&self, now: UnixMillis) -> bool {
-        self.store.fit(now, SHRINK_STEP_RECORDS)
+        self.store.shrink_to_limit(now, SHRINK_STEP_RECORDS)
     }
 }

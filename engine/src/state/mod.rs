@@ -65,7 +65,7 @@ use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessStats;
 use self::roles::PartitionRoles;
 use self::saved_copies::SavedCopies;
-pub use self::settings::{Namespace, Repeated, Settings, TlsSettings, Unmet};
+pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, Unmet};
 use self::topology::TopologyCache;
 pub use self::topology::{Layout, Topology};
 use crate::clock::HybridClock;
@@ -73,7 +73,7 @@ use crate::cluster::availability::Availability;
 use crate::cluster::hints::Hints;
 use crate::cluster::membership::OtherRing;
 use crate::cluster::repair::Agreements;
-use crate::cluster::ring::Waiting;
+use crate::cluster::ring::WaitReason;
 use crate::store::{Store, StoreConfig};
 
 /// A map between threads with the same order in every run.
@@ -128,7 +128,7 @@ pub struct Shared {
     /// What this node's own traffic says of its peers.
     pub(crate) peers: PeerHealth,
     /// By name.
-    pub(crate) heard: SharedMap<String, PingReport>,
+    pub(crate) ping_reports: SharedMap<String, PingReport>,
     /// The last list of nodes that clients were told.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
     pub(crate) process: ArcSwap<ProcessStats>,
@@ -154,7 +154,7 @@ pub struct Shared {
     pub(crate) clock_offset_ms: AtomicI64,
     pub(crate) synced_permille: AtomicU16,
     /// What this node waits for while it has no ring and wants one.
-    pub(crate) waiting: ArcSwapOption<Waiting>,
+    pub(crate) waiting: ArcSwapOption<WaitReason>,
     /// The other rings that `--join` leads to.
     pub(crate) other_rings: Mutex<Vec<OtherRing>>,
     /// Bits of the kinds of events that somebody watches.
@@ -203,7 +203,7 @@ impl Shared {
             addresses: Arc::default(),
             running_until: AtomicU64::new(ALWAYS),
             peers: PeerHealth::default(),
-            heard: SharedMap::default(),
+            ping_reports: SharedMap::default(),
             advertised_list: Mutex::default(),
             process: ArcSwap::default(),
             process_at_reset: ArcSwap::default(),
@@ -352,11 +352,11 @@ impl Shared {
     }
 
     /// What this node waits for while it has no ring and wants one.
-    pub fn waiting(&self) -> Option<Arc<Waiting>> {
+    pub fn waiting(&self) -> Option<Arc<WaitReason>> {
         self.waiting.load_full()
     }
 
-    pub(crate) fn set_waiting(&self, waiting: Option<Waiting>) {
+    pub(crate) fn set_waiting(&self, waiting: Option<WaitReason>) {
         if self.waiting.load().as_deref() != waiting.as_ref() {
             self.waiting.store(waiting.map(Arc::new));
         }

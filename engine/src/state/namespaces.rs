@@ -12,7 +12,7 @@ use super::Shared;
 use super::counters::Counter;
 use super::portion::MemoryPortion;
 use super::settings::Namespace;
-use crate::store::{NamespaceStats, Share};
+use crate::store::{MemoryShare, NamespaceStats};
 
 /// The least and the most of the memory that a namespace is given.
 pub(super) type ShareConfig = (Option<MemoryPortion>, Option<MemoryPortion>);
@@ -87,7 +87,7 @@ pub struct NamespaceReport {
     /// What is held and was evicted.
     pub held: NamespaceStats,
     /// What it is entitled to.
-    pub share: Share,
+    pub share: MemoryShare,
 }
 
 impl Shared {
@@ -98,10 +98,10 @@ impl Shared {
 
     /// Replaces the shares of the namespaces that the node was started with. Those that `read` lacks lose their share.
     /// Other prefixes are ignored, because the store has not counted their items.
-    pub fn reload_shares(&self, read: &[Namespace]) {
+    pub fn reload_shares(&self, configs: &[Namespace]) {
         let own = &self.settings().namespaces;
         let share_config = |namespace: &Namespace| {
-            let reloaded = read.iter().rfind(|reloaded| reloaded.prefix == namespace.prefix);
+            let reloaded = configs.iter().rfind(|reloaded| reloaded.prefix == namespace.prefix);
             reloaded.map_or((None, None), |reloaded| (reloaded.memory_min, reloaded.memory_max))
         };
         *self.shares.lock() = own.iter().map(share_config).collect();
@@ -113,11 +113,11 @@ impl Shared {
         self.store.set_shares(&self.shares());
     }
 
-    fn shares(&self) -> Vec<Share> {
+    fn shares(&self) -> Vec<MemoryShare> {
         let limit = self.store.limit_bytes();
-        let share = |(min, max): &ShareConfig| Share {
-            min: min.map_or(Share::NONE.min, |min| min.of(limit)),
-            max: max.map_or(Share::NONE.max, |max| max.of(limit)),
+        let share = |(min, max): &ShareConfig| MemoryShare {
+            min: min.map_or(MemoryShare::NONE.min, |min| min.of(limit)),
+            max: max.map_or(MemoryShare::NONE.max, |max| max.of(limit)),
         };
         self.shares.lock().iter().map(share).collect()
     }
@@ -130,7 +130,7 @@ impl Shared {
         let of = |number: usize| {
             let (hits, misses) = if namespaces.is_empty() { total } else { self.namespace_reads.sums(number) };
             let prefix = number.checked_sub(1).map(|index| namespaces[index].prefix.clone());
-            let share = number.checked_sub(1).map_or(Share::NONE, |index| shares[index]);
+            let share = number.checked_sub(1).map_or(MemoryShare::NONE, |index| shares[index]);
             NamespaceReport { prefix, hits, misses, held: held[number], share }
         };
         // If two have the same prefix, one of them gets all keys.

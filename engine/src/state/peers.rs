@@ -71,7 +71,7 @@ pub(crate) struct PeerHealth {
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
-    replies: Mutex<BTreeMap<u16, Arc<Replies>>>,
+    replies: Mutex<BTreeMap<u16, Arc<ReplyStats>>>,
     /// How often this node began to avoid a peer.
     pub(crate) trips: AtomicU64,
 }
@@ -130,8 +130,8 @@ impl PeerHealth {
     }
 
     /// The part of one worker. Only its own thread may write to it.
-    pub(crate) fn replies_of(&self, worker: u16) -> Arc<Replies> {
-        Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(Replies::new())))
+    pub(crate) fn replies_of(&self, worker: u16) -> Arc<ReplyStats> {
+        Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(ReplyStats::new())))
     }
 
     /// Since when a member has answered no question of any worker: the longest wait.
@@ -156,13 +156,13 @@ impl PeerHealth {
 
 /// How one worker's peers answer the questions that they could answer at once, by slot.
 #[derive(Debug)]
-pub(crate) struct Replies {
+pub(crate) struct ReplyStats {
     each: Box<[PeerReplyStats]>,
 }
 
 /// No open question. Links keep their order: if the latest question has an answer, an earlier one without was lost on
 /// the way, and says nothing of silence.
-const NOTHING: u64 = u64::MAX;
+const NOT_WAITING: u64 = u64::MAX;
 
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
@@ -180,7 +180,7 @@ struct PeerReplyStats {
 impl PeerReplyStats {
     fn waiting_since(&self) -> Option<Mono> {
         let since = self.since.load(Ordering::Relaxed);
-        (self.waiting.load(Ordering::Relaxed) > 0 && since != NOTHING).then_some(Mono(since))
+        (self.waiting.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))
     }
 
     fn used_at(&self) -> Option<Mono> {
@@ -193,7 +193,7 @@ fn add(counter: &AtomicU64, count: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(count), Ordering::Relaxed);
 }
 
-impl Replies {
+impl ReplyStats {
     fn new() -> Self {
         Self { each: (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect() }
     }
@@ -206,7 +206,7 @@ impl Replies {
     #[inline]
     pub(crate) fn on_sent(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
-        if of.waiting.load(Ordering::Relaxed) == 0 || of.since.load(Ordering::Relaxed) == NOTHING {
+        if of.waiting.load(Ordering::Relaxed) == 0 || of.since.load(Ordering::Relaxed) == NOT_WAITING {
             of.since.store(now.0, Ordering::Relaxed);
         }
         of.last_sent.store(now.0, Ordering::Relaxed);
@@ -221,12 +221,12 @@ impl Replies {
 
     /// The member has answered a question of `asked`. `counts`: the time of this answer shows how fast it is.
     #[inline]
-    pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, counts: bool) {
+    pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, measures_latency: bool) {
         self.on_abandoned(slot);
         let of = self.of(slot);
         let is_last = sent_at.0 >= of.last_sent.load(Ordering::Relaxed);
-        of.since.store(if is_last { NOTHING } else { now.0 }, Ordering::Relaxed);
-        if counts {
+        of.since.store(if is_last { NOT_WAITING } else { now.0 }, Ordering::Relaxed);
+        if measures_latency {
             add(&of.count, 1);
             add(&of.took_us, now.since(sent_at).as_micros() as u64);
         }
@@ -236,7 +236,7 @@ impl Replies {
     #[inline]
     pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
-        if of.since.load(Ordering::Relaxed) != NOTHING {
+        if of.since.load(Ordering::Relaxed) != NOT_WAITING {
             of.since.store(now.0, Ordering::Relaxed);
         }
     }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Marks, WallOffset};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, WallOffset};
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
@@ -148,7 +148,7 @@ impl Sections {
     fn put_valueless(&mut self, key: &[u8], entry: &Entry) {
         let (kind, flags, cas, expiry, marks) = match &entry.body {
             Body::Item(item) => (ON_DISK, item.flags, item.cas, item.expiry, item.marks),
-            Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, Marks::NONE),
+            Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, ItemMarks::NONE),
         };
         let (stamp, reads) = (entry.version.stamp, AccessState::default());
         let head = ItemHead { key, stamp, reads, marks, value_len: 0, flags, cas, expiry };
@@ -256,10 +256,10 @@ impl<'a> SectionLoader<'a> {
 
     /// Hands the copies to the node's [`Control`](crate::control::Control), which must be made afterwards, or clears them.
     /// `is_whole`: every section was loaded.
-    pub fn finish(self, is_whole: bool) -> Result<(), LoadError> {
+    pub fn finish(self, is_complete: bool) -> Result<(), LoadError> {
         let Self { shared, saved, marks, on_disk, lost_on_disk } = self;
         let (on_disk, lost) = (on_disk.into_inner(), lost_on_disk.into_inner());
-        let outcome = match marks.into_inner().filter(|_| is_whole) {
+        let outcome = match marks.into_inner().filter(|_| is_complete) {
             None => Err(LoadError::Incomplete),
             Some(_) if lost * LOST_VALUES_ONE_IN > on_disk => Err(LoadError::Values(lost, on_disk)),
             Some(marks) => restore_marks(shared, &marks),

@@ -36,7 +36,7 @@ pub struct Namespace {
 
 /// Arguments of memcached that `stats settings` repeats. No decision of the engine depends on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Repeated {
+pub struct MemcachedCompatSettings {
     /// Whether items have cas values (not `-C`).
     pub cas_enabled: bool,
     /// Connections that may wait to be accepted (`-b`).
@@ -45,7 +45,7 @@ pub struct Repeated {
     pub protocol: &'static str,
 }
 
-impl Default for Repeated {
+impl Default for MemcachedCompatSettings {
     fn default() -> Self {
         Self { cas_enabled: true, backlog: 1024, protocol: "auto-negotiate" }
     }
@@ -148,7 +148,7 @@ pub struct Settings {
     /// The file with the users who may log in; `None`: no login is needed.
     pub auth_file: Option<String>,
     /// What `stats settings` only repeats.
-    pub compat: Repeated,
+    pub compat: MemcachedCompatSettings,
     /// The same about TLS.
     pub tls: TlsSettings,
     /// The address at which peers reach this node.
@@ -220,7 +220,7 @@ impl Settings {
             socket: None,
             socket_mode: 0o700,
             auth_file: None,
-            compat: Repeated::default(),
+            compat: MemcachedCompatSettings::default(),
             tls: TlsSettings::default(),
             peer: SocketAddr::from(([127, 0, 0, 1], 11212)),
             client_port: 11211,

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef, WallOffset};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::message::FetchReply;
@@ -204,7 +204,7 @@ pub(super) struct ItemHead<'a> {
     pub(super) key: &'a [u8],
     pub(super) stamp: Stamp,
     pub(super) reads: AccessState,
-    pub(super) marks: Marks,
+    pub(super) marks: ItemMarks,
     pub(super) value_len: usize,
     pub(super) flags: u32,
     pub(super) cas: u64,
@@ -247,7 +247,7 @@ impl<'a> ItemHead<'a> {
 /// Takes the first item off a page. Its value is `apart` if it follows the page.
 pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, AccessState)> {
     let (mut head, rest) = page.split_at_checked(FIXED_BYTES)?;
-    let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), Marks::from_bits(head.get_u8())?, head.get_u8());
+    let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), ItemMarks::from_bits(head.get_u8())?, head.get_u8());
     let (value_len, flags, accessed_s) = (head.get_u32_le() as usize, head.get_u32_le(), head.get_u32_le());
     let (stamp, cas, expiry) = (Stamp(head.get_u64_le()), head.get_u64_le(), head.get_u64_le());
     let (key, rest) = rest.split_at_checked(usize::from(key_len))?;
@@ -255,7 +255,7 @@ pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<
         (ValueRef::Shared(apart), rest)
     } else {
         let (value, rest) = rest.split_at_checked(value_len)?;
-        (ValueRef::Part(value), rest)
+        (ValueRef::Borrowed(value), rest)
     };
     if value.len() != value_len {
         return None;

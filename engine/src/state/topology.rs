@@ -15,7 +15,7 @@ use crate::cluster::quorum::Slots;
 
 /// A ring member that gossip knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Peer {
+pub struct TopologyPeer {
     /// Its name.
     pub name: NodeName,
     /// Where it listens for peers.
@@ -97,7 +97,7 @@ pub struct Topology {
     /// By slot: whether the member is in another zone than this node. Empty if no other member is in this node's zone.
     far: Arc<[bool]>,
     /// By slot number.
-    peers: Arc<[Option<Peer>]>,
+    peers: Arc<[Option<TopologyPeer>]>,
     /// How often a member's name has gone to another process.
     moves: u16,
     /// Whether this process was stopped for long, and has heard too few members since.
@@ -121,14 +121,14 @@ impl Topology {
     }
 
     /// The view after a change of liveness.
-    pub fn with_peers(&self, peers: &[(Slot, Peer)]) -> Self {
+    pub fn with_peers(&self, peers: &[(Slot, TopologyPeer)]) -> Self {
         let length = peers.iter().map(|(slot, _)| slot.index() + 1).max().unwrap_or(0);
         let mut by_slot = vec![None; length];
         for (slot, peer) in peers {
             by_slot[slot.index()] = Some(peer.clone());
         }
         let has_moved =
-            |(slot, peer): &(Slot, Peer)| self.peer(*slot).is_some_and(|known| known.address != peer.address);
+            |(slot, peer): &(Slot, TopologyPeer)| self.peer(*slot).is_some_and(|known| known.address != peer.address);
         let moves = self.moves.wrapping_add(u16::from(peers.iter().any(has_moved)));
         Self { peers: by_slot.into(), moves, ..self.clone() }
     }
@@ -170,7 +170,7 @@ impl Topology {
     }
 
     /// The peer with this slot, if gossip knows it.
-    pub fn peer(&self, slot: Slot) -> Option<&Peer> {
+    pub fn peer(&self, slot: Slot) -> Option<&TopologyPeer> {
         self.peers.get(slot.index())?.as_ref()
     }
 

@@ -20,7 +20,7 @@ impl Store {
         let key = key.into();
         self.with_shard(now, key.partition(), |shard, ctx| {
             let (addr, at) = shard.stub_of(ctx, &key)?;
-            match shard.disks().with(at).find(at, Some(second_of(now))) {
+            match shard.disks().tier_at(at).find(at, Some(second_of(now))) {
                 ValueLocation::Written => return Some(shard.read_of(addr, at)),
                 ValueLocation::Pending(value) => shard.load_value(ctx, &key, addr, at, &value),
                 ValueLocation::Lost => shard.drop_stub(ctx, addr),
@@ -74,9 +74,9 @@ impl Store {
             let (BodyRef::Item(item), Some(at)) = (full.body, shard.write_cold(ctx, &key, entry)) else {
                 return shard.apply(ctx, &key, None, &full, entry.version.stamp);
             };
-            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Part(&[]), ..item }), ..full };
+            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
             let applied = shard.apply_on_disk(ctx, &key, &stub, at);
-            shard.disks().with(at).lock().space.release(at);
+            shard.disks().tier_at(at).lock().space.release(at);
             applied
         })
     }
@@ -136,7 +136,7 @@ impl Shard {
     /// is read, too, and not found.
     pub(super) fn locate_value(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
         let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
-        Some(match self.disks().with(at).find(at, None) {
+        Some(match self.disks().tier_at(at).find(at, None) {
             ValueLocation::Pending(value) => Ok(value),
             ValueLocation::Written | ValueLocation::Lost => Err(self.read_of(addr, at)),
         })
@@ -191,11 +191,11 @@ impl Shard {
         entry: &EntryRef<'_>,
         at: Extent,
     ) -> bool {
-        self.disks().with(at).lock().space.retain(at);
+        self.disks().tier_at(at).lock().space.retain(at);
         let is_stored = key.len() + at.value_len as usize <= self.item_bytes_max
             && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
         if !is_stored {
-            self.disks().with(at).lock().space.release(at);
+            self.disks().tier_at(at).lock().space.release(at);
         }
         self.unmap_excess();
         is_stored

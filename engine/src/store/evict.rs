@@ -200,7 +200,7 @@ impl Shard {
         }
         let reinsertion = match (goal, queue) {
             // Going round is of use only for what lies dead there.
-            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).passed() < work.needed => {
+            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).consumed() < work.needed => {
                 return false;
             }
             (TailGoal::Compact, _) => Some((queue, frequency)),

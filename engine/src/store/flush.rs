@@ -39,10 +39,10 @@ pub(super) struct FlushRegister {
     prefixes: ArcSwap<Prefixes>,
     /// When there is something to do next, in unix milliseconds.
     due: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<RegisterState>,
 }
 
-struct State {
+struct RegisterState {
     flush: FlushState,
     /// The identity of the last pending flush that has happened.
     applied: Option<Stamp>,
@@ -60,7 +60,7 @@ impl FlushRegister {
             reached: AtomicU64::new(0),
             prefixes: ArcSwap::from_pointee(Prefixes::new(PrefixTable::default(), PrefixTable::default())),
             due: AtomicU64::new(NEVER),
-            state: Mutex::new(State {
+            state: Mutex::new(RegisterState {
                 flush: FlushState::default(),
                 applied: None,
                 reached: 0,
@@ -126,7 +126,7 @@ impl FlushRegister {
         self.state.lock().passes.is_running()
     }
 
-    fn replace_table(&self, state: &mut State, table: &PrefixTable) {
+    fn replace_table(&self, state: &mut RegisterState, table: &PrefixTable) {
         let (before, table) = (self.prefixes(), table.above(state.flush.floor));
         if table == **before.table() {
             return;
@@ -179,7 +179,7 @@ impl FlushRegister {
         self.publish(&state);
     }
 
-    fn publish(&self, state: &State) {
+    fn publish(&self, state: &RegisterState) {
         let (floor, running) = (state.flush.floor, state.running());
         // In this order: who sees a higher stamp sees how far it reaches, who sees that it begins anew sees that what it
         // replaced holds everywhere, and who sees that nothing is due any more sees what came of it.
@@ -199,7 +199,7 @@ impl FlushRegister {
     }
 }
 
-impl State {
+impl RegisterState {
     /// The flush to come.
     fn pending(&self) -> Option<(Stamp, UnixMillis)> {
         self.flush.pending.filter(|(identity, _)| self.applied != Some(*identity))

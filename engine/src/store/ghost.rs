@@ -87,7 +87,7 @@ impl GhostQueue {
             return self.migrate();
         }
         if let Some(target) = self.resize_target(items) {
-            self.begin(target);
+            self.begin_resize(target);
         }
     }
 
@@ -150,7 +150,7 @@ impl GhostQueue {
     }
 
     #[inline(never)]
-    fn begin(&mut self, target: usize) {
+    fn begin_resize(&mut self, target: usize) {
         self.target = target;
         self.frontier = if target > self.buckets { target } else { 0 };
         if target > self.buckets {

@@ -9,10 +9,10 @@ use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
 use super::partitions::Heat;
-use super::reading::ItemView;
 use super::record::{AccessHistory, set_history};
 use super::segments::NONE;
 use super::shard::{AccessContext, Shard, WriteError};
+use super::view::ItemView;
 use super::{ApplyOutcome, Store};
 
 /// In which order items are handed over, what eviction would drop last first: those that are proven, then those on probation by

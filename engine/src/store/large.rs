@@ -117,7 +117,7 @@ mod tests {
             .into();
         assert_eq!((larges.get(numbers[1]), larges.get(numbers[2]).as_ptr()), (&part, own.as_ptr()));
         assert_ne!(larges.get(numbers[1]).as_ptr(), part.as_ptr());
-        let copied = larges.insert(ValueRef::Part(&own));
+        let copied = larges.insert(ValueRef::Borrowed(&own));
         assert_ne!(larges.get(copied).as_ptr(), own.as_ptr(), "it would hold on to what it is a part of");
         larges.remove(copied);
         let full = larges.bytes();

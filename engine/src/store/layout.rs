@@ -2,7 +2,7 @@
 //!
 //! Must not know where it is written.
 
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, Marks};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 
 use super::disk::Extent;
@@ -45,7 +45,7 @@ impl RecordLayout {
                     // Every write but a touch makes the token equal to the stamp.
                     | set(HAS_CAS, item.cas != entry.version.stamp.0)
                     | set(HAS_EXPIRY, item.expiry != Expiry::NEVER)
-                    | set(HAS_MARKS, item.marks != Marks::NONE)
+                    | set(HAS_MARKS, item.marks != ItemMarks::NONE)
                     | set(HAS_LONG, value_len > usize::from(u16::MAX))
                     | set(HAS_LARGE, is_large);
             }

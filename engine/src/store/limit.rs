@@ -8,7 +8,7 @@ use memring_protocol::key::Key;
 use super::classes::{CLASSES, ClassStats};
 use super::namespaces::NamespaceStats;
 use super::shard::Shard;
-use super::shares::{DEFAULT_NAMESPACE, Share};
+use super::shares::{DEFAULT_NAMESPACE, MemoryShare};
 use super::sync::Ordering;
 use super::{ItemMetadata, MEMORY_LIMIT_MIN_BYTES, Store, StoreStats};
 
@@ -20,11 +20,11 @@ impl Store {
     pub fn set_limit(&self, limit_bytes: usize) -> bool {
         let limit_bytes = limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let share = limit_bytes / self.shards.len();
-        let mut least = 0;
+        let mut minimum = 0;
         for shard in &self.shards {
             let shard = shard.lock();
-            least += shard.least();
-            if !shard.can_fit(share) || least > limit_bytes {
+            minimum += shard.min_bytes();
+            if !shard.can_fit(share) || minimum > limit_bytes {
                 return false;
             }
         }
@@ -45,7 +45,7 @@ impl Store {
 
     /// Goes towards a limit that was lowered: drops up to `records_max` records of each shard that is over its share. True
     /// when it is kept to.
-    pub fn fit(&self, now: UnixMillis, records_max: usize) -> bool {
+    pub fn shrink_to_limit(&self, now: UnixMillis, records_max: usize) -> bool {
         let ctx = self.context(now);
         let mut fits = true;
         for shard in &self.shards {
@@ -55,7 +55,7 @@ impl Store {
             }
             let mut shard = shard.lock();
             let budget = shard.share.max(shard.budget.saturating_sub(excess));
-            fits &= shard.fit(ctx, budget, records_max);
+            fits &= shard.shrink_to(ctx, budget, records_max);
             self.flag_evictions(&shard);
             let freed = shard.take_freed();
             drop(shard);
@@ -131,10 +131,10 @@ impl Store {
     /// # Panics
     ///
     /// If there are more than the store has namespaces.
-    pub fn set_shares(&self, shares: &[Share]) {
+    pub fn set_shares(&self, shares: &[MemoryShare]) {
         let Some(all) = &self.shares else { return assert!(shares.is_empty(), "a share is of a namespace") };
         shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
-        let pools = shares.iter().rposition(|share| *share != Share::NONE).map_or(1, |last| last + 2);
+        let pools = shares.iter().rposition(|share| *share != MemoryShare::NONE).map_or(1, |last| last + 2);
         for shard in &self.shards {
             shard.lock().grow_pools(pools);
         }

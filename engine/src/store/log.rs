@@ -112,7 +112,7 @@ impl Log {
     }
 
     /// Bytes of the oldest segment that are done with.
-    pub(super) fn passed(&self) -> usize {
+    pub(super) fn consumed(&self) -> usize {
         self.cursor as usize
     }
 
@@ -145,7 +145,7 @@ impl Log {
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) -> u32 {
-        let (addr, len) = (self.begin(segments, floor, head_len), head_len + value.len());
+        let (addr, len) = (self.begin_record(segments, floor, head_len), head_len + value.len());
         let ((number, at), _) = self.allocate(segments, floor, head_len);
         write_head(&mut segments.get_mut(number).bytes_mut()[at as usize..at as usize + head_len]);
         while !value.is_empty() {
@@ -161,7 +161,7 @@ impl Log {
     pub(super) fn append_copy(&mut self, segments: &mut Segments, floor: Stamp, from: u32) -> u32 {
         let record = segments.record(from);
         let (head_len, len) = (record.head_len(), record.len());
-        let addr = self.begin(segments, floor, head_len);
+        let addr = self.begin_record(segments, floor, head_len);
         let (mut source, mut left) = (segments.split(from), len);
         while left > 0 {
             let here = segments.get(source.0);
@@ -189,12 +189,12 @@ impl Log {
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) {
-        let begin = segments.split(addr);
-        let old_len = segments.get(begin.0).record(begin.1).len();
+        let first = segments.split(addr);
+        let old_len = segments.get(first.0).record(first.1).len();
         let new_len = head_len + value.len();
         assert!(new_len <= old_len, "a longer record does not fit");
-        let mut at = (begin.0, begin.1 + head_len as u32);
-        write_head(&mut segments.get_mut(at.0).bytes_mut()[begin.1 as usize..at.1 as usize]);
+        let mut at = (first.0, first.1 + head_len as u32);
+        write_head(&mut segments.get_mut(at.0).bytes_mut()[first.1 as usize..at.1 as usize]);
         while !value.is_empty() {
             let segment = segments.get_mut(at.0);
             if at.1 == segment.used {
@@ -207,7 +207,7 @@ impl Log {
             at.1 += copied as u32;
             value = &value[copied..];
         }
-        if at.0 == begin.0 && new_len < old_len {
+        if at.0 == first.0 && new_len < old_len {
             // In later segments, all before their first record is passed over anyway.
             let segment = segments.get_mut(at.0);
             let end = segment.used.min(at.1 + (old_len - new_len) as u32);
@@ -240,10 +240,10 @@ impl Log {
             self.records -= 1;
             at = segment.next_offset(offset);
         }
-        let passed = (segment.used - before) as usize;
-        self.written -= passed;
+        let consumed = (segment.used - before) as usize;
+        self.written -= consumed;
         self.free_oldest(segments);
-        Tail::Garbage(passed)
+        Tail::Garbage(consumed)
     }
 
     /// Its records, dead ones too, from the oldest on.
@@ -285,7 +285,7 @@ impl Log {
     }
 
     /// Opens a segment unless the head fits into the newest one, and says where the record begins.
-    fn begin(&mut self, segments: &mut Segments, floor: Stamp, head_len: usize) -> u32 {
+    fn begin_record(&mut self, segments: &mut Segments, floor: Stamp, head_len: usize) -> u32 {
         if self.newest == NONE || segments.size() - (segments.get(self.newest).used as usize) < head_len {
             self.open(segments, floor);
         }

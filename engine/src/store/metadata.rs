@@ -1,7 +1,7 @@
 //! Items as they are listed: what is told of them, without their values.
 
 use bytes::Bytes;
-use memring_protocol::entry::{Expiry, Marks};
+use memring_protocol::entry::{Expiry, ItemMarks};
 
 use super::classes::{class_of, item_size};
 
@@ -25,7 +25,7 @@ pub struct ItemMetadata {
     /// The client's flags.
     pub flags: u32,
     /// What meta commands noted on it.
-    pub marks: Marks,
+    pub marks: ItemMarks,
     /// Bytes of its value.
     pub value_bytes: usize,
 }

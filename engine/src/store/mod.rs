@@ -52,7 +52,6 @@ mod popularity;
 mod prefetch;
 mod prefixes;
 mod queue;
-mod reading;
 mod rebalance;
 mod record;
 mod records;
@@ -73,6 +72,7 @@ mod terms;
 mod tests;
 mod tiering;
 mod tombstones;
+mod view;
 mod watermarks;
 mod write;
 
@@ -99,13 +99,13 @@ pub(crate) use self::partitions::bucket_of;
 pub use self::partitions::{EntryPage, Heat, VersionPage};
 pub use self::prefetch::PREFETCH_KEYS_MAX;
 pub use self::prefixes::Prefixes;
-pub use self::reading::ItemView;
 pub use self::scan::{KnownEntries, MissingValue};
 use self::shard::WriteError;
 pub use self::shards::Store;
-pub use self::shares::Share;
+pub use self::shares::MemoryShare;
 pub use self::stats::StoreStats;
 pub use self::tombstones::TOMBSTONE_TTL_MS;
+pub use self::view::ItemView;
 
 impl Store {
     /// A live item for a client's read: bumps its frequency and counts a hit or a miss.

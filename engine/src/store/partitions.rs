@@ -11,7 +11,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::Store;
 use super::hash::entry_digest;
-use super::scan::{KnownEntries, MissingValue, Page};
+use super::scan::{KnownEntries, MissingValue, RawPage};
 
 impl Store {
     /// Promises a term: lower ballots are refused from now on. Returns a digest of the partition's entries and eviction mark at this
@@ -225,7 +225,7 @@ pub(crate) fn bucket_of(token: Token) -> usize {
 }
 
 /// Hashing keys is left to when the lock is free.
-fn with_keys(Page { entries, next, away, popular }: Page) -> EntryPage {
+fn with_keys(RawPage { entries, next, away, popular }: RawPage) -> EntryPage {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
     EntryPage { entries: entries.into_iter().map(with_key).collect(), next, away, popular }
 }

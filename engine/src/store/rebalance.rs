@@ -76,7 +76,7 @@ impl Store {
         }
         let mut shard = self.shards[at].lock();
         let budget = budget.max(shard.budget.saturating_sub(debt));
-        let fits = shard.fit(ctx, budget, SHRINK_STEP_RECORDS);
+        let fits = shard.shrink_to(ctx, budget, SHRINK_STEP_RECORDS);
         self.flag_evictions(&shard);
         let freed = shard.take_freed();
         drop(shard);

@@ -14,7 +14,7 @@
 //! Must not know where records are kept, nor what a term's number stands for. The layout is private to the store and may
 //! change from build to build.
 
-use memring_protocol::entry::{AccessInfo, Expiry, Marks, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Expiry, ItemMarks, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
@@ -96,7 +96,7 @@ pub(super) struct AccessHistory {
 
 impl AccessHistory {
     /// Of what is stored now.
-    pub(super) fn beginning(now: UnixMillis) -> Self {
+    pub(super) fn fresh(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
     }
 }
@@ -191,13 +191,13 @@ impl<'a> Record<'a> {
 
     /// Whether its value, if it has one, is in the log.
     #[inline]
-    pub(super) fn is_whole(self) -> bool {
+    pub(super) fn is_in_log(self) -> bool {
         self.tag() & (HAS_LARGE | DISK_ONLY) == 0
     }
 
     /// Whether it is an item whose value is in the log and nowhere else.
     #[inline]
-    pub(super) fn is_plain(self) -> bool {
+    pub(super) fn is_log_only(self) -> bool {
         self.tag() & (TOMBSTONE | HAS_LARGE | HAS_DISK) == 0
     }
 
@@ -270,11 +270,11 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(super) fn marks(self) -> Marks {
+    pub(super) fn marks(self) -> ItemMarks {
         if self.tag() & HAS_MARKS == 0 {
-            return Marks::NONE;
+            return ItemMarks::NONE;
         }
-        Marks::from_bits(self.bytes[self.offset_of(HAS_MARKS)]).expect("they were encoded from marks")
+        ItemMarks::from_bits(self.bytes[self.offset_of(HAS_MARKS)]).expect("they were encoded from marks")
     }
 
     #[inline]
@@ -407,7 +407,7 @@ mod tests {
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 
-    fn entry(flags: u32, cas: u64, expiry: Expiry, marks: Marks, value: &[u8]) -> Entry {
+    fn entry(flags: u32, cas: u64, expiry: Expiry, marks: ItemMarks, value: &[u8]) -> Entry {
         let version = Version { ballot: Ballot(7 << 10 | 3), stamp: Stamp(0x0123_4567_89ab_cdef) };
         Entry { version, body: Body::Item(Item { value: Bytes::copy_from_slice(value), flags, cas, expiry, marks }) }
     }
@@ -417,12 +417,12 @@ mod tests {
         let key = Key::copy_from(b"some key").expect("a key");
         let stamp = 0x0123_4567_89ab_cdef;
         let cases = [
-            (0, stamp, Expiry::NEVER, Marks::NONE),
-            (9, stamp, Expiry::NEVER, Marks::STALE),
-            (0, 4, Expiry::NEVER, Marks::NONE),
-            (0, stamp, Expiry::at(77), Marks::WON.with(Marks::BINARY_KEY)),
-            (u32::MAX, 0, Expiry::at_millis(u64::MAX), Marks::STALE),
-            (0, stamp, Expiry::at_millis(1_800_000_000_001), Marks::NONE),
+            (0, stamp, Expiry::NEVER, ItemMarks::NONE),
+            (9, stamp, Expiry::NEVER, ItemMarks::STALE),
+            (0, 4, Expiry::NEVER, ItemMarks::NONE),
+            (0, stamp, Expiry::at(77), ItemMarks::WON.with(ItemMarks::BINARY_KEY)),
+            (u32::MAX, 0, Expiry::at_millis(u64::MAX), ItemMarks::STALE),
+            (0, stamp, Expiry::at_millis(1_800_000_000_001), ItemMarks::NONE),
         ];
         let replicas = [(ValueStorage::Log, None), (ValueStorage::Large(77), Some(77))];
         for (flags, cas, expiry, marks) in cases {
@@ -457,7 +457,7 @@ mod tests {
             term: TermRef::Number(0),
             storage: ValueStorage::Log,
             disk: None,
-            history: AccessHistory::beginning(NOW),
+            history: AccessHistory::fresh(NOW),
         };
         let mut head = vec![0; shape.head_len];
         shape.write_head(&mut head, &(&key).into(), &(&tombstone).into(), &written);
@@ -468,13 +468,13 @@ mod tests {
     #[test]
     fn reads_and_death_do_not_disturb_the_rest() {
         let key = Key::copy_from(b"k").expect("a key");
-        let entry = entry(1, 2, Expiry::at(3), Marks::WON, b"v");
+        let entry = entry(1, 2, Expiry::at(3), ItemMarks::WON, b"v");
         let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), TermRef::Number(1), false);
         let written = HeadFields {
             term: TermRef::Number(1),
             storage: ValueStorage::Log,
             disk: None,
-            history: AccessHistory::beginning(UnixMillis(0)),
+            history: AccessHistory::fresh(UnixMillis(0)),
         };
         let mut bytes = vec![0; shape.head_len];
         shape.write_head(&mut bytes, &(&key).into(), &(&entry).into(), &written);

@@ -228,7 +228,7 @@ impl Shard {
     /// Gives up the bytes of a record that the index does not know any more.
     pub(super) fn free_record(&mut self, addr: u32) {
         let queue = self.queue(addr);
-        if !self.record(addr).is_plain() {
+        if !self.record(addr).is_log_only() {
             self.release_value(addr, queue);
         }
         self.leave_term(addr);
@@ -243,7 +243,7 @@ impl Shard {
             self.larges.remove(number);
         }
         if let Some(at) = self.record(addr).disk() {
-            self.disks().with(at).lock().space.release(at);
+            self.disks().tier_at(at).lock().space.release(at);
         }
     }
 

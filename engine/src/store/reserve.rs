@@ -51,12 +51,12 @@ impl Shard {
         self.largest = self.largest.max(need.len);
         let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
         let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
-        let beside = need.extra + need.large;
+        let outside_log = need.extra + need.large;
         let items = self.keys() + 1;
-        let extra = beside + self.ghost.growth(items);
+        let extra = outside_log + self.ghost.growth(items);
         self.grow_budget_for(need, extra);
         // What can never be had is not tried for at the expense of all the others.
-        if self.fixed() + beside + need.len + RESERVE_SEGMENTS * self.unit() + self.segments.size() > self.budget {
+        if self.fixed() + outside_log + need.len + RESERVE_SEGMENTS * self.unit() + self.segments.size() > self.budget {
             return None;
         }
         // A store that may refuse keeps room for the tombstone of what it is full of.
@@ -98,7 +98,7 @@ impl Shard {
 
     /// Goes towards another budget, dropping up to `records_max` records. True once the shard keeps to it, or when there
     /// is nothing left to drop.
-    pub(super) fn fit(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
+    pub(super) fn shrink_to(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
         // A tail that goes round for less than a segment gives nothing back, and would for ever.
         let needed = self.segments.size();
         let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
@@ -130,11 +130,11 @@ impl Shard {
 
     /// Whether [`Shard::fit`] can come down to this share, beside large values, with room to work in.
     pub(super) fn can_fit(&self, share: usize) -> bool {
-        if self.evicts { self.fixed() < share - share / 8 } else { self.least() - self.large_bytes() <= share }
+        if self.evicts { self.fixed() < share - share / 8 } else { self.min_bytes() - self.large_bytes() <= share }
     }
 
     /// What is used when all has gone that may go.
-    pub(super) fn least(&self) -> usize {
+    pub(super) fn min_bytes(&self) -> usize {
         if self.evicts {
             return self.fixed();
         }

@@ -22,7 +22,7 @@ const PAGE_ENTRY_BYTES: usize = 32;
 const LIST_EXAMINED_MAX: usize = 65_536;
 
 /// Some entries of a partition.
-pub(super) struct Page {
+pub(super) struct RawPage {
     pub(super) entries: Vec<(Bytes, Entry)>,
     /// Where the next one begins.
     pub(super) next: Option<u64>,
@@ -60,7 +60,7 @@ impl Shard {
         cursor: u64,
         limit_bytes: usize,
         known: KnownEntries<'_>,
-    ) -> Page {
+    ) -> RawPage {
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
         self.reclaim_dead_of(ctx, partition);
         let token = |addr| self.record(addr).token().0;
@@ -72,7 +72,7 @@ impl Shard {
         for &addr in &members {
             // A page ends between tokens only: the next one starts at a token.
             if (bytes > limit_bytes && token(addr) != last) || until.is_some_and(|until| token(addr) >= until) {
-                return Page { entries, next: Some(token(addr)), away, popular };
+                return RawPage { entries, next: Some(token(addr)), away, popular };
             }
             if known.omits.is_some_and(|omits| omits(Token(token(addr)), self.version(addr))) {
                 continue;
@@ -94,7 +94,7 @@ impl Shard {
                 popular.push((Token(token(addr)), self.popularity(addr)));
             }
         }
-        Page { entries, next: None, away, popular }
+        RawPage { entries, next: None, away, popular }
     }
 
     /// Reclaims what is over of a partition.

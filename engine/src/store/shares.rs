@@ -7,14 +7,14 @@ use super::sync::{AtomicUsize, Ordering};
 
 /// What a namespace is entitled to, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Share {
+pub struct MemoryShare {
     /// While it holds less, others give way to it.
     pub min: usize,
     /// While it holds more, it gives way to others.
     pub max: usize,
 }
 
-impl Share {
+impl MemoryShare {
     /// What a namespace without a share has.
     pub const NONE: Self = Self { min: 0, max: usize::MAX };
 
@@ -66,12 +66,12 @@ impl NamespaceShares {
             .map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
     }
 
-    pub(super) fn of(&self, namespace: usize) -> Share {
+    pub(super) fn of(&self, namespace: usize) -> MemoryShare {
         let ShareAccount { min, max, .. } = &self.accounts[namespace];
-        Share { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
+        MemoryShare { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
     }
 
-    pub(super) fn set(&self, namespace: usize, share: Share) {
+    pub(super) fn set(&self, namespace: usize, share: MemoryShare) {
         self.accounts[namespace].min.store(share.min, Ordering::Relaxed);
         self.accounts[namespace].max.store(share.max, Ordering::Relaxed);
     }
@@ -112,8 +112,8 @@ mod tests {
     #[test]
     fn who_is_above_its_maximum_gives_way_first_then_who_is_furthest_above_its_minimum() {
         let shares = NamespaceShares::new(&[b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
-        shares.set(1, Share { min: 50, max: usize::MAX });
-        shares.set(2, Share { min: 0, max: 20 });
+        shares.set(1, MemoryShare { min: 50, max: usize::MAX });
+        shares.set(2, MemoryShare { min: 0, max: 20 });
         let order = |used: [usize; 4]| {
             used.iter().enumerate().for_each(|(namespace, &used)| shares.update_usage(namespace, 0, used));
             let mut addrs = [0, 1, 2, 3];

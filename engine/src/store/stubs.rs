@@ -60,7 +60,7 @@ impl Shard {
     pub(super) fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
         let record = self.record(addr);
         if let Some(at) = record.disk() {
-            let space = &mut self.disks().with(at).lock().space;
+            let space = &mut self.disks().tier_at(at).lock().space;
             if space.contains(at) {
                 space.retain(at);
                 return Some(at);
@@ -73,8 +73,8 @@ impl Shard {
         {
             return None;
         }
-        let nowhere = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(addr, nowhere, self.value(addr)), WriteReason::Evicted, now_s)
+        let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
+        tier.append(stream, self.stub(addr, unassigned, self.value(addr)), WriteReason::Evicted, now_s)
     }
 
     /// Writes the value of an entry that is not stored yet, and returns its place, held once. `None` if no disk takes it, or if
@@ -96,8 +96,8 @@ impl Shard {
             return None;
         }
         let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
-        let nowhere = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: nowhere };
+        let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
+        let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: unassigned };
         tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 
@@ -183,5 +183,5 @@ fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u3
 pub(super) fn item_of(record: Record<'_>) -> ItemRef<'_> {
     let cas = record.cas().expect("only items go to disk");
     let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
-    ItemRef { value: ValueRef::Part(&[]), flags, cas, expiry, marks }
+    ItemRef { value: ValueRef::Borrowed(&[]), flags, cas, expiry, marks }
 }

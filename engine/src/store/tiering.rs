@@ -15,7 +15,7 @@ use super::queue::Queue;
 use super::record::{FIXED_BYTES, second_of, set_disk, set_frequency};
 use super::shard::{AccessContext, Shard};
 use super::shards::Store;
-use super::shares::Share;
+use super::shares::MemoryShare;
 use super::stubs::STUBS_DIVISOR;
 
 impl Store {
@@ -64,8 +64,8 @@ impl Store {
     }
 
     /// The share of each pool, as the same part of a disk that it is of the memory.
-    pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<Share> {
-        let Some(shares) = &self.shares else { return vec![Share::NONE] };
+    pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<MemoryShare> {
+        let Some(shares) = &self.shares else { return vec![MemoryShare::NONE] };
         let (from, to) = (self.shared_pool.limit_bytes(), tier.config.file_bytes() as usize);
         (0..shares.count()).map(|namespace| shares.of(namespace).scaled(from, to)).collect()
     }
@@ -94,7 +94,7 @@ impl Store {
     /// Writes a value anew whose segment goes. Without the value, or without room, its item is evicted.
     pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
         self.with_stub(now, stub, |shard, ctx, addr| {
-            let (tier, stream) = (shard.disks().with(stub.at), shard.stream_of(addr));
+            let (tier, stream) = (shard.disks().tier_at(stub.at), shard.stream_of(addr));
             let append =
                 |value| tier.append(stream, shard.stub(addr, stub.at, value), WriteReason::Moved, second_of(now));
             let Some(at) = value.and_then(append) else {
@@ -126,7 +126,7 @@ impl Store {
     pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
         self.with_shard(now, key.partition(), |shard, ctx| {
             if shard.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
-                shard.disks().with(at).lock().stats.restored_bytes += u64::from(at.value_len);
+                shard.disks().tier_at(at).lock().stats.restored_bytes += u64::from(at.value_len);
             }
         });
     }
@@ -143,7 +143,7 @@ impl Store {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
             let value = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
-            disks.with(*at).lock().space.retain(*at);
+            disks.tier_at(*at).lock().space.retain(*at);
             disks.unverified.lock().add(value);
         }
     }
@@ -159,7 +159,7 @@ impl Store {
         let kept = unverified
             .starting_at(partition, first)
             .iter()
-            .filter(|value| disks.with(value.at).lock().space.contains(value.at));
+            .filter(|value| disks.tier_at(value.at).lock().space.contains(value.at));
         kept.take(count).map(|value| (value.token, value.version)).collect()
     }
 
@@ -168,8 +168,8 @@ impl Store {
         let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
         let unverified = disks.unverified.lock();
         let mut of_key = unverified.starting_at(key.partition(), token).iter().take_while(|value| value.token == token);
-        let value =
-            of_key.find(|value| value.version == entry.version && disks.with(value.at).lock().space.contains(value.at));
+        let value = of_key
+            .find(|value| value.version == entry.version && disks.tier_at(value.at).lock().space.contains(value.at));
         value.inspect(|value| self.restore_stub(now, &key.into(), entry, value.at)).is_some()
     }
 
@@ -180,7 +180,7 @@ impl Store {
         while dropped < count
             && let Some(list) = unverified.take(from, &is_awaited)
         {
-            list.iter().for_each(|value| disks.with(value.at).lock().space.release(value.at));
+            list.iter().for_each(|value| disks.tier_at(value.at).lock().space.release(value.at));
             (from, dropped) = (list[0].token.partition(), dropped + list.len());
         }
     }

@@ -172,7 +172,7 @@ impl Shard {
         let entry = EntryRef { version, body: BodyRef::Tombstone };
         let layout = RecordLayout::of(&key, &entry, term, false);
         let mut head = [0; TOMBSTONE_HEAD_BYTES_MAX];
-        let history = AccessHistory::beginning(ctx.now);
+        let history = AccessHistory::fresh(ctx.now);
         layout.write_head(
             &mut head,
             &key,

@@ -97,7 +97,7 @@ impl Shard {
         let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
         let layout = RecordLayout::of(key, entry, term, is_large);
         let fits = layout.len() <= record.len() && layout.head_len <= record.bytes().len();
-        let is_log_only = record.is_plain() && !is_large;
+        let is_log_only = record.is_log_only() && !is_large;
         if !is_log_only || !fits || version.ballot != entry.version.ballot {
             return None;
         }
@@ -164,7 +164,7 @@ impl Shard {
         let was_stored = current.is_some();
         let current = if self.reserve_space(ctx, &need)? { self.find(draft.key) } else { current };
         if was_stored && current.is_none() {
-            draft.history = AccessHistory::beginning(ctx.now);
+            draft.history = AccessHistory::fresh(ctx.now);
         }
         let draft = &*draft;
         let storage = match &draft.entry.body {
@@ -247,7 +247,7 @@ fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> Acc
     match current.map(Record::history) {
         Some(earlier) if amends => earlier,
         // How often it is read says more than when it was last written.
-        Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::beginning(ctx.now) },
-        None => AccessHistory::beginning(ctx.now),
+        Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::fresh(ctx.now) },
+        None => AccessHistory::fresh(ctx.now),
     }
 }

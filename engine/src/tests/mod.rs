@@ -20,7 +20,7 @@ use crate::effect::{Effect, Ticket};
 use crate::event::Event;
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
-use crate::worker::Node;
+use crate::worker::Worker;
 
 const START: UnixMillis = UnixMillis(1_800_000_000_000);
 
@@ -28,7 +28,7 @@ const LIMITS: TextLimits = TextLimits { item_bytes_max: 10 << 10, get_line_bytes
 
 struct SingleNode {
     shared: Arc<Shared>,
-    node: Node,
+    node: Worker,
     now: Now,
     requests: u64,
 }
@@ -40,7 +40,7 @@ impl SingleNode {
 
     fn founded_with(settings: Settings) -> Self {
         let (shared, _, now) = found(settings, START);
-        Self { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
+        Self { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
     }
 
     /// Runs one command line: its answer, and the events it gave.
@@ -51,7 +51,7 @@ impl SingleNode {
         self.submit(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects))
     }
 
-    fn submit(&mut self, submit: impl FnOnce(&mut Node, Now, Ticket, &mut Vec<Effect>)) -> (Response, Vec<Event>) {
+    fn submit(&mut self, submit: impl FnOnce(&mut Worker, Now, Ticket, &mut Vec<Effect>)) -> (Response, Vec<Event>) {
         self.requests += 1;
         let ticket = Ticket { connection: 9, sequence: self.requests };
         let mut effects = Vec::new();

@@ -13,7 +13,7 @@ use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::{Duration, Effect, LIMITS, START, Shared, SingleNode};
 use crate::replica::accept_replicate;
-use crate::state::topology::{Layout, Peer};
+use crate::state::topology::{Layout, TopologyPeer};
 
 /// A node alone, and the config in which another one is about to take a part of its ring.
 fn with_joiner() -> (SingleNode, RingConfig) {
@@ -36,7 +36,7 @@ fn adopt(shared: &Shared, config: RingConfig) {
     let slot = Slot::new(1).expect("legal");
     let (name, address) = (NodeName::new("n2").expect("legal"), ([127, 0, 0, 1], 1).into());
     let topology = shared.topology().with_layout(Arc::new(Layout::of(Arc::new(config))), &shared.settings().name);
-    shared.set_topology(topology.with_peers(&[(slot, Peer { name, address, state: MemberState::Alive })]));
+    shared.set_topology(topology.with_peers(&[(slot, TopologyPeer { name, address, state: MemberState::Alive })]));
 }
 
 /// A key that moves to the joiner.

@@ -17,7 +17,7 @@ fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
     };
     let namespaces = prefixes.iter().map(namespace).collect();
     let (shared, _, now) = found(Settings { namespaces, ..settings() }, START);
-    SingleNode { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
+    SingleNode { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
 }
 
 impl SingleNode {

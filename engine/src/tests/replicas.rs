@@ -1,6 +1,6 @@
 //! What a home does with an entry that a peer sends, and a leader with what homes say.
 
-use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, RequestId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
@@ -28,7 +28,7 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
     ];
     for (number, (fence, stamp, expected, is_kept)) in cases.into_iter().enumerate() {
         let value = bytes::Bytes::from(format!("value {number}"));
-        let item = Item { value, flags: 7, cas: 9, expiry: Expiry::NEVER, marks: Marks::NONE };
+        let item = Item { value, flags: 7, cas: 9, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         let entry = Entry { version: Version { ballot: term, stamp }, body: Body::Item(item) };
         let epoch = alone.shared.topology().epoch();
         let replicate =

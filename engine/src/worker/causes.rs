@@ -5,7 +5,7 @@
 use memring_protocol::message::RequestId;
 use smallvec::SmallVec;
 
-use super::Node;
+use super::Worker;
 use super::command::Requester;
 use super::read::ReplyShape;
 use super::runtime::ops::OpId;
@@ -25,7 +25,7 @@ pub enum Cause {
 /// One, but for questions that share a message.
 pub type Causes = SmallVec<[Cause; 2]>;
 
-impl Node {
+impl Worker {
     /// For whom this question was asked. Empty if nobody waits for its answer any more, or if it is the node's own business.
     pub fn causes(&self, id: RequestId) -> Causes {
         let commands = &self.dispatcher.commands;
@@ -36,7 +36,7 @@ impl Node {
             Some(Purpose::Compare(op)) => commands.reads.compared_for(*op).map(Cause::Client),
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
             Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _)) => {
-                match commands.writes.orders.origin(*op) {
+                match commands.writes.leader.origin(*op) {
                     Some(WriteOrigin::Remote(link, request)) => Some(Cause::Peer(link, request)),
                     Some(WriteOrigin::Local(attempt)) => self.cause_of_write(attempt),
                     None => None,

@@ -20,7 +20,7 @@ use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
-use super::write::Target;
+use super::write::WriteTarget;
 use super::write::order::WriteOrigin;
 use super::write::replay::Replays;
 use crate::effect::Effect;
@@ -57,7 +57,7 @@ impl Machine {
                 commands.start_write(ctx, disputed.target, Mutation::Confirm, who, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
                 let (target, who) = (
-                    Target { is_background: true, ..Target::of(missed.key.clone()) },
+                    WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) },
                     Requester::Replay(Box::new(missed)),
                 );
                 commands.start_write(ctx, target, Mutation::Confirm, who, None);
@@ -77,7 +77,7 @@ impl Machine {
         let Some((key, waiters)) = ctx.loads.end(read) else { return };
         if let LoadOutcome::Value(value) = loaded
             && waiters.iter().all(|waiter| self.is_background(ctx, waiter))
-            && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster(), &key, read, value)
+            && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster_time(), &key, read, value)
         {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
@@ -86,7 +86,7 @@ impl Machine {
             matches!(loaded, LoadOutcome::TimedOut) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
         if !stays_on_disk {
             let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
-            ctx.shared.store.load_value(ctx.cluster(), &key, read, value);
+            ctx.shared.store.load_value(ctx.cluster_time(), &key, read, value);
         }
         for waiter in waiters {
             // The value may have moved meanwhile, or a newer one have gone there.
@@ -110,8 +110,8 @@ impl Machine {
     fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, AccessInfo)>) {
         match waiter {
             Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
-            Waiter::Order(id) => self.commands.writes.orders.on_loaded(ctx, id),
-            Waiter::Touch(id, to) => self.commands.writes.orders.send_touched(ctx, id, to),
+            Waiter::Order(id) => self.commands.writes.leader.on_loaded(ctx, id),
+            Waiter::Touch(id, to) => self.commands.writes.leader.send_touched(ctx, id, to),
             Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
             Waiter::Peer { read, index } => replica_requests::on_loaded(ctx, read, index, key, from_disk),
         }
@@ -147,14 +147,14 @@ impl Machine {
             Timer::Compare(id) => commands.reads.fall_back(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
             Timer::Fetch(id) => commands.writes.end_fetch(ctx, id),
-            Timer::Order(id) => commands.writes.orders.on_timer(ctx, id),
+            Timer::Order(id) => commands.writes.leader.on_timer(ctx, id),
             Timer::Flush(id) => commands.end_flush_round(ctx, id),
             Timer::Sum(id) => commands.finish_sum(ctx, id),
             Timer::List(id) => commands.finish_node_list(ctx, id),
             Timer::Explain(id) => commands.explains.finish(ctx, id),
             Timer::StoreTask(id) => commands.step_task(ctx, id),
             Timer::Takeover(partition, ballot) => {
-                commands.writes.orders.on_takeover_timer(ctx, partition, ballot);
+                commands.writes.leader.on_takeover_timer(ctx, partition, ballot);
             }
             Timer::Replay => replays.on_timer(ctx),
         }
@@ -172,19 +172,19 @@ impl Machine {
                 }
             }
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
-            (Purpose::Lookup(op, ballot), reply) => writes.orders.on_lookup_reply(ctx, op, ballot, from, reply),
+            (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
-                Some(Reply::Replicate(ack)) => writes.orders.on_acknowledgement(ctx, op, from, ack),
-                _ => writes.orders.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
+                Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
+                _ => writes.leader.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
-            (Purpose::Touch(op), reply) => writes.orders.on_touch_reply(ctx, op, from, reply),
+            (Purpose::Touch(op), reply) => writes.leader.on_touch_reply(ctx, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
-                writes.orders.on_promise(ctx, partition, ballot, from, reply);
+                writes.leader.on_promise(ctx, partition, ballot, from, reply);
             }
-            (Purpose::FlushSync(sent), reply) => writes.orders.on_flush_state(ctx, from, sent, reply),
+            (Purpose::FlushSync(sent), reply) => writes.leader.on_flush_state(ctx, from, sent, reply),
             (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, false, reply),
             (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, true, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
@@ -230,7 +230,7 @@ impl Machine {
 
     /// The leader tells the coordinator that a large write goes on: the coordinator cannot see it.
     fn on_leader_progress(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        match self.commands.writes.orders.on_progress(ctx, id) {
+        match self.commands.writes.leader.on_progress(ctx, id) {
             Some((WriteOrigin::Local(attempt), _)) => {
                 if let Some(me) = ctx.topology.me() {
                     self.on_write_progress(ctx, attempt, me);

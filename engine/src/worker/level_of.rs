@@ -3,9 +3,9 @@
 use memring_protocol::level::Level;
 use memring_protocol::text::Command;
 
-use super::Node;
+use super::Worker;
 
-impl Node {
+impl Worker {
     /// The level that a command's answer waits for: its own, or that of its first key. `None` if the command has no
     /// level.
     pub fn level_of(&mut self, command: &Command<'_>) -> Option<Level> {

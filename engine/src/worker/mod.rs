@@ -55,7 +55,7 @@ use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 /// The machine of one worker.
-pub struct Node {
+pub struct Worker {
     shared: Arc<Shared>,
     /// This worker's own.
     counters: Arc<Counters>,
@@ -69,7 +69,7 @@ pub struct Node {
     dispatcher: Machine,
 }
 
-impl Node {
+impl Worker {
     /// Makes the machine of worker number `worker`. There must be only one of each number.
     pub fn new(shared: Arc<Shared>, number: u16) -> Self {
         let mut timers = Timers::new();
@@ -328,7 +328,7 @@ mod tests {
     #[test]
     fn each_step_sees_the_newest_topology_without_counting_references() {
         let shared = Shared::new(Settings::single_node(NodeName::new("n1").expect("a legal name")));
-        let (mut node, now) = (Node::new(Arc::clone(&shared), 0), Now { mono: Mono(0), cluster: UnixMillis(0) });
+        let (mut node, now) = (Worker::new(Arc::clone(&shared), 0), Now { mono: Mono(0), cluster: UnixMillis(0) });
         let count = || Arc::strong_count(&shared.topology());
         let mut is_newest_and_uncounted = || {
             let mut seen = (false, 0);

@@ -11,14 +11,14 @@ use memring_protocol::message::{
 use super::runtime::calls::PeerCall;
 use super::runtime::purpose::Purpose;
 use super::write::order::WriteOrigin;
-use super::{Node, replica_requests};
+use super::{Worker, replica_requests};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::plausible;
 use crate::report::stats;
 use crate::trace::{self, Tracer};
 
-impl Node {
+impl Worker {
     /// A peer's request, from a link that the peer dialled.
     pub fn on_peer_request(
         &mut self,
@@ -37,9 +37,9 @@ impl Node {
             return;
         }
         self.run_step(now, effects, |machine, ctx| match request {
-            Request::Write(write) => machine.commands.writes.orders.start(ctx, WriteOrigin::Remote(link, id), write),
+            Request::Write(write) => machine.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
-                let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster())));
+                let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster_time())));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
             }
             request => replica_requests::answer(ctx, link, id, request),
@@ -104,7 +104,7 @@ impl Node {
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
                     (PeerCall { purpose: Purpose::Replicate(op), slot, .. }, true) => {
-                        machine.commands.writes.orders.on_acknowledgement(ctx, op, slot, ack);
+                        machine.commands.writes.leader.on_acknowledgement(ctx, op, slot, ack);
                     }
                     (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),
                 }

@@ -9,7 +9,7 @@ use memring_protocol::message::{
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 
-use super::Node;
+use super::Worker;
 use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
 use crate::effect::{Effect, LinkId};
@@ -24,7 +24,7 @@ pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     if let (Request::Read(read), true) = (&request, ctx.shared.store.has_disks()) {
         return answer_with_disks(ctx, link, id, read);
     }
-    let answer = replica::answer(ctx.shared, ctx.topology, ctx.cluster(), request);
+    let answer = replica::answer(ctx.shared, ctx.topology, ctx.cluster_time(), request);
     let reply = answer.unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)));
     ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 }
@@ -32,7 +32,7 @@ pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
 /// The keys of a message are those of many clients. So what memory can answer goes at once, and the rest is asked for again.
 #[inline(never)]
 fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
-    let mut results = replica::answer_read(ctx.shared, ctx.topology, ctx.cluster(), request);
+    let mut results = replica::answer_read(ctx.shared, ctx.topology, ctx.cluster_time(), request);
     results.iter_mut().filter(|result| **result == ON_DISK).for_each(|result| *result = ReadResult::Later);
     if results.iter().any(|result| *result != ReadResult::Later) {
         return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
@@ -40,7 +40,7 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     let mut bytes = 0;
     let fits = |key: &&Key| {
         let before = bytes;
-        bytes += ctx.shared.store.version_on_disk(ctx.cluster(), key).map_or(0, |(_, len)| len);
+        bytes += ctx.shared.store.version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
@@ -73,7 +73,7 @@ pub(super) fn on_loaded(
     }
 }
 
-impl Node {
+impl Worker {
     /// Like [`Node::on_peer_request`] for a replicate. Key and value may lie in the link's buffer.
     pub fn on_peer_replicate(
         &mut self,

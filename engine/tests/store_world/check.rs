@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use memring_engine::store::{CLASSES, ItemMetadata, MissReason, Store, StoreConfig, class_bytes, class_of, item_size};
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::Version;
 
@@ -183,7 +183,7 @@ impl World {
 /// What an entry adds to the digest of its partition.
 fn share(key: &Key, version: Version) -> u64 {
     let (value, flags) = (bytes::Bytes::new(), 0);
-    let item = Item { value, flags, cas: version.stamp.0, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let item = Item { value, flags, cas: version.stamp.0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     MIRROR.clear_partition(key.partition());
     MIRROR.apply(UnixMillis(0), key, None, &Entry { version, body: Body::Item(item) });
     MIRROR.digest(key.partition())

@@ -81,7 +81,7 @@ impl World {
         let now = UnixMillis(STAMP_EPOCH_UNIX_MS + 1_000_000_000);
         if shards == 2 {
             assert!(
-                store.set_limit(shards * SHARD_BYTES_MIN) && store.fit(now, 1),
+                store.set_limit(shards * SHARD_BYTES_MIN) && store.shrink_to_limit(now, 1),
                 "an empty store takes a lower limit"
             );
         }
@@ -293,7 +293,7 @@ impl World {
 
     fn fit(&mut self, records: usize) {
         let now = self.now;
-        let (fits, flow) = self.call(None, |store| store.fit(now, records));
+        let (fits, flow) = self.call(None, |store| store.shrink_to_limit(now, records));
         assert!(flow.items == -flow.evicted - flow.reclaimed && flow.total == 0, "fitting: {flow:?}");
         let dropped = flow.evicted + flow.reclaimed + flow.tombstones_dropped;
         assert!(dropped as usize <= records.saturating_mul(self.shards), "fitting {records}: {flow:?}");

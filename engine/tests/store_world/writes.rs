@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use memring_engine::store::{ApplyOutcome, EntryChange, MissReason, UpdateOutcome};
-use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, Marks, WallOffset};
+use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, WallOffset};
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::flow::Flow;
@@ -79,7 +79,7 @@ impl World {
         let live = self.model.live_item(now, key).and_then(|record| record.entry.live_item(now)).cloned();
         let Some(mut item) = live else { return self.check_listing(key) };
         item.expiry = self.expiry(seconds);
-        item.marks = Marks::from_bits(marks).expect("two marks");
+        item.marks = ItemMarks::from_bits(marks).expect("two marks");
         let amended = |version| Entry { version, body: Body::Item(item) };
         self.update(key, move |_, version| EntryChange::Amend { entry: amended(version), bump: noticed });
     }
@@ -293,7 +293,7 @@ impl World {
         let What::Item { len, flags, seconds } = what else { return Entry { version, body: Body::Tombstone } };
         let expiry = self.expiry(seconds);
         let (cas, value) = (version.stamp.0, value_of(key, version.stamp, len));
-        Entry { version, body: Body::Item(Item { value, flags, cas, expiry, marks: Marks::NONE }) }
+        Entry { version, body: Body::Item(Item { value, flags, cas, expiry, marks: ItemMarks::NONE }) }
     }
 
     /// Whether the store must take an entry.

@@ -41,17 +41,17 @@ pub(super) struct RequestHeader {
 pub(super) enum HeaderStep {
     Header(RequestHeader),
     /// Too little of one.
-    Part,
+    Incomplete,
     /// No request.
     Invalid,
 }
 
 impl RequestHeader {
     #[inline]
-    pub(super) fn read(buffer: &[u8]) -> HeaderStep {
+    pub(super) fn parse(buffer: &[u8]) -> HeaderStep {
         let Some(header) = buffer.first_chunk::<BINARY_HEADER_BYTES>() else {
             return if buffer.first().is_none_or(|first| *first == BINARY_REQUEST) {
-                HeaderStep::Part
+                HeaderStep::Incomplete
             } else {
                 HeaderStep::Invalid
             };

@@ -13,9 +13,9 @@
 //! The yardstick is protocol_binary.h and what memcached 1.6.45 answers.
 
 mod client;
+mod fast_path;
 mod header;
 mod opcode;
-mod plain;
 mod reply;
 mod request;
 mod sasl;
@@ -25,9 +25,9 @@ pub use self::client::{
     BinaryAnswer, BinaryRequest, BinaryResponse, BinaryResponseStep, TEXT_GREETING, put_binary_get, put_binary_set,
     read_binary_answer,
 };
+pub use self::fast_path::{FastGet, FastRequest, FastSet, parse_fast};
 pub use self::header::{BINARY_HEADER_BYTES, BINARY_REQUEST};
 pub use self::opcode::Opcode;
-pub use self::plain::{FastGet, FastRequest, FastSet, plain};
 pub use self::reply::BinaryResponder;
 pub use self::request::{BinaryStep, MetaFlagBuffer, awaited_value, parse};
 pub use self::sasl::{Mechanism, SASL_MECHANISM_LIST, SaslStep, parse_cram_md5, parse_plain, parse_sasl};

@@ -24,7 +24,7 @@ pub struct BinaryResponder {
 impl BinaryResponder {
     /// Of the request at the front of `buffer`, whose header is there.
     pub fn of(buffer: &[u8]) -> Option<Self> {
-        let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
+        let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
         let known = Opcode::of_number(header.opcode);
         let (opcode, is_quiet) = (known.map(|(opcode, _)| opcode), known.is_some_and(|(_, is_quiet)| is_quiet));
         let echoes_key = matches!(opcode, Some(Opcode::GetK | Opcode::GatK)) && !is_quiet;
@@ -96,8 +96,8 @@ impl BinaryResponder {
     /// a sound one: Dalli and bmemcached stop reading at an error, and take the answers behind it for those to their next requests.
     fn is_silenced(&self, status: Status) -> bool {
         let gets = matches!(self.opcode, Some(Opcode::Get | Opcode::GetK | Opcode::Gat | Opcode::GatK));
-        let is_sound = !matches!(status, Status::InvalidArguments | Status::UnknownCommand);
-        self.is_quiet && gets && is_sound
+        let is_valid = !matches!(status, Status::InvalidArguments | Status::UnknownCommand);
+        self.is_quiet && gets && is_valid
     }
 
     fn put_done(&self, cas: u64, out: &mut BytesMut) {

@@ -59,10 +59,10 @@ pub type MetaFlagBuffer = SmallVec<[u8; 96]>;
 const NEVER_CREATE: [u8; 4] = [0xff; 4];
 
 /// Reads one request from the front of `buffer`; `words` has nothing in it.
-pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagBuffer) -> BinaryStep<'a> {
-    let header = match RequestHeader::read(buffer) {
+pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, flags: &'a mut MetaFlagBuffer) -> BinaryStep<'a> {
+    let header = match RequestHeader::parse(buffer) {
         HeaderStep::Header(header) => header,
-        HeaderStep::Part => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
+        HeaderStep::Incomplete => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
         HeaderStep::Invalid => return BinaryStep::Close,
     };
     let before_value = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
@@ -89,17 +89,17 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, words: &'a mut MetaFlagB
             return BinaryStep::Incomplete { needed: consumed };
         };
         let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
-        let request = store_request(&header, extras, key, words);
+        let request = store_request(&header, extras, key, flags);
         let mode = if header.cas == 0 || is_concatenation(mode) { mode } else { StoreMode::Set };
         return BinaryStep::Command { consumed, command: Command::MetaSet { request, mode, value } };
     }
     let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
-    BinaryStep::Command { consumed: before_value, command: command(opcode, &header, extras, key, words) }
+    BinaryStep::Command { consumed: before_value, command: command(opcode, &header, extras, key, flags) }
 }
 
 /// What [`BinaryStep::Incomplete`] waits for, if it is the value of the storage request at the front of `buffer`.
 pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
-    let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
+    let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
     let (opcode, _) = Opcode::of_number(header.opcode)?;
     store_mode(opcode)?;
     if length_error(&header).is_some() {
@@ -163,15 +163,15 @@ fn store_request<'a>(
     header: &RequestHeader,
     extras: &[u8],
     key: &'a [u8],
-    words: &'a mut MetaFlagBuffer,
+    flags: &'a mut MetaFlagBuffer,
 ) -> MetaRequest<'a> {
-    words.push(b'c');
+    flags.push(b'c');
     if let Some((client_flags, exptime)) = extras.split_first_chunk::<4>() {
-        put(words, b'F', u32::from_be_bytes(*client_flags).into());
-        put(words, b'T', seconds(exptime));
+        put(flags, b'F', u32::from_be_bytes(*client_flags).into());
+        put(flags, b'T', seconds(exptime));
     }
-    put_cas_flag(words, header);
-    MetaRequest::from_flags(MetaKey::binary(key), words)
+    put_cas_flag(flags, header);
+    MetaRequest::from_flags(MetaKey::binary(key), flags)
 }
 
 fn command<'a>(
@@ -179,22 +179,22 @@ fn command<'a>(
     header: &RequestHeader,
     extras: &[u8],
     key: &'a [u8],
-    words: &'a mut MetaFlagBuffer,
+    flags: &'a mut MetaFlagBuffer,
 ) -> Command<'a> {
     match opcode {
         Opcode::Gat | Opcode::GatK | Opcode::Touch => {
             Command::GetAndTouch { exptime: seconds(extras) as i64, keys: Keys::one(key), with_cas: true }
         }
         Opcode::Delete => {
-            put_cas_flag(words, header);
-            Command::MetaDelete(MetaRequest::from_flags(MetaKey::binary(key), words))
+            put_cas_flag(flags, header);
+            Command::MetaDelete(MetaRequest::from_flags(MetaKey::binary(key), flags))
         }
         Opcode::Increment | Opcode::Decrement => {
-            put_arithmetic_flags(words, extras);
-            put_cas_flag(words, header);
+            put_arithmetic_flags(flags, extras);
+            put_cas_flag(flags, header);
             let up = opcode == Opcode::Increment;
             let direction = if up { Direction::Increase } else { Direction::Decrease };
-            Command::MetaArithmetic { request: MetaRequest::from_flags(MetaKey::binary(key), words), direction }
+            Command::MetaArithmetic { request: MetaRequest::from_flags(MetaKey::binary(key), flags), direction }
         }
         Opcode::Flush => {
             Command::FlushAll { exptime: (!extras.is_empty()).then(|| seconds(extras) as i64), quiet: false }
@@ -209,27 +209,27 @@ fn command<'a>(
 }
 
 /// By how much to count, and from where if there is nothing yet: 8 bytes each, then an exptime.
-fn put_arithmetic_flags(words: &mut MetaFlagBuffer, extras: &[u8]) {
+fn put_arithmetic_flags(flags: &mut MetaFlagBuffer, extras: &[u8]) {
     let Some((delta, rest)) = extras.split_first_chunk::<8>() else { return };
     let Some((initial, exptime)) = rest.split_first_chunk::<8>() else { return };
-    words.extend_from_slice(b"c v");
-    put(words, b'D', u64::from_be_bytes(*delta));
+    flags.extend_from_slice(b"c v");
+    put(flags, b'D', u64::from_be_bytes(*delta));
     if exptime != NEVER_CREATE {
-        put(words, b'J', u64::from_be_bytes(*initial));
-        put(words, b'N', seconds(exptime));
+        put(flags, b'J', u64::from_be_bytes(*initial));
+        put(flags, b'N', seconds(exptime));
     }
 }
 
-fn put_cas_flag(words: &mut MetaFlagBuffer, header: &RequestHeader) {
+fn put_cas_flag(flags: &mut MetaFlagBuffer, header: &RequestHeader) {
     if header.cas != 0 {
-        put(words, b'C', header.cas);
+        put(flags, b'C', header.cas);
     }
 }
 
 /// Writes a flag with its number.
-fn put(words: &mut MetaFlagBuffer, letter: u8, number: u64) {
-    words.extend_from_slice(&[b' ', letter]);
-    words.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+fn put(flags: &mut MetaFlagBuffer, letter: u8, number: u64) {
+    flags.extend_from_slice(&[b' ', letter]);
+    flags.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// An exptime: whole seconds, never negative here. What is beyond the numbers of the text protocol is decades away.

@@ -66,9 +66,9 @@ pub enum SaslStep<'a> {
 
 /// Reads a request from the front of `buffer`.
 pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
-    let header = match RequestHeader::read(buffer) {
+    let header = match RequestHeader::parse(buffer) {
         HeaderStep::Header(header) => header,
-        HeaderStep::Part => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
+        HeaderStep::Incomplete => return SaslStep::Incomplete { needed: BINARY_HEADER_BYTES },
         HeaderStep::Invalid => return SaslStep::Close,
     };
     let is_start = match Opcode::of_number(header.opcode) {
@@ -78,8 +78,8 @@ pub fn parse_sasl(buffer: &[u8]) -> SaslStep<'_> {
         Some((Opcode::SaslStep, _)) => false,
         _ => return SaslStep::Other,
     };
-    let is_sound = header.is_consistent() && header.extras_len == 0 && header.body_len <= MESSAGE_BYTES_MAX;
-    if !is_sound || header.key_len == 0 {
+    let is_valid = header.is_consistent() && header.extras_len == 0 && header.body_len <= MESSAGE_BYTES_MAX;
+    if !is_valid || header.key_len == 0 {
         return SaslStep::Other;
     }
     let consumed = BINARY_HEADER_BYTES + header.body_len;

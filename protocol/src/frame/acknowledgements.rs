@@ -116,23 +116,23 @@ fn index_of(id: u64) -> i64 {
 #[derive(Clone, Debug)]
 pub struct Acknowledgements<'a> {
     previous: u64,
-    words: &'a [u8],
+    records: &'a [u8],
 }
 
 impl<'a> Acknowledgements<'a> {
     /// The words of a frame with this id.
     pub(super) fn of(id: RequestId, body: &'a [u8]) -> Result<Self, FrameError> {
-        let words = Self { previous: id.0, words: body };
+        let records = Self { previous: id.0, records: body };
         if body.is_empty() {
             return Err(FrameError::Count { what: "acknowledgements", count: 0, max: ACKNOWLEDGEMENTS_BYTES_MAX });
         }
-        let mut rest = words.clone();
+        let mut rest = records.clone();
         while rest.read_record()?.is_some() {}
-        Ok(words)
+        Ok(records)
     }
 
     fn read_record(&mut self) -> Result<Option<(RequestId, Acknowledgement)>, FrameError> {
-        let Some((&marker, rest)) = self.words.split_first() else { return Ok(None) };
+        let Some((&marker, rest)) = self.records.split_first() else { return Ok(None) };
         let (id, acknowledgement, rest) = if marker == LONG_FORM {
             let mut reader = Reader::new(rest);
             let (id, acknowledgement) = (reader.u64()?, replicate::take_acknowledgement(&mut reader)?);
@@ -144,7 +144,7 @@ impl<'a> Acknowledgements<'a> {
             let id = id.ok_or(FrameError::Value { what: "distance of a request", value: u64::from(marker) })?;
             (id, Acknowledgement::Held { synced: true }, rest)
         };
-        (self.previous, self.words) = (id, rest);
+        (self.previous, self.records) = (id, rest);
         Ok(Some((RequestId(id), acknowledgement)))
     }
 }

@@ -39,7 +39,7 @@ pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usi
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
     let mut reader = Reader::new(body).with_millis(header.kind == REPLICATE_MS_KIND);
-    let read = match header.kind {
+    let message = match header.kind {
         REPLICATE_KIND | REPLICATE_MS_KIND => {
             BorrowedMessage::Replicate(header.id, replicate::take_borrowed(&mut reader)?)
         }
@@ -47,5 +47,5 @@ pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usi
         _ => return Ok(Some((BorrowedMessage::Acknowledgements(Acknowledgements::of(header.id, body)?), frame_len))),
     };
     reader.finish()?;
-    Ok(Some((read, frame_len)))
+    Ok(Some((message, frame_len)))
 }

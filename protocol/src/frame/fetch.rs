@@ -28,13 +28,13 @@ pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
 }
 
 pub(super) fn put_request(request: &FetchRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    check_count("partitions of a fetch", request.wants.len(), FETCH_PARTITIONS_MAX)?;
+    check_count("partitions of a fetch", request.ranges.len(), FETCH_PARTITIONS_MAX)?;
     Ok(codec::encode(request, writer.buffer())?)
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<FetchRequest, FrameError> {
     let request: FetchRequest = codec::decode(reader.rest())?;
-    check_count("partitions of a fetch", request.wants.len(), FETCH_PARTITIONS_MAX)?;
+    check_count("partitions of a fetch", request.ranges.len(), FETCH_PARTITIONS_MAX)?;
     Ok(request)
 }
 

@@ -35,14 +35,14 @@ const FIELDS_BYTES: usize = 1 + 4 + 4;
 const _: () = assert!(FRAGMENT_FIELDS_BYTES + FIRST_FRAGMENT_BYTES_MAX <= FRAGMENT_FRAME_BYTES_MAX);
 
 const GRANTED: u8 = 1;
-const NEVER: u8 = 2;
+const DENIED: u8 = 2;
 
 /// One frame in pieces, to be sent one behind the other.
 pub type Fragment = SmallVec<[Bytes; 4]>;
 
 /// What the receiver says to a long message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Leave {
+pub enum SendCredit {
     /// There is room: send the rest.
     Granted,
     /// There never will be; nothing was done.
@@ -162,19 +162,19 @@ impl FragmentedMessage {
 }
 
 /// Appends a leave for the message of this id: `of_reply` says which way that goes.
-pub fn put_credit(id: RequestId, is_for_reply: bool, credit: Leave, out: &mut BytesMut) {
+pub fn put_credit(id: RequestId, is_for_reply: bool, credit: SendCredit, out: &mut BytesMut) {
     put_header(WIRE_VERSION, 1, if is_for_reply { REPLY_CREDIT_KIND } else { REQUEST_CREDIT_KIND }, id, out);
     out.put_u8(match credit {
-        Leave::Granted => GRANTED,
-        Leave::Denied => NEVER,
+        SendCredit::Granted => GRANTED,
+        SendCredit::Denied => DENIED,
     });
 }
 
-pub(super) fn take_credit(body: &[u8]) -> Result<Leave, FrameError> {
+pub(super) fn take_credit(body: &[u8]) -> Result<SendCredit, FrameError> {
     let mut reader = Reader::new(body);
     let credit = match reader.u8()? {
-        GRANTED => Leave::Granted,
-        NEVER => Leave::Denied,
+        GRANTED => SendCredit::Granted,
+        DENIED => SendCredit::Denied,
         other => return Err(invalid_value("leave", other)),
     };
     reader.finish()?;
@@ -182,14 +182,14 @@ pub(super) fn take_credit(body: &[u8]) -> Result<Leave, FrameError> {
 }
 
 /// A fragment that came.
-pub(super) struct Part<'a> {
+pub(super) struct ReceivedFragment<'a> {
     pub(super) kind: FrameKind,
     pub(super) body_len: usize,
     pub(super) offset: usize,
     pub(super) bytes: &'a [u8],
 }
 
-pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<Part<'a>, FrameError> {
+pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<ReceivedFragment<'a>, FrameError> {
     let mut reader = Reader::new(body);
     let (kind, body_len, at) = (reader.u8()?, reader.u32()? as usize, reader.u32()? as usize);
     let is_reply = header.kind == REPLY_FRAGMENT_KIND;
@@ -198,5 +198,5 @@ pub(super) fn take_fragment<'a>(header: &FrameHeader, body: &'a [u8]) -> Result<
     if bytes.is_empty() {
         return Err(FrameError::Fragment("is empty"));
     }
-    Ok(Part { kind, body_len, offset: at, bytes })
+    Ok(ReceivedFragment { kind, body_len, offset: at, bytes })
 }

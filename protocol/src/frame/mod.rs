@@ -81,7 +81,7 @@ pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
 pub use self::fetch::fetched_entry_len;
 pub use self::fields::ExpiryFormat;
-pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, Leave, put_credit};
+pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::HEADER_BYTES;
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES,
@@ -181,11 +181,11 @@ pub fn encode_unfragmented(
     let frame = FrameHeader::begin(kind_for(kind, expiry_format), id, out);
     let mut writer = Writer::new(out).with_expiry_format(expiry_format);
     let body = put_body(message, &mut writer).and_then(|()| writer.finish());
-    let ended = body.and_then(|()| frame.end(out));
-    if ended.is_err() {
+    let result = body.and_then(|()| frame.end(out));
+    if result.is_err() {
         out.truncate(start);
     }
-    ended
+    result
 }
 
 /// As [`encode_in_pieces`], for a replicate whose key and value lie elsewhere.

@@ -8,7 +8,7 @@ use super::FrameError;
 use super::fields::{
     BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, invalid_value,
 };
-use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, Marks, ValueRef};
+use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemMarks, ItemRef, ValueRef};
 use crate::key::{Key, KeyRef};
 use crate::message::Refusal;
 use crate::ring::Epoch;
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
 
     fn item_ref(&mut self) -> Result<ItemRef<'a>, FrameError> {
         let (flags, cas, expiry, marks) = (self.u32()?, self.u64()?, self.expiry()?, self.marks()?);
-        Ok(ItemRef { value: ValueRef::Part(self.value_ref()?), flags, cas, expiry, marks })
+        Ok(ItemRef { value: ValueRef::Borrowed(self.value_ref()?), flags, cas, expiry, marks })
     }
 
     fn to_item(&self, item: &ItemRef<'_>) -> Item {
@@ -176,9 +176,9 @@ impl<'a> Reader<'a> {
         Item { value: self.to_bytes(value), flags: *flags, cas: *cas, expiry: *expiry, marks: *marks }
     }
 
-    fn marks(&mut self) -> Result<Marks, FrameError> {
+    fn marks(&mut self) -> Result<ItemMarks, FrameError> {
         let bits = self.u8()?;
-        Marks::from_bits(bits).ok_or(invalid_value("set of marks", bits))
+        ItemMarks::from_bits(bits).ok_or(invalid_value("set of marks", bits))
     }
 
     pub(super) fn access_info(&mut self) -> Result<AccessInfo, FrameError> {

@@ -22,9 +22,9 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Box<RecoveryReques
 
 fn check(request: &RecoveryRequest) -> Result<(), FrameError> {
     let RecoveryRequest::Delta(delta) = request else { return Ok(()) };
-    check_count("partitions of a fetch", delta.wants.len(), FETCH_PARTITIONS_MAX)?;
+    check_count("partitions of a fetch", delta.queries.len(), FETCH_PARTITIONS_MAX)?;
     let mut count = 0;
-    for (_, query) in &delta.wants {
+    for (_, query) in &delta.queries {
         count += match query {
             DeltaQuery::Buckets(digests) if digests.len().is_power_of_two() && digests.len() <= BUCKETS => {
                 digests.len()

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
-use super::fragment::{Leave, Part, take_credit, take_fragment};
+use super::fragment::{ReceivedFragment, SendCredit, take_credit, take_fragment};
 use super::header::{
     ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET, REPLY_CREDIT_KIND,
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
@@ -27,9 +27,9 @@ pub enum DecodedFrame {
     /// A message of so many bytes has begun: it waits for [`Streams::go_on`] or [`Streams::decline`].
     Started(RequestId, usize),
     /// Some of a message came; there is more to come.
-    Part(RequestId),
+    Partial(RequestId),
     /// The peer's word about a message that this side sends.
-    Leave(RequestId, Leave),
+    Credit(RequestId, SendCredit),
     /// The trace that the request of this id belongs to, which follows.
     Context(RequestId, TraceContext),
 }
@@ -65,14 +65,14 @@ impl FrameDecoder {
         let decoded = if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
             self.add_fragment(header.id, &take_fragment(&header, body)?)?
         } else {
-            DecodedFrame::Leave(header.id, take_credit(body)?)
+            DecodedFrame::Credit(header.id, take_credit(body)?)
         };
         buffer.advance(HEADER_BYTES + header.body_len);
         Ok(Some(decoded))
     }
 
     /// Makes room for a message that has begun. False if there is no such memory: it is dropped then, as if declined.
-    pub fn go_on(&mut self, id: RequestId) -> bool {
+    pub fn grant(&mut self, id: RequestId) -> bool {
         let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.has_credit) else { return false };
         let mut body = Vec::new();
         if body.try_reserve_exact(partial.body_len).is_err() {
@@ -100,7 +100,7 @@ impl FrameDecoder {
         self.open.values().map(|partial| partial.body.len()).sum()
     }
 
-    fn add_fragment(&mut self, id: RequestId, fragment: &Part<'_>) -> Result<DecodedFrame, FrameError> {
+    fn add_fragment(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
         if fragment.body_len > MESSAGE_BYTES_MAX {
             return Err(FrameError::TooLong(fragment.body_len));
         }
@@ -119,13 +119,13 @@ impl FrameDecoder {
         }
         partial.body.extend_from_slice(fragment.bytes);
         if partial.body.len() < partial.body_len {
-            return Ok(DecodedFrame::Part(id));
+            return Ok(DecodedFrame::Partial(id));
         }
         let complete = self.open.remove(&id).map(|partial| partial.body).unwrap_or_default();
         decode_message(fragment.kind, id, &Bytes::from(complete)).map(DecodedFrame::Message)
     }
 
-    fn begin(&mut self, id: RequestId, fragment: &Part<'_>) -> Result<DecodedFrame, FrameError> {
+    fn begin(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
         if fragment.offset != 0 {
             return Err(FrameError::Fragment("has no beginning"));
         }

@@ -29,7 +29,7 @@ pub(super) fn take_refetch(reader: &mut Reader<'_>) -> Result<Box<RefetchRequest
 }
 
 fn check_refetch(request: &RefetchRequest) -> Result<(), FrameError> {
-    check_count("partitions of a fetch", request.fetch.wants.len(), FETCH_PARTITIONS_MAX)?;
+    check_count("partitions of a fetch", request.fetch.ranges.len(), FETCH_PARTITIONS_MAX)?;
     check_count("known entries", request.known.len(), KNOWN_ENTRIES_MAX)
 }
 

@@ -34,7 +34,7 @@ pub enum AntiEntropyQuery {
     Buckets(Vec<Partition>),
     /// By entry: at most [`crate::limits::LISTED_PARTITIONS_MAX`] lists, with
     /// [`crate::limits::LISTED_ENTRIES_MAX`] entries in all.
-    Lists(Vec<List>),
+    Lists(Vec<VersionList>),
     /// Start comparing these with the sender, which has reason to: at most
     /// [`crate::limits::SURVEYED_PARTITIONS_MAX`].
     Start(Vec<Partition>),
@@ -51,7 +51,7 @@ pub struct Watermark {
 
 /// The sender's entries of some buckets of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct List {
+pub struct VersionList {
     /// Which.
     pub partition: Partition,
     /// A bit for each bucket.

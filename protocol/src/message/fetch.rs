@@ -19,7 +19,7 @@ pub struct FetchRequest {
     /// The sender's ring config.
     pub epoch: Epoch,
     /// Partitions, each from a place on; at most [`crate::limits::FETCH_PARTITIONS_MAX`].
-    pub wants: Vec<FetchRange>,
+    pub ranges: Vec<FetchRange>,
 }
 
 /// One partition of a fetch.

@@ -16,7 +16,7 @@ mod valueless;
 use serde::{Deserialize, Serialize};
 
 pub use self::anti_entropy::{
-    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, List,
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, VersionList,
     Watermark,
 };
 pub use self::compare::{CompareRequest, KeyVersion, KeyVersions};

@@ -26,7 +26,7 @@ pub struct DeltaRequest {
     /// Set if the sender's copies of all these partitions were saved at a planned stop.
     pub saved: Option<Provenance>,
     /// At most [`crate::limits::FETCH_PARTITIONS_MAX`], with [`crate::limits::FINGERPRINTS_MAX`] fingerprints or digests in all.
-    pub wants: Vec<(Partition, DeltaQuery)>,
+    pub queries: Vec<(Partition, DeltaQuery)>,
 }
 
 /// Where saved copies come from, and the time in which they took part in their ring. Times are cluster time.

@@ -126,7 +126,7 @@ struct RingWalk {
     /// The preference list being built.
     replicas: Vec<usize>,
     /// Owners passed over because their zone was taken, in the order met.
-    passed: Vec<usize>,
+    skipped: Vec<usize>,
 }
 
 impl RingWalk {
@@ -146,18 +146,18 @@ impl RingWalk {
             })
             .collect();
         let (met, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replica_count, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), passed: Vec::new() }
+        Self { replica_count, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), skipped: Vec::new() }
     }
 
     /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
     fn preference_list<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
         self.number += 1;
         self.replicas.clear();
-        self.passed.clear();
+        self.skipped.clear();
         let zones_wanted = self.zones.min(self.replica_count);
         let mut zones_taken = 0;
         for point in clockwise {
-            let enough = self.replicas.len() + if zones_taken == zones_wanted { self.passed.len() } else { 0 };
+            let enough = self.replicas.len() + if zones_taken == zones_wanted { self.skipped.len() } else { 0 };
             if enough >= self.replica_count {
                 break;
             }
@@ -166,14 +166,14 @@ impl RingWalk {
             }
             let zone = self.zone_of[point.owner];
             if std::mem::replace(&mut self.taken[zone], self.number) == self.number {
-                self.passed.push(point.owner);
+                self.skipped.push(point.owner);
             } else {
                 zones_taken += 1;
                 self.replicas.push(point.owner);
             }
         }
         // Every zone has its copy: the rest goes to the nearest nodes that were passed over.
-        self.replicas.extend(&self.passed);
+        self.replicas.extend(&self.skipped);
         self.replicas.truncate(self.replica_count);
         &self.replicas
     }

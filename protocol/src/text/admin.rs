@@ -129,11 +129,11 @@ pub(super) fn lru_crawler(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Co
         (Some(b"enable"), None) => Ok(Command::Crawler(Crawler::Enable)),
         (Some(b"disable"), None) => Ok(Command::Crawler(Crawler::Disable)),
         (Some(b"crawl"), Some(classes)) => {
-            SlabClasses::read(classes).map(|_| Command::Crawler(Crawler::Crawl)).ok_or(ErrorReply::BadClass)
+            SlabClasses::parse(classes).map(|_| Command::Crawler(Crawler::Crawl)).ok_or(ErrorReply::BadClass)
         }
         // Wrong classes are told after all else that can be wrong with a dump.
-        (Some(b"metadump"), Some(classes)) => Ok(Command::Crawler(Crawler::Metadump(SlabClasses::read(classes)))),
-        (Some(b"mgdump"), Some(classes)) => Ok(Command::Crawler(Crawler::Mgdump(SlabClasses::read(classes)))),
+        (Some(b"metadump"), Some(classes)) => Ok(Command::Crawler(Crawler::Metadump(SlabClasses::parse(classes)))),
+        (Some(b"mgdump"), Some(classes)) => Ok(Command::Crawler(Crawler::Mgdump(SlabClasses::parse(classes)))),
         (Some(b"tocrawl"), Some(items)) => {
             number::strict_u32(items).map(|_| Command::Accepted { quiet }).ok_or(ErrorReply::BadLineFormat)
         }

@@ -271,7 +271,7 @@ impl SlabClasses {
     pub const ALL: Self = Self(u64::MAX);
 
     /// Reads `all`, `hash` or numbers with commas between them.
-    pub fn read(word: &[u8]) -> Option<Self> {
+    pub fn parse(word: &[u8]) -> Option<Self> {
         if word == b"all" || word == b"hash" {
             return Some(Self::ALL);
         }
@@ -365,7 +365,7 @@ mod tests {
         ] {
             let among =
                 |classes: SlabClasses| [1, 5, 63, 64, 1000].into_iter().filter(move |&class| classes.has(class));
-            let found = SlabClasses::read(word.as_bytes()).map(|classes| Vec::from_iter(among(classes)));
+            let found = SlabClasses::parse(word.as_bytes()).map(|classes| Vec::from_iter(among(classes)));
             assert_eq!(found.as_deref(), has, "{word}");
         }
     }

@@ -46,7 +46,7 @@ pub(super) enum FlagError {
     /// A word is none: the line is taken for no meta command at all.
     NotFlags,
     /// The flags, or the key, are wrong.
-    Flags(ErrorReply),
+    Invalid(ErrorReply),
 }
 
 impl FlagError {
@@ -54,7 +54,7 @@ impl FlagError {
     pub(super) fn reply(self) -> ErrorReply {
         match self {
             Self::NotFlags => ErrorReply::BadLineFormat,
-            Self::Flags(error) => error,
+            Self::Invalid(error) => error,
         }
     }
 }
@@ -62,7 +62,7 @@ impl FlagError {
 /// Reads the words behind `mg <key>`, `ms <key> <len>` and so on. `words_before` counts those before `line`.
 ///
 /// One pass over a line that is in order, as most are; what is wrong with another is then looked for step by step.
-pub(super) fn read<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, FlagError> {
+pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, FlagError> {
     let mut sent = 0;
     if key.len() > KEY_BYTES_MAX {
         return Err(diagnose(key, line, words_before));
@@ -114,21 +114,21 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
         return FlagError::NotFlags;
     }
     if key.len() > KEY_BYTES_MAX {
-        return FlagError::Flags(ErrorReply::BadLineFormat);
+        return FlagError::Invalid(ErrorReply::BadLineFormat);
     }
     if tokens(line).count() + words_before > WORDS_MAX {
-        return FlagError::Flags(ErrorReply::OptionsTooLong);
+        return FlagError::Invalid(ErrorReply::OptionsTooLong);
     }
     let mut sent = 0;
     // A wrong number is told only if no flag behind it is unknown or sent twice; the last one gives its name.
-    let mut wrong = None;
+    let mut error = None;
     for word in tokens(line) {
         let letter = bit(word[0]);
         if sent & letter != 0 {
-            return FlagError::Flags(ErrorReply::DuplicateFlag);
+            return FlagError::Invalid(ErrorReply::DuplicateFlag);
         }
         if KNOWN & letter == 0 {
-            return FlagError::Flags(ErrorReply::InvalidFlag);
+            return FlagError::Invalid(ErrorReply::InvalidFlag);
         }
         sent |= letter;
         let is_invalid = match word[0] {
@@ -137,13 +137,13 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
         };
         match word[0] {
             _ if !is_invalid => {}
-            b'b' => wrong = Some(ErrorReply::KeyDecoding),
-            b'J' => wrong = Some(ErrorReply::InvalidInitial),
-            b'D' => wrong = Some(ErrorReply::InvalidMetaDelta),
+            b'b' => error = Some(ErrorReply::KeyDecoding),
+            b'J' => error = Some(ErrorReply::InvalidInitial),
+            b'D' => error = Some(ErrorReply::InvalidMetaDelta),
             // memcached has no words of its own for wrong flags.
-            b'F' => wrong = wrong.or(Some(ErrorReply::BadLineFormat)),
-            _ => wrong = Some(ErrorReply::BadToken),
+            b'F' => error = error.or(Some(ErrorReply::BadLineFormat)),
+            _ => error = Some(ErrorReply::BadToken),
         }
     }
-    FlagError::Flags(wrong.expect("a line that is not in order has something wrong with it"))
+    FlagError::Invalid(error.expect("a line that is not in order has something wrong with it"))
 }

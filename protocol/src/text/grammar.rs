@@ -20,7 +20,7 @@ pub(super) enum ParsedLine<'a> {
     /// A storage command; its data block follows the line.
     Block(StoreLine<'a>),
     /// A malformed command.
-    Fault(Fault),
+    Error(LineError),
     /// A web browser or scanner: to be closed without a word.
     Http,
 }
@@ -49,7 +49,7 @@ impl<'a> StoreArgs<'a> {
 }
 
 /// A malformed command.
-pub(super) struct Fault {
+pub(super) struct LineError {
     pub(super) error: ErrorReply,
     /// Bytes after the line that belong to it: its data block with CR LF, when its length was readable.
     pub(super) swallow: usize,
@@ -125,7 +125,7 @@ fn with_two_arguments<'a>(
 fn to_parsed_line(outcome: Fallible<Command<'_>>, quiet: bool) -> ParsedLine<'_> {
     match outcome {
         Ok(command) => ParsedLine::Complete(command),
-        Err(error) => ParsedLine::Fault(Fault { error, swallow: 0, quiet }),
+        Err(error) => ParsedLine::Error(LineError { error, swallow: 0, quiet }),
     }
 }
 
@@ -137,7 +137,7 @@ fn unknown(line: &[u8]) -> ParsedLine<'_> {
     }
     // Even as the only word.
     let quiet = last == names::NOREPLY;
-    ParsedLine::Fault(Fault { error: ErrorReply::Unknown, swallow: 0, quiet })
+    ParsedLine::Error(LineError { error: ErrorReply::Unknown, swallow: 0, quiet })
 }
 
 fn get(arguments: Tokens<'_>, with_cas: bool) -> Fallible<Command<'_>> {
@@ -172,7 +172,7 @@ fn keys(mut arguments: Tokens<'_>) -> Fallible<Keys<'_>> {
 /// `<verb> <key> <flags> <exptime> <bytes> [<cas>] [noreply]`; further tokens are ignored.
 fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
     // A line whose data cannot be told is told of, noreply or not: memcached has not looked for that yet.
-    let bad_line = ParsedLine::Fault(Fault { error: ErrorReply::BadLineFormat, swallow: 0, quiet: false });
+    let bad_line = ParsedLine::Error(LineError { error: ErrorReply::BadLineFormat, swallow: 0, quiet: false });
     let mut arguments = tokens(rest);
     let (Some(key), Some(flags), Some(exptime), Some(bytes)) =
         (arguments.next(), arguments.next(), arguments.next(), arguments.next())
@@ -183,7 +183,7 @@ fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
         return bad_line;
     };
     let quiet = ends_quiet(rest);
-    let fault = |swallow| ParsedLine::Fault(Fault { error: ErrorReply::BadLineFormat, swallow, quiet });
+    let fault = |swallow| ParsedLine::Error(LineError { error: ErrorReply::BadLineFormat, swallow, quiet });
     // From here on it is known where the data ends; it must never be run as commands, whatever else is wrong.
     let swallow = value_len + names::CRLF.len();
     if key.len() > KEY_BYTES_MAX {
@@ -219,7 +219,7 @@ fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<ParsedLine<'_>> {
 
 /// `ms <key> <bytes> <flags>*`
 fn meta_set(mut arguments: Tokens<'_>) -> ParsedLine<'_> {
-    let fault = |error, swallow| ParsedLine::Fault(Fault { error, swallow, quiet: false });
+    let fault = |error, swallow| ParsedLine::Error(LineError { error, swallow, quiet: false });
     let (Some(key), Some(bytes)) = (arguments.next(), arguments.next()) else {
         return fault(ErrorReply::BadLineFormat, 0);
     };
@@ -227,20 +227,20 @@ fn meta_set(mut arguments: Tokens<'_>) -> ParsedLine<'_> {
         return fault(ErrorReply::BadLineFormat, 0);
     };
     let swallow = value_len + names::CRLF.len();
-    match flags::read(key, arguments.rest(), 3) {
+    match flags::parse(key, arguments.rest(), 3) {
         Ok(request) => match request.store_mode() {
             Ok(mode) => ParsedLine::Block(StoreLine { args: StoreArgs::Meta { request, mode }, value_len }),
             Err(error) => fault(error, swallow),
         },
         Err(FlagError::NotFlags) => fault(ErrorReply::BadLineFormat, 0),
-        Err(FlagError::Flags(error)) => fault(error, swallow),
+        Err(FlagError::Invalid(error)) => fault(error, swallow),
     }
 }
 
 /// `mg|md|ma <key> <flags>*`
 fn meta_request(mut arguments: Tokens<'_>) -> Result<MetaRequest<'_>, FlagError> {
     let key = arguments.next().ok_or(FlagError::NotFlags)?;
-    flags::read(key, arguments.rest(), 2)
+    flags::parse(key, arguments.rest(), 2)
 }
 
 fn meta_get(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
@@ -254,10 +254,10 @@ fn meta_delete(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
 }
 
 fn meta_arithmetic(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
-    let request = meta_request(arguments).map_err(|wrong| match wrong {
+    let request = meta_request(arguments).map_err(|error| match error {
         FlagError::NotFlags => ErrorReply::BadLineFormat,
         // It has one error for all that can be wrong with a flag.
-        FlagError::Flags(_) => ErrorReply::InvalidOrDuplicateFlag,
+        FlagError::Invalid(_) => ErrorReply::InvalidOrDuplicateFlag,
     })?;
     let direction = request.direction()?;
     request.check_opaque().map(|()| Command::MetaArithmetic { request, direction })

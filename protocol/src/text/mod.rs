@@ -17,8 +17,10 @@ mod command;
 mod encode;
 mod encode_meta;
 mod error_reply;
+mod fast_path;
 mod flags;
 mod grammar;
+mod key_prefix;
 mod keys;
 mod login;
 mod meta;
@@ -26,13 +28,11 @@ mod meta_reply;
 mod names;
 mod number;
 mod parse;
-mod plain;
 mod reply;
 mod response;
 mod ring_text;
 mod trace_id;
 mod uri;
-mod within;
 
 pub use base64::put_key_as_sent;
 pub use command::{Command, Crawler, Direction, ShutdownMode, SlabClasses, StoreVerb, WatchKinds};
@@ -46,12 +46,12 @@ pub use encode_meta::{
     encode_meta_release, encode_meta_store, encode_meta_touch,
 };
 pub use error_reply::ErrorReply;
+pub use fast_path::peek_key;
 pub use keys::Keys;
 pub use login::{LoginStep, parse_login};
 pub use meta::{EchoFlags, MetaKey, MetaRequest};
 pub use meta_reply::{MetaCode, MetaLine, MetaReplyFields, meta_line, miss_line, put_meta_line};
 pub use parse::{AwaitedBlock, LineScanner, ParseStep, TextLimits, awaited_block, parse};
-pub use plain::peek_key;
 pub use reply::{REPLY_LINE_BYTES_MAX, ReplyLine, ReplyStep, meta_flag, parse_reply};
 pub use response::{Response, VALUE_OVERHEAD, put_end, put_value_line};
 pub use ring_text::{

@@ -5,11 +5,11 @@
 
 use super::command::{Command, StoreVerb};
 use super::error_reply::ErrorReply;
+use super::fast_path::ParsedSet;
 use super::grammar::{self, ParsedLine, StoreArgs, StoreLine};
 use super::keys::Keys;
 use super::meta::MetaKey;
-use super::plain::ParsedSet;
-use super::{names, plain};
+use super::{fast_path, names};
 use crate::message::StoreMode;
 
 /// The shortest line, its end included; shorter ones are refused whatever they say.
@@ -118,7 +118,7 @@ pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
             let (key, removes, quiet) = args.refusal_info();
             Some(AwaitedBlock { consumed, swallow: value_len + names::CRLF.len(), value_len, key, removes, quiet })
         }
-        ParsedLine::Complete(_) | ParsedLine::Fault(_) | ParsedLine::Http => None,
+        ParsedLine::Complete(_) | ParsedLine::Error(_) | ParsedLine::Http => None,
     }
 }
 
@@ -137,26 +137,26 @@ impl LineScanner {
     /// Reads one command from the front of `buffer`, as [`parse`] does.
     pub fn parse<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
         if let Some((b"get ", rest)) = buffer.split_first_chunk() {
-            if let Some((key, len)) = plain::get(rest) {
+            if let Some((key, len)) = fast_path::get(rest) {
                 self.scanned = 0;
                 let command = Command::Get { keys: Keys::one(key), with_cas: false };
                 return ParseStep::Command { consumed: b"get ".len() + len, command };
             }
         } else if let Some((b"set ", rest)) = buffer.split_first_chunk() {
-            if let Some(plain) = plain::set(rest, limits.item_bytes_max) {
+            if let Some(set) = fast_path::set(rest, limits.item_bytes_max) {
                 self.scanned = 0;
-                let ParsedSet { key, flags, exptime, value, quiet, len } = plain;
+                let ParsedSet { key, flags, exptime, value, quiet, len } = set;
                 let command = Command::Store { verb: StoreVerb::Set, key, flags, exptime, value, quiet };
                 return ParseStep::Command { consumed: b"set ".len() + len, command };
             }
         } else if let Some((b"ms ", rest)) = buffer.split_first_chunk() {
-            if let Some((request, value, len)) = plain::meta_set(rest, limits.item_bytes_max) {
+            if let Some((request, value, len)) = fast_path::meta_set(rest, limits.item_bytes_max) {
                 self.scanned = 0;
                 let command = Command::MetaSet { request, mode: StoreMode::Set, value };
                 return ParseStep::Command { consumed: b"ms ".len() + len, command };
             }
         } else if let Some((b"mg ", rest)) = buffer.split_first_chunk()
-            && let Some((request, len)) = plain::meta_get(rest)
+            && let Some((request, len)) = fast_path::meta_get(rest)
         {
             self.scanned = 0;
             return ParseStep::Command { consumed: b"mg ".len() + len, command: Command::MetaGet(request) };
@@ -203,7 +203,7 @@ fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> Parse
     match grammar::parse_line(line.strip_suffix(b"\r").unwrap_or(line)) {
         ParsedLine::Complete(command) => ParseStep::Command { consumed: line_end, command },
         ParsedLine::Block(line) => block(buffer, line_end, line, limits),
-        ParsedLine::Fault(fault) => {
+        ParsedLine::Error(fault) => {
             ParseStep::Reject { consumed: line_end, swallow: fault.swallow, error: fault.error, quiet: fault.quiet }
         }
         ParsedLine::Http => ParseStep::Close,

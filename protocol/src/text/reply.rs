@@ -100,8 +100,8 @@ pub enum ReplyLine<'a> {
 
 /// Reads one reply line from the front of `buffer`. Costs one pass over the line, not over the data block.
 pub fn parse_reply(buffer: &[u8]) -> ReplyStep<'_> {
-    let within = &buffer[..buffer.len().min(REPLY_LINE_BYTES_MAX)];
-    let Some(lf) = memchr::memchr(b'\n', within) else {
+    let window = &buffer[..buffer.len().min(REPLY_LINE_BYTES_MAX)];
+    let Some(lf) = memchr::memchr(b'\n', window) else {
         return match buffer.len() {
             REPLY_LINE_BYTES_MAX.. => ReplyStep::Malformed,
             len => ReplyStep::Incomplete { needed: len + 1 },
@@ -116,7 +116,7 @@ pub fn parse_reply(buffer: &[u8]) -> ReplyStep<'_> {
     } else if let Some(head) = line.strip_prefix(names::META_VALUE_SPACE) {
         meta_value(buffer, line_end, head)
     } else {
-        plain(line).map(|reply| ReplyStep::Reply { consumed: line_end, reply })
+        single_line(line).map(|reply| ReplyStep::Reply { consumed: line_end, reply })
     };
     step.unwrap_or(ReplyStep::Malformed)
 }
@@ -174,7 +174,7 @@ fn with_block<'a>(
 }
 
 /// A reply that is complete with its line.
-fn plain(line: &[u8]) -> Option<ReplyLine<'_>> {
+fn single_line(line: &[u8]) -> Option<ReplyLine<'_>> {
     let reply = match line {
         names::STORED => ReplyLine::Stored,
         names::NOT_STORED => ReplyLine::NotStored,

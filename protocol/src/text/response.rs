@@ -208,7 +208,7 @@ fn put_text(text: &str, out: &mut BytesMut) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Expiry, Marks};
+    use crate::entry::{Expiry, ItemMarks};
 
     fn check(response: Response, expected: &str) {
         let mut out = BytesMut::from(&b"before "[..]);
@@ -218,7 +218,7 @@ mod tests {
 
     fn value(key: &'static str, flags: u32, value: &'static str, cas: u64) -> (Bytes, Item) {
         let value = Bytes::from(value);
-        let item = Item { value, flags, cas, expiry: Expiry::NEVER, marks: Marks::NONE };
+        let item = Item { value, flags, cas, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         (Bytes::from(key), item)
     }
 

@@ -133,14 +133,14 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextEr
     let mut config: Option<RingConfig> = None;
     let mut members = Vec::new();
     for line in lines {
-        let (kind, words) = line.split_once(' ').unwrap_or((line, ""));
+        let (kind, attributes) = line.split_once(' ').unwrap_or((line, ""));
         match kind {
             "ring" if config.is_some() => return Err(RingTextError::Malformed("two rings")),
-            "ring" => config = Some(parse_ring(Attributes(words))?),
+            "ring" => config = Some(parse_ring(Attributes(attributes))?),
             "member" if members.len() == usize::from(SLOTS_MAX) => return Err(RingTextError::Malformed("members")),
             "member" => {
                 let config = config.as_mut().ok_or(RingTextError::Malformed("a member before its ring"))?;
-                let (member, health) = parse_member(Attributes(words))?;
+                let (member, health) = parse_member(Attributes(attributes))?;
                 config.members.push(member);
                 members.push(health);
             }
@@ -152,40 +152,41 @@ pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextEr
     Ok(Some(RingDescription { config, members }))
 }
 
-fn parse_ring(words: Attributes<'_>) -> Result<RingConfig, RingTextError> {
-    let id = words.find("id").and_then(|id| u64::from_str_radix(id, 16).ok());
+fn parse_ring(attributes: Attributes<'_>) -> Result<RingConfig, RingTextError> {
+    let id = attributes.find("id").and_then(|id| u64::from_str_radix(id, 16).ok());
     Ok(RingConfig {
         ring_id: RingId(id.ok_or(RingTextError::Malformed("id"))?),
-        epoch: Epoch(words.parsed("epoch")?),
-        cluster: words.label("cluster")?,
-        replicas: words.parsed("replicas")?,
-        vnodes: words.parsed("vnodes")?,
+        epoch: Epoch(attributes.parsed("epoch")?),
+        cluster: attributes.label("cluster")?,
+        replicas: attributes.parsed("replicas")?,
+        vnodes: attributes.parsed("vnodes")?,
         members: Vec::new(),
     })
 }
 
-fn parse_member(words: Attributes<'_>) -> Result<(RingMember, MemberHealth), RingTextError> {
-    let name = words.find("name").and_then(|name| NodeName::new(name).ok());
-    let slot = Slot::new(words.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
-    let standing = match words.find("standing") {
+fn parse_member(attributes: Attributes<'_>) -> Result<(RingMember, MemberHealth), RingTextError> {
+    let name = attributes.find("name").and_then(|name| NodeName::new(name).ok());
+    let slot = Slot::new(attributes.parsed("slot")?).ok_or(RingTextError::Malformed("slot"))?;
+    let standing = match attributes.find("standing") {
         Some("joining") => MemberStatus::Joining,
-        Some("active") if words.find("next_replicas").is_some() => {
-            MemberStatus::ChangingReplicas(words.parsed("next_replicas")?)
+        Some("active") if attributes.find("next_replicas").is_some() => {
+            MemberStatus::ChangingReplicas(attributes.parsed("next_replicas")?)
         }
         Some("active") => MemberStatus::Active,
         Some("leaving") => MemberStatus::Leaving,
-        Some("changing") => {
-            MemberStatus::Changing(Share { zone: words.label("next_zone")?, weight: words.parsed("next_weight")? })
-        }
+        Some("changing") => MemberStatus::Changing(Share {
+            zone: attributes.label("next_zone")?,
+            weight: attributes.parsed("next_weight")?,
+        }),
         _ => return Err(RingTextError::Malformed("standing")),
     };
-    let share = Share { zone: words.label("zone")?, weight: words.parsed("weight")? };
+    let share = Share { zone: attributes.label("zone")?, weight: attributes.parsed("weight")? };
     // What is new in a later release's health of a member is not known here, and no reason to know no ring.
-    let state = words.find("state").and_then(|word| STATES.iter().find(|(_, known)| *known == word));
+    let state = attributes.find("state").and_then(|word| STATES.iter().find(|(_, known)| *known == word));
     let health = MemberHealth {
-        client: words.find("client").and_then(|client| client.parse().ok()),
+        client: attributes.find("client").and_then(|client| client.parse().ok()),
         state: state.map_or(MemberState::Unknown, |(state, _)| *state),
-        synced_permille: words.parsed("synced")?,
+        synced_permille: attributes.parsed("synced")?,
     };
     Ok((RingMember { name: name.ok_or(RingTextError::Malformed("name"))?, slot, share, standing }, health))
 }

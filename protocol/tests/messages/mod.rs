@@ -5,17 +5,17 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{ExpiryFormat, HEADER_BYTES, encode_unfragmented};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
     ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
-    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, List,
-    Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, Message,
+    Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
     ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
-    Resend, StoreMode, StoreMutation, TouchRequest, Watermark, WriteReply, WriteRequest,
+    Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -303,7 +303,7 @@ fn fetch_request() -> BoxedStrategy<FetchRequest> {
         digest,
         cursor,
     });
-    (epoch(), vec(want, 0..LIST_MAX)).prop_map(|(epoch, wants)| FetchRequest { epoch, wants }).boxed()
+    (epoch(), vec(want, 0..LIST_MAX)).prop_map(|(epoch, wants)| FetchRequest { epoch, ranges: wants }).boxed()
 }
 
 fn fetch_reply() -> BoxedStrategy<FetchReply> {
@@ -335,7 +335,7 @@ fn anti_entropy_request() -> BoxedStrategy<AntiEntropyRequest> {
     let agreed = (partition(), stamp()).prop_map(|(partition, upto)| Watermark { partition, upto });
     let entries = || vec((any::<u64>(), version()), 0..LIST_MAX);
     let list = (partition(), any::<[u64; 3]>(), [stamp(), stamp(), stamp()], any::<bool>(), entries()).prop_map(
-        |(partition, [buckets, first, last], [agreed, evicted, upto], all, entries)| List {
+        |(partition, [buckets, first, last], [agreed, evicted, upto], all, entries)| VersionList {
             partition,
             buckets,
             first,
@@ -466,10 +466,10 @@ fn item() -> BoxedStrategy<Item> {
         .boxed()
 }
 
-fn marks() -> impl Strategy<Value = Marks> {
+fn marks() -> impl Strategy<Value = ItemMarks> {
     any::<[bool; 3]>().prop_map(|chosen| {
-        let marks = [Marks::STALE, Marks::WON, Marks::BINARY_KEY].into_iter().zip(chosen);
-        marks.filter(|&(_, is_chosen)| is_chosen).fold(Marks::NONE, |all, (mark, _)| all.with(mark))
+        let marks = [ItemMarks::STALE, ItemMarks::WON, ItemMarks::BINARY_KEY].into_iter().zip(chosen);
+        marks.filter(|&(_, is_chosen)| is_chosen).fold(ItemMarks::NONE, |all, (mark, _)| all.with(mark))
     })
 }
 

@@ -10,7 +10,7 @@ use memring_protocol::key::Key;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::Serialize;
 
-use super::{Admin, others};
+use super::{Admin, fan_out};
 use crate::admin_door::AdminClient;
 use crate::readable::readable;
 
@@ -34,10 +34,10 @@ pub(super) async fn cluster(
         Err(refusal) => return refusal.into_response(),
     };
     let path = format!("{NODE_PATH}?key={}", percent_encode(key.as_bytes(), NON_ALPHANUMERIC));
-    let answers = others::fetch(&admin, &cluster_view(&admin.shared), &path, Some(&headers)).await;
+    let answers = fan_out::fetch(&admin, &cluster_view(&admin.shared), &path, Some(&headers)).await;
     let answers = answers.into_iter().map(|(name, answer)| match answer {
         Ok(json) => (name, serde_json::from_value(json).map_or(MemberAnswer::Unsupported, MemberAnswer::Report)),
-        Err(why) if why == others::UNKNOWN_PATH => (name, MemberAnswer::Unsupported),
+        Err(why) if why == fan_out::UNKNOWN_PATH => (name, MemberAnswer::Unsupported),
         Err(_) => (name, MemberAnswer::Silent),
     });
     let (shared, now) = (&admin.shared, admin.clock.now().cluster);

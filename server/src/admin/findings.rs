@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::response::Json;
 use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
 
-use super::{Admin, others};
+use super::{Admin, fan_out};
 use crate::doctor::recent::SAMPLE_PERIOD;
 use crate::doctor::{self, DoctorFinding, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS};
 
@@ -20,7 +20,7 @@ pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> 
 pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorFinding>> {
     let cluster = cluster_view(&admin.shared);
     let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
-    let answers = others::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
+    let answers = fan_out::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
     // A closed admin port is no fault, and a member that is down shows in the reports of the others.
     let answered = answers.into_iter().filter(|(_, report)| report.is_ok());
     let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report });
@@ -36,9 +36,9 @@ pub(super) async fn sample_counters(admin: Arc<Admin>) {
 }
 
 async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, String> {
-    let json = match others::get(admin, member, "/api/report", None).await {
+    let json = match fan_out::get(admin, member, "/api/report", None).await {
         // An earlier release reports only its view of the ring.
-        Err(error) if error == others::UNKNOWN_PATH => others::get(admin, member, "/api/cluster", None).await?,
+        Err(error) if error == fan_out::UNKNOWN_PATH => fan_out::get(admin, member, "/api/cluster", None).await?,
         json => json?,
     };
     let report: NodeReport = serde_json::from_value(json).map_err(|error| error.to_string())?;

@@ -10,12 +10,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use memring_engine::report::{self, ClusterView, cluster_view};
 use memring_engine::state::DrainView;
-use memring_engine::store::Share;
+use memring_engine::store::MemoryShare;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::uri_decoded;
 use serde::{Deserialize, Serialize};
 
-use super::{Admin, others};
+use super::{Admin, fan_out};
 use crate::admin_door::AdminClient;
 use crate::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
 use crate::log;
@@ -142,7 +142,7 @@ pub(super) async fn live(
     let shows_keys = query.keys && admin.may_see_keys(visitor, &headers);
     let query = NodeQuery { keys: shows_keys, ..query };
     let cluster = ClusterView { waiting: admin.join_problems.waiting(&admin.shared), ..cluster_view(&admin.shared) };
-    let (mut nodes, silent) = others::node_views(&admin, &cluster, query, &headers).await;
+    let (mut nodes, silent) = fan_out::node_views(&admin, &cluster, query, &headers).await;
     match serde_json::to_value(node_view(&admin, query)) {
         Ok(own) => nodes.insert(0, own),
         Err(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
@@ -174,7 +174,7 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
         memory_bytes: namespace.held.bytes,
         disk_bytes: namespace.held.disk_bytes,
         memory_min_bytes: namespace.share.min,
-        memory_max_bytes: Some(namespace.share.max).filter(|max| *max != Share::NONE.max),
+        memory_max_bytes: Some(namespace.share.max).filter(|max| *max != MemoryShare::NONE.max),
         evictions: namespace.held.evictions,
         evicted_age_s: namespace.held.evicted_age_s,
     });

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Json, Response};
 use memring_engine::report::cluster_view;
 use serde::Serialize;
 
-use super::{Admin, others};
+use super::{Admin, fan_out};
 use crate::admin_door::AdminClient;
 use crate::usage::UsageReport;
 
@@ -32,7 +32,7 @@ pub(super) async fn cluster(
         Err(refusal) => return refusal.into_response(),
     };
     let (mut reports, mut missing) = (vec![own], Vec::new());
-    for (name, answer) in others::fetch(&admin, &cluster_view(&admin.shared), NODE_PATH, Some(&headers)).await {
+    for (name, answer) in fan_out::fetch(&admin, &cluster_view(&admin.shared), NODE_PATH, Some(&headers)).await {
         match answer.ok().and_then(|json| serde_json::from_value(json).ok()) {
             Some(report) => reports.push(report),
             None => missing.push(name),

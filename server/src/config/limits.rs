@@ -60,7 +60,7 @@ impl Network {
         common_bits >= self.bits
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address = address.parse::<IpAddr>().ok()?;
         let bits_max = if address.is_ipv4() { Ipv4Addr::BITS } else { Ipv6Addr::BITS };
@@ -101,11 +101,11 @@ impl<T: ToString> LimitScope<T> {
         }
     }
 
-    fn read(text: Option<String>, read: impl FnOnce(&str) -> Option<T>) -> Option<Self> {
+    fn parse(text: Option<String>, parse: impl FnOnce(&str) -> Option<T>) -> Option<Self> {
         match text.as_deref() {
             None => Some(Self::All),
             Some(EACH) => Some(Self::Each),
-            Some(text) => read(text).map(Self::Only),
+            Some(text) => parse(text).map(Self::Only),
         }
     }
 }
@@ -142,8 +142,8 @@ fn limit(value: toml::Value) -> Result<RateLimit, String> {
         format!("limit: {name} = {:?}: expected {expected}", text.as_deref().unwrap_or_default())
     };
     let users =
-        LimitScope::read(user.clone(), |name| (!name.is_empty() && !name.contains([' ', ':'])).then(|| name.into()));
-    let addresses = LimitScope::read(address.clone(), Network::read);
+        LimitScope::parse(user.clone(), |name| (!name.is_empty() && !name.contains([' ', ':'])).then(|| name.into()));
+    let addresses = LimitScope::parse(address.clone(), Network::parse);
     let is_prefix = |prefix: &String| (1..=KEY_BYTES_MAX).contains(&prefix.len()) && !prefix.contains(' ');
     if prefix.as_ref().is_some_and(|prefix| !is_prefix(prefix)) {
         return Err(wrong("prefix", &prefix, "a key prefix of 1 to 250 bytes without spaces"));
@@ -234,7 +234,7 @@ mod tests {
             ("fd00::/64", "fd00:0:0:1::", false),
             ("::1", "::1", true),
         ] {
-            let network = Network::read(network).expect("a network");
+            let network = Network::parse(network).expect("a network");
             assert_eq!(network.contains(address.parse().expect("an address")), contains, "{network} {address}");
         }
     }

@@ -10,7 +10,7 @@ use super::layers::{
     ConfigFile, ProvidedValue, ValueSourceKind, flag_syntax, is_service_link, merge, parse_file, process_environment,
 };
 use super::options::{OPTIONS, OptionSpec};
-use super::{Config, ConfigError, Repeated, SystemUser, join};
+use super::{Config, ConfigError, MemcachedCompatSettings, SystemUser, join};
 
 /// One option of `memring serve` as memcached's arguments mean it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,7 +48,7 @@ pub fn from_memcached(
     all_addresses: &str,
     pid_file: Option<PathBuf>,
     user: Option<SystemUser>,
-    compat: Repeated,
+    compat: MemcachedCompatSettings,
 ) -> Result<Config, ConfigError> {
     let file = ConfigFile::open(None)?;
     let config = merge_with_defaults(translated, all_addresses, user, &process_environment, file.as_ref())?;

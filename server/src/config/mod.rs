@@ -39,7 +39,7 @@ mod variables;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use memring_engine::state::Repeated;
+pub use memring_engine::state::MemcachedCompatSettings;
 use memring_engine::state::{Namespace, Unmet};
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
@@ -196,7 +196,7 @@ pub struct Config {
     /// Whether to stop when stdin ends: so that the nodes of `memring cluster` never outlive it.
     pub until_stdin_closes: bool,
     /// What of memcached's arguments is repeated to those who ask; its backlog holds.
-    pub compat: Repeated,
+    pub compat: MemcachedCompatSettings,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
     /// Whom the process changes to, once it has read its certificates.
@@ -308,7 +308,7 @@ impl Default for Config {
             io: IoBackend::Auto,
             log_format: LogFormat::Text,
             until_stdin_closes: false,
-            compat: Repeated::default(),
+            compat: MemcachedCompatSettings::default(),
             pid_file: None,
             user: None,
         }

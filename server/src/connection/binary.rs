@@ -10,7 +10,7 @@ use memring_protocol::text::{Command, ParseStep, Response};
 use super::demand::RequiredAccess;
 use super::input::Input;
 use super::large_block::needs_large_block;
-use super::pending::Part;
+use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::watch::CloseReason;
 
@@ -97,7 +97,11 @@ impl Connection {
             ParseStep::TooLarge { consumed, swallow, key, removes, .. }
                 if !self.reject_if_denied(now, &RequiredAccess::store(key), consumed + swallow) =>
             {
-                self.start(now, Part::Whole, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
+                self.start(
+                    now,
+                    ReplyPart::Whole,
+                    &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes },
+                )
             }
             ParseStep::Reject { error, .. } => {
                 self.mailbox.replies.borrow_mut().reject(error);

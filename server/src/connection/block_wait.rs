@@ -37,7 +37,7 @@ pub(super) enum Reservation {
 
 impl BlockWait {
     /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
-    pub(super) fn begin(now: Mono, large: &Arc<LargeValueBudget>, bytes: usize, mailbox: &Mailbox) -> Self {
+    pub(super) fn new(now: Mono, large: &Arc<LargeValueBudget>, bytes: usize, mailbox: &Mailbox) -> Self {
         let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
         Self { deadline: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
     }

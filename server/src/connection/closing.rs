@@ -7,7 +7,7 @@ use memring_engine::now::Now;
 use memring_tls::TlsError;
 
 use super::Connection;
-use crate::reactor::Next;
+use crate::reactor::Schedule;
 use crate::watch::CloseReason;
 
 /// Bytes that are read and dropped before a close, so that the kernel does not answer them with a reset that would take
@@ -19,7 +19,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Connection {
     #[cold]
-    pub(super) fn break_off(&mut self, error: &io::Error) -> Next {
+    pub(super) fn abort(&mut self, error: &io::Error) -> Schedule {
         if self.close_reason == CloseReason::Normal {
             self.close_reason = CloseReason::Error;
         }
@@ -28,10 +28,10 @@ impl Connection {
         }
         let from = self.entry().from();
         tracing::debug!(connection = self.id, %from, %error, "connection broken");
-        Next::Done
+        Schedule::Done
     }
 
-    pub(super) fn close(&mut self, now: Now) -> io::Result<Next> {
+    pub(super) fn close(&mut self, now: Now) -> io::Result<Schedule> {
         let deadline = match self.close_deadline {
             Some(deadline) => deadline,
             None => {
@@ -40,7 +40,7 @@ impl Connection {
             }
         };
         if !self.socket.is_flushed() && now.mono < deadline {
-            return Ok(Next::Wait(Some(deadline)));
+            return Ok(Schedule::Wait(Some(deadline)));
         }
         if let Some(stop) = self.shutdown {
             // A full queue holds reasons enough.
@@ -48,6 +48,6 @@ impl Connection {
         }
         self.socket.shutdown_write()?;
         self.socket.drain(DRAIN_BYTES_MAX);
-        Ok(Next::Done)
+        Ok(Schedule::Done)
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
-use memring_engine::worker::{Node, RejectReason};
+use memring_engine::worker::{RejectReason, Worker};
 use memring_protocol::text::{Command, Keys, MetaKey, ParseStep, parse};
 use smallvec::SmallVec;
 
@@ -17,7 +17,7 @@ use super::demand::RequiredAccess;
 use super::input::Input;
 use super::large_block::needs_large_block;
 use super::long_get::{LongGet, SLICE_KEYS_MAX};
-use super::pending::{Part, PendingReply};
+use super::pending::{PendingReply, ReplyPart};
 use super::pipeline::Footprint;
 use super::server_commands::is_http;
 use super::{Connection, Mode, Stall, footprint};
@@ -168,7 +168,7 @@ impl Connection {
                 self.start_command(now, &command).map(|()| (consumed, 0))
             }
             ParseStep::TooLarge { consumed, swallow, key, removes, quiet } => {
-                let part = if quiet { Part::Quiet } else { Part::Whole };
+                let part = if quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
                 self.start(now, part, &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes })
                     .map(|()| (consumed, swallow))
             }
@@ -221,7 +221,7 @@ impl Connection {
     }
 
     /// Has the node answer here and now, if it can alone.
-    fn try_answer_locally(&self, now: Now, part: Part, command: &Command<'_>) -> bool {
+    fn try_answer_locally(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> bool {
         let command = slice::from_ref(command);
         let allowance = self.mailbox.replies.borrow().output_limit();
         let answer = |out: &mut _| self.answer_locally(now, command, None, allowance, out);
@@ -234,7 +234,7 @@ impl Connection {
         let mut keys = 0;
         let stalled = loop {
             match self.advance_long_get(now, &mut long_get) {
-                Ok(Part::Some) => keys += long_get.batch_keys,
+                Ok(ReplyPart::Some) => keys += long_get.batch_keys,
                 Ok(_) => break None,
                 Err(stall) => break Some(stall),
             }
@@ -253,7 +253,7 @@ impl Connection {
     }
 
     /// Runs the next keys of a long get; which part of it they were.
-    fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<Part, Stall> {
+    fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
         let clients = &self.thread.handler;
         loop {
             let (batch, mut prefixed) = (long_get.next_batch(), Vec::new());
@@ -261,7 +261,7 @@ impl Connection {
             else {
                 // Not to be reached: the keys were part of a good line.
                 self.ending = true;
-                return Ok(Part::Last);
+                return Ok(ReplyPart::Last);
             };
             if long_get.batch_keys > clients.get_keys_max {
                 if !self.start_long(now, batch.part(), &command)? {
@@ -277,7 +277,7 @@ impl Connection {
     }
 
     /// Asks the node, unless an earlier request must be answered first.
-    pub(super) fn start(&self, now: Now, part: Part, request: &WorkerRequest<'_>) -> Result<(), Stall> {
+    pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
         if let WorkerRequest::Command(command) = request
             && !self.is_binary()
             && self.try_answer_locally(now, part, command)
@@ -292,12 +292,12 @@ impl Connection {
             let context = &self.thread.handler.context;
             context.resources.publish_stats(&context.shared);
         }
-        let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| {
+        let submit = |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| {
             match request {
-                WorkerRequest::Command(command) => node.on_request(now, ticket, command, fx),
-                WorkerRequest::Large { command, frame } => node.on_large_request(now, ticket, command, frame, fx),
+                WorkerRequest::Command(command) => worker.on_request(now, ticket, command, fx),
+                WorkerRequest::Large { command, frame } => worker.on_large_request(now, ticket, command, frame, fx),
                 WorkerRequest::Unkept { why, key, removes } => {
-                    node.on_rejected_value(now, ticket, *why, key, *removes, fx)
+                    worker.on_rejected_value(now, ticket, *why, key, *removes, fx)
                 }
             }
             true
@@ -314,16 +314,17 @@ impl Connection {
         if keys > SLICE_KEYS_MAX {
             return Ok(Some(SLICE_KEYS_MAX));
         }
-        let is_started = self.start_long(now, Part::Whole, command)?;
+        let is_started = self.start_long(now, ReplyPart::Whole, command)?;
         Ok((!is_started).then(|| self.reduced_batch_keys(keys)))
     }
 
     /// Asks the node for many keys at once, if it can do that; whether it could.
-    fn start_long(&self, now: Now, part: Part, command: &Command<'_>) -> Result<bool, Stall> {
+    fn start_long(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> Result<bool, Stall> {
         if self.try_answer_locally(now, part, command) {
             return Ok(true);
         }
-        let submit = |ticket, node: &mut Node, now, fx: &mut Vec<Effect>| node.on_long_get(now, ticket, command, fx);
+        let submit =
+            |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| worker.on_long_get(now, ticket, command, fx);
         self.start_with(now, (part, Some(command)), || footprint::of(command), submit)
     }
 
@@ -332,9 +333,9 @@ impl Connection {
     fn start_with(
         &self,
         now: Now,
-        (part, command): (Part, Option<&Command<'_>>),
+        (part, command): (ReplyPart, Option<&Command<'_>>),
         footprint: impl Fn() -> Footprint,
-        submit: impl FnOnce(Ticket, &mut Node, Now, &mut Vec<Effect>) -> bool,
+        submit: impl FnOnce(Ticket, &mut Worker, Now, &mut Vec<Effect>) -> bool,
     ) -> Result<bool, Stall> {
         let replies = self.mailbox.replies.borrow();
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
@@ -349,10 +350,10 @@ impl Connection {
         let (started, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
             now,
-            |node, now, fx| {
-                label.set(timed_command.and_then(|command| self.latency_label(command, node)));
-                let is_observed = self.observe_start(now, ticket, command, node);
-                started.set(submit(ticket, node, now, fx));
+            |worker, now, fx| {
+                label.set(timed_command.and_then(|command| self.latency_label(command, worker)));
+                let is_observed = self.observe_start(now, ticket, command, worker);
+                started.set(submit(ticket, worker, now, fx));
                 if is_observed && !started.get() {
                     self.stop_observing(ticket);
                 }
@@ -382,8 +383,8 @@ impl Connection {
     }
 
     /// A command as the histograms tell it.
-    pub(super) fn latency_label(&self, command: &Command<'_>, node: &mut Node) -> Option<CommandLabel> {
-        let level = node.level_of(command);
+    pub(super) fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {
+        let level = worker.level_of(command);
         if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }
     }
 }

@@ -8,10 +8,10 @@ use std::io::Write;
 use memring_engine::now::Now;
 use memring_engine::report::{self, DumpCursor};
 use memring_engine::store::ItemMetadata;
-use memring_protocol::entry::{Marks, WallOffset};
+use memring_protocol::entry::{ItemMarks, WallOffset};
 use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent, put_uri_encoded};
 
-use super::pending::Part;
+use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall};
 
 /// Bytes of a dump that wait for a client before it has to read: no page is made while there are so many.
@@ -50,7 +50,7 @@ impl Connection {
             None => ErrorReply::BadClass,
             Some(classes) => {
                 self.mode = Mode::Dumping(Dump { format, classes, cursor: DumpCursor::default() });
-                self.mailbox.replies.borrow_mut().pass(Part::Whole, &Response::Ok);
+                self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &Response::Ok);
                 return Ok(());
             }
         };
@@ -81,7 +81,7 @@ impl Connection {
             page.extend_from_slice(dump.format.terminator());
         }
         dump.cursor = next.unwrap_or_default();
-        replies.pass(Part::Whole, &Response::Text(page.into()));
+        replies.pass(ReplyPart::Whole, &Response::Text(page.into()));
         if ended {
             self.mode = Mode::Commands;
         }
@@ -110,7 +110,7 @@ impl DumpFormat {
             }
             Self::Mgdump => {
                 page.extend_from_slice(b"mg ");
-                let in_base64 = listing.marks.has(Marks::BINARY_KEY);
+                let in_base64 = listing.marks.has(ItemMarks::BINARY_KEY);
                 put_key_as_sent(&listing.key, in_base64, page);
                 page.extend_from_slice(if in_base64 { b" b\r\n" } else { b"\r\n" });
             }

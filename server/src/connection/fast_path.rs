@@ -9,7 +9,7 @@ use std::slice;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::Now;
-use memring_protocol::binary::plain;
+use memring_protocol::binary::parse_fast;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::{Command, ParseStep, parse, peek_key};
 
@@ -18,7 +18,7 @@ use super::prefetch::PrefetchIndex;
 use super::replies::OUTPUT_BYTES_MAX;
 use super::timeouts::Timeout;
 use super::{Connection, Mode, Stall};
-use crate::reactor::Next;
+use crate::reactor::Schedule;
 
 impl Connection {
     /// Whether nothing is under way, and the next thing that happens is a command that the node may answer alone. To be asked
@@ -51,7 +51,7 @@ impl Connection {
         now: Now,
         input: &mut Input,
         prefetch: Option<PrefetchIndex>,
-    ) -> io::Result<Option<Next>> {
+    ) -> io::Result<Option<Schedule>> {
         if self.is_binary() {
             return self.answer_binary_fast(now, input);
         }
@@ -72,9 +72,9 @@ impl Connection {
     }
 
     /// The same by the binary protocol.
-    fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Next>> {
+    fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Schedule>> {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
-        let Some(request) = plain(bytes) else { return Ok(None) };
+        let Some(request) = parse_fast(bytes) else { return Ok(None) };
         let mut reply = clients.output_pool.take();
         clients.stopwatch.begin_slice(now.mono);
         let answered = self.answer_binary_locally(now, &request, &mut reply);
@@ -98,7 +98,7 @@ impl Connection {
         input: &mut Input,
         consumed: usize,
         mut reply: BytesMut,
-    ) -> io::Result<Option<Next>> {
+    ) -> io::Result<Option<Schedule>> {
         input.consume(consumed, 0);
         self.record_command(now);
         let sent = if reply.is_empty() { 0 } else { self.socket.write(&reply)?.unwrap_or(0) };
@@ -115,10 +115,10 @@ impl Connection {
         self.is_idle = true;
         if self.socket.is_readable() {
             // More has come since, or the client has ended its side.
-            return Ok(Some(Next::Yield));
+            return Ok(Some(Schedule::Yield));
         }
         self.timeout = clients.context.idle_timeout.map(|timeout| (now.mono.after(timeout), Timeout::Idle));
-        Ok(Some(Next::Wait(self.timeout.map(|(at, _)| at))))
+        Ok(Some(Schedule::Wait(self.timeout.map(|(at, _)| at))))
     }
 
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {

@@ -11,11 +11,11 @@ use super::pipeline::{Footprint, KeyHash};
 
 /// The footprint of a command.
 pub(super) fn of(command: &Command<'_>) -> Footprint {
-    let one = |key: &[u8], writes| Footprint::Keys { marks: [hash_key(key)].into_iter().collect(), writes };
+    let one = |key: &[u8], writes| Footprint::Keys { hashes: [hash_key(key)].into_iter().collect(), writes };
     match command {
-        Command::Get { keys, .. } => Footprint::Keys { marks: keys.iter().map(hash_key).collect(), writes: false },
+        Command::Get { keys, .. } => Footprint::Keys { hashes: keys.iter().map(hash_key).collect(), writes: false },
         Command::GetAndTouch { keys, .. } => {
-            Footprint::Keys { marks: keys.iter().map(hash_key).collect(), writes: true }
+            Footprint::Keys { hashes: keys.iter().map(hash_key).collect(), writes: true }
         }
         Command::Store { key, .. }
         | Command::Arithmetic { key, .. }
@@ -51,7 +51,7 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
 /// The footprint of a meta command.
 pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
     let mut scratch = [0; KEY_BYTES_MAX];
-    Footprint::Keys { marks: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }
+    Footprint::Keys { hashes: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }
 }
 
 /// Not the ring's token, whose SHA-1 costs more: only this connection's commands are compared. The hash has no secret,

@@ -15,13 +15,13 @@ use super::meter::Payers;
 use crate::budget::Priority;
 use crate::client_socket::KeyPrefix;
 use crate::config::{Rights, Role};
-use crate::rates::Share;
+use crate::rates::AppliedLimit;
 
 /// See the top of the file.
 pub(super) struct AccessGuard {
     rights: Rights,
     /// The rate limits that the client is under.
-    limits: Vec<Share>,
+    limits: Vec<AppliedLimit>,
     /// What goes before each key that the client names.
     port_prefix: Option<KeyPrefix>,
     /// The number of the last request that was let in: it is looked at again if it had to wait.
@@ -30,7 +30,7 @@ pub(super) struct AccessGuard {
 
 impl AccessGuard {
     /// For a client with these rights and limits, at a port with this prefix; `None` if there is nothing to look at.
-    pub(super) fn new(rights: Rights, limits: Vec<Share>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
+    pub(super) fn new(rights: Rights, limits: Vec<AppliedLimit>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
         let is_unrestricted = rights == Rights::default() && limits.is_empty() && port_prefix.is_none();
         (!is_unrestricted).then(|| Box::new(Self { rights, limits, port_prefix, admitted: Cell::new(None) }))
     }
@@ -159,7 +159,7 @@ impl Connection {
     /// A key with what the port puts before it, which `longer` then holds; `None` if it gets too long.
     pub(super) fn prefixed_key<'a>(&self, key: MetaKey<'a>, prefixed: &'a mut Vec<u8>) -> Option<MetaKey<'a>> {
         match self.guard.as_ref().and_then(|guard| guard.port_prefix()) {
-            Some(prefix) => key.within(prefix, prefixed),
+            Some(prefix) => key.with_prefix(prefix, prefixed),
             None => Some(key),
         }
     }
@@ -173,7 +173,7 @@ impl Connection {
             return ParseStep::flush_prefix(consumed, exptime, quiet, scope, prefixed);
         }
         match guard.port_prefix() {
-            Some(prefix) => step.within(prefix, prefixed),
+            Some(prefix) => step.with_prefix(prefix, prefixed),
             None => step,
         }
     }

@@ -132,9 +132,9 @@ impl Input {
 
     /// Takes that command out, if it is whole.
     pub(super) fn take_block(&mut self) -> Option<(Bytes, ReceivePermit)> {
-        let is_whole =
+        let is_complete =
             |block: &mut Box<LargeBlock>| block.complete.is_some() || block.partial_frame.len() == block.needed;
-        let LargeBlock { partial_frame, complete, permit, .. } = *self.block.take_if(is_whole)?;
+        let LargeBlock { partial_frame, complete, permit, .. } = *self.block.take_if(is_complete)?;
         Some((complete.unwrap_or_else(|| buffer_pool::share(partial_frame)), permit))
     }
 
@@ -169,7 +169,7 @@ impl Input {
         if self.received.len() > PARTIAL_BYTES_MAX || self.received.capacity() <= PARTIAL_BYTES_MAX {
             return;
         }
-        let partial = if self.received.len() == 0 { ReadBuffer::default() } else { self.received.fitted() };
+        let partial = if self.received.len() == 0 { ReadBuffer::default() } else { self.received.shrunk() };
         pool.put(std::mem::replace(&mut self.received, partial));
     }
 }

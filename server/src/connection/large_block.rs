@@ -12,7 +12,7 @@ use memring_protocol::text::{ErrorReply, ParseStep, awaited_block, parse};
 
 use super::block_wait::{BlockWait, Reservation};
 use super::input::Input;
-use super::pending::Part;
+use super::pending::ReplyPart;
 use super::server_commands::reply_part;
 use super::{Connection, Stall, WorkerRequest};
 use crate::large::LARGE_VALUE_BYTES;
@@ -40,7 +40,7 @@ impl Connection {
             None => match large.try_reserve_receive(value_len) {
                 Some(permit) => Reservation::Granted(permit),
                 None => {
-                    self.block_wait.insert(BlockWait::begin(now.mono, large, value_len, &self.mailbox)).poll(now.mono)
+                    self.block_wait.insert(BlockWait::new(now.mono, large, value_len, &self.mailbox)).poll(now.mono)
                 }
             },
         };
@@ -48,7 +48,7 @@ impl Connection {
             Reservation::Granted(permit) => {
                 self.block_wait = None;
                 if input.start_block(now.mono, needed, permit, &clients.input_pool) {
-                    self.heard = now.mono;
+                    self.last_heard = now.mono;
                     return Err(Stall::Input);
                 }
                 // The system has no memory.
@@ -58,7 +58,7 @@ impl Connection {
         }
         let (Some(block), mut prefixed) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
         let Some(key) = self.prefixed_key(block.key, &mut prefixed) else { return Err(Stall::Input) };
-        let part = if block.quiet { Part::Quiet } else { Part::Whole };
+        let part = if block.quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
         self.start(
             now,
             part,
@@ -103,7 +103,7 @@ impl Connection {
     /// Answers a command that is malformed.
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
         if error == ErrorReply::BadDataChunk {
-            self.thread.call_at(now, |node, _, _| node.on_bad_chunk(), |_| {});
+            self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});
         }
         if !quiet {
             self.mailbox.replies.borrow_mut().reject(error);

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 use memring_protocol::text::{ParseStep, TextLimits, parse};
 
-use super::pending::Part;
+use super::pending::ReplyPart;
 
 /// How many keys one client may ask for before others have their turn.
 pub(super) const SLICE_KEYS_MAX: usize = 256;
@@ -88,8 +88,8 @@ impl LongGet {
 }
 
 impl GetBatch {
-    pub(super) fn part(&self) -> Part {
-        if self.is_last { Part::Last } else { Part::Some }
+    pub(super) fn part(&self) -> ReplyPart {
+        if self.is_last { ReplyPart::Last } else { ReplyPart::Some }
     }
 
     /// The batch as a command.

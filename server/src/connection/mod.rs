@@ -47,7 +47,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use memring_engine::now::{Mono, Now};
-use memring_engine::worker::Node;
+use memring_engine::worker::Worker;
 use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::Session;
 
@@ -60,7 +60,7 @@ use self::guard::AccessGuard;
 use self::input::Input;
 use self::long_get::LongGet;
 use self::long_line::LongLine;
-use self::partial::Unfinished;
+use self::partial::PartialRequest;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeout;
 use self::watch::WatchStream;
@@ -68,13 +68,13 @@ use crate::backlog::BacklogShare;
 use crate::config::Rights;
 use crate::event_loop::EventLoop;
 use crate::gauges::ConnectionPermit;
-use crate::reactor::{LocalWaker, Next, RawStream, ReadResult, Readiness, Socket, Task};
-use crate::registry::Entry;
+use crate::reactor::{LocalWaker, RawStream, ReadResult, Readiness, Schedule, Socket, Task};
+use crate::registry::ConnectionEntry;
 use crate::signals::StopReason;
 use crate::watch::CloseReason;
 
 /// A worker's event loop.
-pub(crate) type WorkerLoop = EventLoop<Node, Clients>;
+pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;
 
 /// What a client may be owed before no more of its commands are taken: a turn that makes more keeps others waiting, and many
 /// clients that do not read would fill the memory. A single reply may pass it.
@@ -117,7 +117,7 @@ struct Connection {
     /// The SASL login that waits for the client's response, if one does.
     sasl: Option<Box<sasl::SaslExchange>>,
     /// When the client last sent a command, or data of one.
-    heard: Mono,
+    last_heard: Mono,
     /// When it last took bytes that were waiting for it, if some are.
     last_write: Option<Mono>,
     /// What waits for it, as a part of what waits for all clients.
@@ -131,7 +131,7 @@ struct Connection {
     /// The key of what has come, which is answered with others' at the end of the turn.
     prefetch: Option<PrefetchIndex>,
     /// What has come of a request that is not whole.
-    partial: Option<Box<Unfinished>>,
+    partial: Option<Box<PartialRequest>>,
     /// What the client will have let pass next, and when.
     timeout: Option<(Mono, Timeout)>,
     /// Once it is over: how long its last bytes may take to leave.
@@ -193,11 +193,11 @@ pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<
 }
 
 impl Task for Client {
-    fn run(&mut self, now: Now, ready: Readiness) -> Next {
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         let Self { input, connection } = self;
         connection.socket.add_readiness(ready);
-        let next = connection.poll(now, input).unwrap_or_else(|error| connection.break_off(&error));
-        if next == Next::Done {
+        let next = connection.poll(now, input).unwrap_or_else(|error| connection.abort(&error));
+        if next == Schedule::Done {
             connection.deregister();
         }
         next
@@ -226,7 +226,7 @@ impl Connection {
             guard: None,
             login_at: None,
             sasl: None,
-            heard: thread.reactor.now().mono,
+            last_heard: thread.reactor.now().mono,
             last_write: None,
             unsent_share: BacklogShare::new(&clients.context.resources.backlog),
             shutdown: None,
@@ -243,7 +243,7 @@ impl Connection {
     }
 
     /// Its place in the registry.
-    fn entry(&self) -> &Entry {
+    fn entry(&self) -> &ConnectionEntry {
         self.admission.entry()
     }
 
@@ -253,7 +253,7 @@ impl Connection {
         clients.deregister(self.id);
     }
 
-    fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Next> {
+    fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
         let was_idle = std::mem::replace(&mut self.is_idle, false);
         let prefetch = self.prefetch.take();
         if prefetch.is_some() || self.wants_input && self.socket.is_readable() {
@@ -262,7 +262,7 @@ impl Connection {
             }
             if was_idle && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
                 if prefetch.is_none() && self.defer_for_prefetch(input) {
-                    return Ok(Next::Defer);
+                    return Ok(Schedule::Defer);
                 }
                 if let Some(next) = self.answer_fast(now, input, prefetch)? {
                     return Ok(next);
@@ -302,7 +302,7 @@ impl Connection {
     }
 
     /// What the connection waits for after a turn, if it does.
-    fn next_wakeup(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Next> {
+    fn next_wakeup(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Schedule> {
         self.wants_input = false;
         if let Mode::Watching(kinds) = self.mode
             && unsent == 0
@@ -317,12 +317,12 @@ impl Connection {
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();
         if continues {
-            return Ok(Next::Yield);
+            return Ok(Schedule::Yield);
         }
         self.wants_input = stall == Stall::Input && !self.ending;
         if self.wants_input && self.socket.is_readable() {
             // One client with much to say must not starve this thread's others.
-            return Ok(Next::Yield);
+            return Ok(Schedule::Yield);
         }
         input.release_buffer(&self.thread.handler.input_pool);
         self.mailbox.replies.borrow_mut().release_buffer();
@@ -330,7 +330,7 @@ impl Connection {
         self.entry().set_state(self.state(stall, unsent, input));
         self.is_idle = self.may_take_fast_path(stall, unsent, input);
         self.timeout = self.next_timeout(now, unsent, input);
-        Ok(Next::Wait(self.timeout.map(|(at, _)| at)))
+        Ok(Schedule::Wait(self.timeout.map(|(at, _)| at)))
     }
 
     /// Runs every whole command that may start.

@@ -55,7 +55,7 @@ impl Connection {
                 sent += count;
                 continue;
             }
-            let written = if replies.is_plain() {
+            let written = if replies.is_contiguous() {
                 self.socket.write(replies.output())?
             } else {
                 self.socket.write_vectored(&replies.slices(SLICE_BYTES - sent))?

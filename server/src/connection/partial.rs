@@ -12,10 +12,10 @@ use super::{Connection, Mode, Stall};
 use crate::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
 
 /// How often it is looked whether there is still room for much.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const PRESSURE_POLL: Duration = Duration::from_secs(1);
 
 /// See the top of the file.
-pub(super) struct Unfinished {
+pub(super) struct PartialRequest {
     began: Mono,
     held: BacklogShare,
 }
@@ -33,7 +33,7 @@ impl Connection {
         let backlog = &self.thread.handler.context.resources.partial_requests;
         let partial = self
             .partial
-            .get_or_insert_with(|| Box::new(Unfinished { began: now.mono, held: BacklogShare::new(backlog) }));
+            .get_or_insert_with(|| Box::new(PartialRequest { began: now.mono, held: BacklogShare::new(backlog) }));
         // What was unfinished then has become a command since, or waits for others.
         if partial.began < last_command || stall != Stall::Input {
             partial.began = now.mono;
@@ -45,7 +45,7 @@ impl Connection {
     pub(super) fn request_deadline(&self, now: Now) -> Option<Mono> {
         let partial = self.partial.as_ref()?;
         let at = self.thread.handler.context.request_timeout.map(|timeout| partial.began.after(timeout));
-        let poll = partial.is_large().then(|| now.mono.after(LOOK_EVERY));
+        let poll = partial.is_large().then(|| now.mono.after(PRESSURE_POLL));
         at.into_iter().chain(poll).min()
     }
 
@@ -66,7 +66,7 @@ impl Connection {
     }
 }
 
-impl Unfinished {
+impl PartialRequest {
     /// So little is kept of others that all connections together cannot fill the room.
     fn is_large(&self) -> bool {
         self.held.bytes() > PARTIAL_BYTES_MAX

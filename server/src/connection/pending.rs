@@ -11,7 +11,7 @@ use crate::stopwatch::CommandLabel;
 
 /// Which part of a client's command a request is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Part {
+pub(super) enum ReplyPart {
     /// All of it.
     Whole,
     /// All of it, and nobody wants the reply.
@@ -28,7 +28,7 @@ pub(super) enum Part {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingReply {
     /// Which part of the client's command it is.
-    pub(super) part: Part,
+    pub(super) part: ReplyPart,
     /// What is timed, if it is.
     pub(super) label: Option<CommandLabel>,
     /// The turn in which it was begun.

@@ -26,7 +26,7 @@ pub(crate) enum Footprint {
     /// These keys.
     Keys {
         /// Each, duplicates allowed.
-        marks: SmallVec<[KeyHash; 2]>,
+        hashes: SmallVec<[KeyHash; 2]>,
         /// Whether it may change them.
         writes: bool,
     },
@@ -37,7 +37,7 @@ pub(crate) enum Footprint {
 impl Footprint {
     fn key_count(&self) -> usize {
         match self {
-            Self::Keys { marks, .. } => marks.len(),
+            Self::Keys { hashes, .. } => hashes.len(),
             Self::Nothing | Self::Barrier => 0,
         }
     }
@@ -121,14 +121,14 @@ impl<T: Copy, R> Pipeline<T, R> {
         match footprint {
             Footprint::Nothing => true,
             Footprint::Barrier => self.in_flight == 0,
-            Footprint::Keys { marks, writes } => {
-                let fits = self.in_flight == 0 || self.keys_in_flight + marks.len() <= PIPELINE_KEYS_MAX;
+            Footprint::Keys { hashes, writes } => {
+                let fits = self.in_flight == 0 || self.keys_in_flight + hashes.len() <= PIPELINE_KEYS_MAX;
                 let free = |hash: &KeyHash| {
                     self.touched
                         .get(hash)
                         .is_none_or(|touched| touched.writers == 0 && !(*writes && touched.readers > 0))
                 };
-                fits && marks.iter().all(free)
+                fits && hashes.iter().all(free)
             }
         }
     }
@@ -153,8 +153,8 @@ impl<T: Copy, R> Pipeline<T, R> {
         match &footprint {
             Footprint::Nothing => {}
             Footprint::Barrier => self.barriers += 1,
-            Footprint::Keys { marks, writes } => {
-                for &hash in marks {
+            Footprint::Keys { hashes, writes } => {
+                for &hash in hashes {
                     let touched = self.touched.entry(hash).or_default();
                     if *writes { touched.writers += 1 } else { touched.readers += 1 }
                 }
@@ -208,8 +208,8 @@ impl<T: Copy, R> Pipeline<T, R> {
         match footprint {
             Footprint::Nothing => {}
             Footprint::Barrier => self.barriers -= 1,
-            Footprint::Keys { marks, writes } => {
-                for hash in marks {
+            Footprint::Keys { hashes, writes } => {
+                for hash in hashes {
                     let Some(touched) = self.touched.get_mut(hash) else { continue };
                     if *writes {
                         touched.writers -= 1
@@ -233,7 +233,7 @@ mod tests {
     fn footprint(text: &str) -> Footprint {
         let keys = |list: &str| list.split(',').map(|key| KeyHash(key.parse().expect("a number"))).collect();
         match text.split_once(':') {
-            Some((kind, list)) => Footprint::Keys { marks: keys(list), writes: kind == "w" },
+            Some((kind, list)) => Footprint::Keys { hashes: keys(list), writes: kind == "w" },
             None if text == "n" => Footprint::Nothing,
             None => Footprint::Barrier,
         }
@@ -323,7 +323,7 @@ mod tests {
         }
         assert!(!pipeline.may_start(&Footprint::Nothing));
 
-        let many = |count: usize| Footprint::Keys { marks: (0..count as u64).map(KeyHash).collect(), writes: false };
+        let many = |count: usize| Footprint::Keys { hashes: (0..count as u64).map(KeyHash).collect(), writes: false };
         let mut pipeline = Pipeline::<(), ()>::new();
         // A single request may be larger: whoever starts it bounds it.
         assert!(pipeline.may_start(&many(PIPELINE_KEYS_MAX + 1)));

@@ -15,10 +15,10 @@ pub(super) struct PrefetchIndex(usize);
 
 /// See the top of the file.
 #[derive(Debug, Default)]
-pub(super) struct PrefetchBatch(RefCell<Keys>);
+pub(super) struct PrefetchBatch(RefCell<BatchKeys>);
 
 #[derive(Debug, Default)]
-struct Keys {
+struct BatchKeys {
     bytes: Vec<u8>,
     /// Where each ends.
     ends: Vec<usize>,
@@ -48,7 +48,7 @@ impl PrefetchBatch {
         PrefetchIndex(index): PrefetchIndex,
         prefetch: impl FnOnce(&[KeyRef<'_>]),
     ) -> Option<Token> {
-        let Keys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
+        let BatchKeys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
         if index >= tokens.len() {
             let start = |index: usize| if index == 0 { 0 } else { ends[index - 1] };
             let next =

@@ -56,7 +56,7 @@ impl ReadBuffer {
     }
 
     /// The same bytes, in memory that has no room.
-    pub(super) fn fitted(&self) -> Self {
+    pub(super) fn shrunk(&self) -> Self {
         Self { memory: self.bytes().to_vec(), start: 0, end: self.len() }
     }
 }

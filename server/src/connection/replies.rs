@@ -16,7 +16,7 @@ use memring_protocol::text::{ErrorReply, Response};
 
 use super::buffer_pool::BufferPool;
 use super::meter::{Meter, Payers};
-use super::pending::{BinaryRequests, Part, PendingReply};
+use super::pending::{BinaryRequests, PendingReply, ReplyPart};
 use super::pipeline::{Footprint, Pipeline};
 use super::reply_filter::ReplyFilter;
 use super::sizes::{is_pinned, pinned_values, response_bytes, with_misses};
@@ -168,13 +168,13 @@ impl Replies {
     }
 
     /// As [`Replies::pass_together`], of one request, which may be a part of a get; whether it was answered.
-    pub(super) fn write_direct_one(&mut self, part: Part, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
+    pub(super) fn write_direct_one(&mut self, part: ReplyPart, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
         let before = self.output.len();
         let answered = self.write_direct(answer) == 1;
         if let Some(filter) = self.filter.as_mut().filter(|_| answered) {
             filter.count(self.output.len() - before);
         }
-        if answered && part == Part::Some {
+        if answered && part == ReplyPart::Some {
             self.cut_end();
         }
         answered
@@ -188,7 +188,7 @@ impl Replies {
     }
 
     /// Encodes the reply to a request that was answered at once while nothing was in flight.
-    pub(super) fn pass(&mut self, part: Part, response: &Response) {
+    pub(super) fn pass(&mut self, part: ReplyPart, response: &Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         self.pipeline.pass();
         self.encode(part, response);
@@ -209,7 +209,7 @@ impl Replies {
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         let bytes = response_bytes(&response);
-        let pending = PendingReply { part: Part::Whole, label: None, started: Mono(0) };
+        let pending = PendingReply { part: ReplyPart::Whole, label: None, started: Mono(0) };
         self.pipeline.push_answered(pending, response, bytes);
         self.encode_ready();
     }
@@ -244,7 +244,7 @@ impl Replies {
         }
     }
 
-    fn encode(&mut self, part: Part, response: &Response) {
+    fn encode(&mut self, part: ReplyPart, response: &Response) {
         if self.filter.is_some() {
             self.encode_filtered(part, response);
         } else {
@@ -253,7 +253,7 @@ impl Replies {
     }
 
     #[inline(never)]
-    fn encode_filtered(&mut self, part: Part, response: &Response) {
+    fn encode_filtered(&mut self, part: ReplyPart, response: &Response) {
         let before = self.unsent();
         let stripped = self.filter.as_ref().and_then(|filter| filter.strip_prefix(response));
         self.encode_part(part, stripped.as_ref().unwrap_or(response));
@@ -263,13 +263,13 @@ impl Replies {
         }
     }
 
-    fn encode_part(&mut self, part: Part, response: &Response) {
+    fn encode_part(&mut self, part: ReplyPart, response: &Response) {
         let request = self.binary.as_mut().and_then(|requests| requests.take());
-        if part == Part::Quiet {
+        if part == ReplyPart::Quiet {
             return;
         }
         let was_skipping = self.skipping;
-        if part == Part::Last {
+        if part == ReplyPart::Last {
             self.set_skipping(false);
         }
         if was_skipping {
@@ -280,7 +280,7 @@ impl Replies {
         } else if !self.put_pinned(part, request.as_ref(), response) {
             return;
         }
-        if part == Part::Some {
+        if part == ReplyPart::Some {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
             } else {
@@ -323,7 +323,7 @@ impl Replies {
     /// Puts a reply with values that need room; those that find none are told to be missing, as from a cache that has had
     /// to drop them: every client can go on from a miss, and few from an error. False if nobody is to be told that.
     #[cold]
-    fn put_pinned(&mut self, part: Part, request: Option<&Request>, response: &Response) -> bool {
+    fn put_pinned(&mut self, part: ReplyPart, request: Option<&Request>, response: &Response) -> bool {
         let large = Arc::clone(&self.large);
         let mut permits = Vec::new();
         let reserve = |value: &Bytes| {
@@ -344,7 +344,7 @@ impl Replies {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::entry::{Expiry, Item, Marks};
+    use memring_protocol::entry::{Expiry, Item, ItemMarks};
     use memring_protocol::text::MetaLine;
 
     use super::*;
@@ -355,11 +355,11 @@ mod tests {
     }
 
     fn large_values(key: &'static str, value: Bytes) -> Response {
-        let item = Item { value, flags: 0, cas: 1, expiry: Expiry::NEVER, marks: Marks::NONE };
+        let item = Item { value, flags: 0, cas: 1, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         Response::Values { with_cas: false, values: vec![(Bytes::from_static(key.as_bytes()), item)] }
     }
 
-    fn pending(part: Part) -> PendingReply {
+    fn pending(part: ReplyPart) -> PendingReply {
         PendingReply { part, label: None, started: Mono(0) }
     }
 
@@ -377,12 +377,12 @@ mod tests {
             assert!(replies.next_piece().starts_with(&bytes[..count.min(replies.next_piece().len())]));
             replies.sent(count);
         }
-        assert!(replies.is_plain() && replies.large.sent_bytes() == 0);
+        assert!(replies.is_contiguous() && replies.large.sent_bytes() == 0);
         sent
     }
 
     /// Starts requests of these parts, answers them from the last to the first, and returns what is sent.
-    fn check(requests: Vec<(Part, Response)>, expected: &str) {
+    fn check(requests: Vec<(ReplyPart, Response)>, expected: &str) {
         let mut replies = replies(0);
         for (part, _) in &requests {
             replies.start(pending(*part), Footprint::Nothing);
@@ -397,7 +397,11 @@ mod tests {
     #[test]
     fn replies_are_sent_in_order_and_quiet_ones_not_at_all() {
         check(
-            vec![(Part::Whole, Response::Stored), (Part::Quiet, Response::NotFound), (Part::Whole, values("a"))],
+            vec![
+                (ReplyPart::Whole, Response::Stored),
+                (ReplyPart::Quiet, Response::NotFound),
+                (ReplyPart::Whole, values("a")),
+            ],
             "STORED\r\nVALUE a 0 1\r\nv\r\nEND\r\n",
         );
     }
@@ -406,10 +410,10 @@ mod tests {
     fn replies_to_different_records_are_cut_apart_however_late_they_come() {
         let mut replies = replies(0);
         let cuts = |replies: &Replies| replies.record_cuts().collect::<Vec<_>>();
-        replies.pass(Part::Whole, &Response::Ok);
+        replies.pass(ReplyPart::Whole, &Response::Ok);
         replies.end_record();
         // Two requests, one without a reply, half a request, and one more.
-        for record in [&[Part::Whole, Part::Whole][..], &[Part::Quiet], &[], &[Part::Whole]] {
+        for record in [&[ReplyPart::Whole, ReplyPart::Whole][..], &[ReplyPart::Quiet], &[], &[ReplyPart::Whole]] {
             record.iter().for_each(|part| replies.start(pending(*part), Footprint::Nothing));
             replies.end_record();
         }
@@ -427,7 +431,7 @@ mod tests {
     #[test]
     fn the_parts_of_a_get_are_one_answer() {
         check(
-            vec![(Part::Some, values("a")), (Part::Some, values("b")), (Part::Last, values("c"))],
+            vec![(ReplyPart::Some, values("a")), (ReplyPart::Some, values("b")), (ReplyPart::Last, values("c"))],
             "VALUE a 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nVALUE c 0 1\r\nv\r\nEND\r\n",
         );
     }
@@ -441,12 +445,12 @@ mod tests {
                 out.clear();
                 answered
             };
-            assert_eq!(replies.write_direct_one(Part::Whole, answer), answered == 1);
+            assert_eq!(replies.write_direct_one(ReplyPart::Whole, answer), answered == 1);
             assert!(replies.output.capacity() >= 100_000);
             replies.release_buffer();
             assert_eq!(replies.output.capacity(), 0);
         }
-        replies.pass(Part::Whole, &Response::Stored);
+        replies.pass(ReplyPart::Whole, &Response::Stored);
         replies.release_buffer();
         assert_eq!(replies.output(), b"STORED\r\n", "what is to be sent stays");
     }
@@ -460,12 +464,12 @@ mod tests {
             format!("STORED\r\nVALUE a 0 65537\r\n{text}\r\nVALUE b 0 1\r\nv\r\nEND\r\nVA 65537\r\n{text}\r\nOK\r\n");
         for most in [999, 40_000, usize::MAX] {
             let mut replies = replies(0);
-            replies.pass(Part::Whole, &Response::Stored);
-            assert!(replies.is_plain());
-            replies.pass(Part::Some, &large_values("a", value.clone()));
-            replies.pass(Part::Last, &values("b"));
-            replies.pass(Part::Whole, &Response::Meta(line.clone(), Some(value.clone())));
-            replies.pass(Part::Whole, &Response::Ok);
+            replies.pass(ReplyPart::Whole, &Response::Stored);
+            assert!(replies.is_contiguous());
+            replies.pass(ReplyPart::Some, &large_values("a", value.clone()));
+            replies.pass(ReplyPart::Last, &values("b"));
+            replies.pass(ReplyPart::Whole, &Response::Meta(line.clone(), Some(value.clone())));
+            replies.pass(ReplyPart::Whole, &Response::Ok);
             assert_eq!(replies.unsent(), expected.len());
             assert_eq!(replies.slices(usize::MAX)[1].as_ptr(), value.as_ptr());
             assert!(drain(&mut replies, most) == expected.as_bytes(), "{most} bytes a write");
@@ -477,10 +481,10 @@ mod tests {
         let value = Bytes::from(vec![b'x'; PINNED_VALUE_BYTES_MIN]);
         let hit = || Response::Meta(MetaLine::from_slice(b"VA 1048576 f5 Oabc kkey\r\n"), Some(value.clone()));
         for (part, response, expected) in [
-            (Part::Whole, large_values("a", value.clone()), "END\r\n"),
-            (Part::Some, large_values("a", value.clone()), ""),
-            (Part::Whole, hit(), "EN Oabc kkey\r\n"),
-            (Part::HidesMiss, hit(), ""),
+            (ReplyPart::Whole, large_values("a", value.clone()), "END\r\n"),
+            (ReplyPart::Some, large_values("a", value.clone()), ""),
+            (ReplyPart::Whole, hit(), "EN Oabc kkey\r\n"),
+            (ReplyPart::HidesMiss, hit(), ""),
         ] {
             let mut replies = replies(PINNED_VALUE_BYTES_MIN);
             let other = replies.large.try_reserve_send(&Bytes::from(vec![b'y'; PINNED_VALUE_BYTES_MIN]));
@@ -499,10 +503,10 @@ mod tests {
     fn the_permit_of_a_value_is_held_until_its_request_is_answered() {
         let mut replies = replies(100);
         let large = Arc::clone(&replies.large);
-        replies.pass(Part::Whole, &Response::Stored);
+        replies.pass(ReplyPart::Whole, &Response::Stored);
         replies.hold_permit(0, large.try_reserve_receive(60).expect("there is room"));
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);
-        replies.start(pending(Part::Whole), Footprint::Nothing);
+        replies.start(pending(ReplyPart::Whole), Footprint::Nothing);
         replies.hold_permit(1, large.try_reserve_receive(60).expect("there is room"));
         assert!(!replies.permits.is_empty() && large.received_bytes() == 60);
         replies.answer(1, Response::Stored);
@@ -514,16 +518,16 @@ mod tests {
         let error = || Response::ServerError("no".to_owned());
         check(
             vec![
-                (Part::Some, values("a")),
-                (Part::Some, error()),
-                (Part::Some, values("b")),
-                (Part::Last, values("c")),
-                (Part::Whole, Response::Ok),
+                (ReplyPart::Some, values("a")),
+                (ReplyPart::Some, error()),
+                (ReplyPart::Some, values("b")),
+                (ReplyPart::Last, values("c")),
+                (ReplyPart::Whole, Response::Ok),
             ],
             "VALUE a 0 1\r\nv\r\nSERVER_ERROR no\r\nOK\r\n",
         );
         check(
-            vec![(Part::Some, error()), (Part::Last, error()), (Part::Whole, Response::Ok)],
+            vec![(ReplyPart::Some, error()), (ReplyPart::Last, error()), (ReplyPart::Whole, Response::Ok)],
             "SERVER_ERROR no\r\nOK\r\n",
         );
     }

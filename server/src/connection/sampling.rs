@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use memring_engine::effect::Ticket;
 use memring_engine::now::Now;
-use memring_engine::worker::{AnswerStatus, FastAnswer, Node};
+use memring_engine::worker::{AnswerStatus, FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
@@ -107,11 +107,11 @@ impl Connection {
         now: Now,
         ticket: Ticket,
         command: Option<&Command<'_>>,
-        node: &mut Node,
+        worker: &mut Worker,
     ) -> bool {
         let is_observed = self.thread.sampler.observes(1);
         if is_observed {
-            self.begin_observing(now, ticket, command, node);
+            self.begin_observing(now, ticket, command, worker);
         } else {
             self.thread.sampler.pass(1);
         }
@@ -120,10 +120,10 @@ impl Connection {
 
     #[cold]
     #[inline(never)]
-    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, node: &mut Node) {
+    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, worker: &mut Worker) {
         if let Some((tracer, command)) = self.thread.tracer.as_deref().zip(command) {
             let key = || RequiredAccess::of(command).first_key().map(|key| Token::of(&key).0);
-            tracer.begin(now.mono, ticket, command, || (self.latency_label(command, node), key()));
+            tracer.begin(now.mono, ticket, command, || (self.latency_label(command, worker), key()));
         }
         if let Some(sample) = self.next_sample(now, command) {
             self.thread.sampler.await_response(ticket, sample, &self.thread.handler.context.usage);

@@ -27,7 +27,7 @@ pub(super) enum SaslExchange {
 }
 
 /// The status and the text of a reply.
-type Reply = (Status, Cow<'static, str>);
+type SaslReply = (Status, Cow<'static, str>);
 
 impl Connection {
     /// Takes a request about a login, or any request of a client that has not logged in.
@@ -73,7 +73,7 @@ impl Connection {
         }
     }
 
-    fn start_sasl(&mut self, now: Now, mechanism: Option<Mechanism>, message: &[u8]) -> Reply {
+    fn start_sasl(&mut self, now: Now, mechanism: Option<Mechanism>, message: &[u8]) -> SaslReply {
         // A new login ends the old one, whatever comes of it.
         (self.logged_in, self.sasl) = (false, None);
         let (exchange, challenge) = match (mechanism, message) {
@@ -89,7 +89,7 @@ impl Connection {
         (Status::AuthContinue, challenge.into())
     }
 
-    fn continue_sasl(&mut self, now: Now, message: &[u8]) -> Reply {
+    fn continue_sasl(&mut self, now: Now, message: &[u8]) -> SaslReply {
         self.logged_in = false;
         // A challenge is good for one response.
         match self.sasl.take() {
@@ -98,7 +98,7 @@ impl Connection {
         }
     }
 
-    fn finish_sasl(&mut self, now: Now, exchange: &SaslExchange, message: &[u8]) -> Reply {
+    fn finish_sasl(&mut self, now: Now, exchange: &SaslExchange, message: &[u8]) -> SaslReply {
         let attempt = match exchange {
             SaslExchange::Plain => parse_plain(message).map(|(user, password)| (user, Credential::Password(password))),
             SaslExchange::CramMd5 { challenge } => parse_cram_md5(message)
@@ -112,7 +112,7 @@ impl Connection {
     }
 
     /// Counts a failed login that has tried no password, and therefore slows nobody down.
-    fn refuse_sasl(&self) -> Reply {
+    fn refuse_sasl(&self) -> SaslReply {
         let connections = &self.thread.handler.context.resources.connections;
         connections.logins.increment();
         connections.failed_logins.increment();
@@ -132,7 +132,7 @@ impl Connection {
     }
 }
 
-fn reply(status: Status) -> Reply {
+fn reply(status: Status) -> SaslReply {
     (status, status.text().into())
 }
 

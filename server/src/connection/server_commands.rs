@@ -13,13 +13,13 @@ use memring_tls::TLS_HANDSHAKE;
 use super::dump::DumpFormat;
 use super::guard::AccessGuard;
 use super::input::Input;
-use super::pending::Part;
+use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::config::{Credential, Rights};
 use crate::context::{Auth, ServerContext};
 use crate::inspect::lines;
 use crate::logins::LOGIN_WAIT;
-use crate::registry::State;
+use crate::registry::ConnectionState;
 use crate::signals::StopReason;
 use crate::watch::CloseReason;
 
@@ -29,11 +29,11 @@ pub(super) fn is_stats_conns(arguments: &[u8]) -> bool {
 }
 
 /// What of a command's reply is to be sent.
-pub(super) fn reply_part(command: &Command<'_>) -> Part {
+pub(super) fn reply_part(command: &Command<'_>) -> ReplyPart {
     match command {
-        Command::MetaGet(request) if request.is_quiet() => Part::HidesMiss,
-        command if command.is_quiet() => Part::Quiet,
-        _ => Part::Whole,
+        Command::MetaGet(request) if request.is_quiet() => ReplyPart::HidesMiss,
+        command if command.is_quiet() => ReplyPart::Quiet,
+        _ => ReplyPart::Whole,
     }
 }
 
@@ -160,7 +160,7 @@ impl Connection {
                 self.needed = 1;
                 self.record_command(now);
                 // Nothing else can be in flight.
-                self.mailbox.replies.borrow_mut().pass(Part::Whole, &response);
+                self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &response);
                 None
             }
             Err(stall) => Some(stall),
@@ -224,14 +224,14 @@ impl Connection {
             return Err(Stall::InFlight);
         }
         let response = answer(self);
-        self.mailbox.replies.borrow_mut().pass(Part::Whole, &response);
+        self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &response);
         Ok(())
     }
 
     /// `stats conns`.
     pub(super) fn connection_stats(&self, now: Now) -> Response {
         self.entry().record_command(now.mono);
-        self.entry().set_state(State::Command);
+        self.entry().set_state(ConnectionState::Command);
         let lines = self.thread.handler.context.resources.connections.registry.lines(now.mono);
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Owned(name), value)).collect())
     }
@@ -270,14 +270,14 @@ impl Connection {
                 return Ok(());
             }
         };
-        let part = if quiet { Part::Quiet } else { Part::Whole };
+        let part = if quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
         self.mailbox.replies.borrow_mut().pass(part, &Response::Failed(refusal));
         Ok(())
     }
 
     /// Notes that the client has sent a command.
     pub(super) fn record_command(&mut self, now: Now) {
-        self.heard = now.mono;
+        self.last_heard = now.mono;
         self.entry().record_command(now.mono);
     }
 
@@ -286,21 +286,21 @@ impl Connection {
         let counts =
             self.thread.handler.context.idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
         if counts || input.has_block() {
-            self.heard = self.thread.reactor.now().mono;
+            self.last_heard = self.thread.reactor.now().mono;
         }
     }
 
     /// What the connection does while it waits.
-    pub(super) fn state(&self, stall: Stall, unsent: usize, input: &Input) -> State {
+    pub(super) fn state(&self, stall: Stall, unsent: usize, input: &Input) -> ConnectionState {
         match stall {
-            _ if unsent > 0 => State::Write,
-            Stall::Output | Stall::Yield => State::Write,
-            Stall::InFlight => State::InFlight,
-            Stall::BlockBudget => State::DataBlock,
-            Stall::Login => State::Read,
-            Stall::Input if input.swallows() => State::Swallow,
-            Stall::Input if input.lacks_data(self.needed) => State::DataBlock,
-            Stall::Input => State::Read,
+            _ if unsent > 0 => ConnectionState::Write,
+            Stall::Output | Stall::Yield => ConnectionState::Write,
+            Stall::InFlight => ConnectionState::InFlight,
+            Stall::BlockBudget => ConnectionState::DataBlock,
+            Stall::Login => ConnectionState::Read,
+            Stall::Input if input.swallows() => ConnectionState::Swallow,
+            Stall::Input if input.lacks_data(self.needed) => ConnectionState::DataBlock,
+            Stall::Input => ConnectionState::Read,
         }
     }
 

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use memring_protocol::text::{Response, miss_line};
 
-use super::pending::Part;
+use super::pending::ReplyPart;
 use crate::large::PINNED_VALUE_BYTES_MIN;
 
 /// How many values of a response need room.
@@ -23,13 +23,13 @@ pub(super) fn is_pinned(value: &Bytes) -> bool {
 
 /// The same with misses in place of values that find no room; `None` if nobody is to be told that.
 pub(super) fn with_misses(
-    part: Part,
+    part: ReplyPart,
     response: &Response,
     mut reserve: impl FnMut(&Bytes) -> bool,
 ) -> Option<Response> {
     Some(match response {
         Response::Meta(line, Some(value)) if !reserve(value) => match part {
-            Part::HidesMiss => return None,
+            ReplyPart::HidesMiss => return None,
             _ => Response::Meta(miss_line(line), None),
         },
         Response::Values { with_cas, values } => {

@@ -62,8 +62,8 @@ impl Connection {
         });
         let reading = (unsent > 0).then(|| now.mono.after(OVERLOAD_TIMEOUT));
         let deadlines = [
-            idle.map(|duration| (self.heard.after(duration), Timeout::Idle)),
-            block.map(|duration| (self.heard.after(duration), Timeout::Block)),
+            idle.map(|duration| (self.last_heard.after(duration), Timeout::Idle)),
+            block.map(|duration| (self.last_heard.after(duration), Timeout::Block)),
             slow_block.map(|at| (at, Timeout::SlowBlock)),
             self.block_wait.as_ref().map(|queueing| (queueing.deadline(), Timeout::BlockBudget)),
             if may_read { self.request_deadline(now).map(|at| (at, Timeout::Request)) } else { None },

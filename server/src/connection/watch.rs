@@ -10,8 +10,8 @@ use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{ErrorReply, WatchKinds};
 
 use super::{Connection, Mode, Stall};
-use crate::reactor::{Next, ReadResult};
-use crate::registry::State;
+use crate::reactor::{ReadResult, Schedule};
+use crate::registry::ConnectionState;
 use crate::watch::WatchHandle;
 
 /// How often it is looked whether a client that has ended its side is still there to listen.
@@ -50,22 +50,22 @@ impl Connection {
     }
 
     /// Begins to watch, unless there are too many watchers: then the client is told, and may say something else.
-    pub(super) fn subscribe(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Next> {
+    pub(super) fn subscribe(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Schedule> {
         let Some(subscription) = self.thread.handler.context.watchers.register(kinds, self.mailbox.waker.remote())
         else {
             self.mode = Mode::Commands;
             self.mailbox.replies.borrow_mut().reject(ErrorReply::TooManyWatchers);
-            return Ok(Next::Yield);
+            return Ok(Schedule::Yield);
         };
-        self.entry().set_state(State::Watch);
+        self.entry().set_state(ConnectionState::Watch);
         self.watch = Some(Box::new(WatchStream { subscription, lines: BytesMut::new(), next_check: None }));
         self.poll_watch(now)
     }
 
     /// Watches until the client goes or the node stops: one that only ends its side, as `printf 'watch\n' | nc` does, still
     /// listens.
-    pub(super) fn poll_watch(&mut self, now: Now) -> io::Result<Next> {
-        let Some(mut stream) = self.watch.take() else { return Ok(Next::Done) };
+    pub(super) fn poll_watch(&mut self, now: Now) -> io::Result<Schedule> {
+        let Some(mut stream) = self.watch.take() else { return Ok(Schedule::Done) };
         let has_more = self.send_lines(&mut stream)?;
         let is_over = match stream.next_check {
             None => {
@@ -89,7 +89,7 @@ impl Connection {
         let (deadline, is_open) = (stream.next_check, stream.next_check.is_none());
         self.watch = Some(stream);
         let has_more = has_more || is_open && self.socket.is_readable();
-        Ok(if has_more { Next::Yield } else { Next::Wait(deadline) })
+        Ok(if has_more { Schedule::Yield } else { Schedule::Wait(deadline) })
     }
 
     /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.

@@ -16,10 +16,10 @@ use memring_protocol::frame::{
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 
 use super::budget::LinkBudget;
-use super::inbox::{Fate, Inbox};
+use super::inbox::{Acceptance, Inbox};
 use super::outbox::Outbox;
 use super::{LINK_REPLY_BYTES_MAX, Links};
-use crate::reactor::{Next, ReadResult, Readiness, Socket};
+use crate::reactor::{ReadResult, Readiness, Schedule, Socket};
 
 /// What an emptied read buffer may keep.
 const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
@@ -35,7 +35,7 @@ const FRAGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const SEND_CREDIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a link that waits for the peer looks at the clock.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const TIMEOUT_POLL: Duration = Duration::from_secs(1);
 
 /// How often a link with parked requests looks whether other links' replies have gone.
 const BUDGET_POLL: Duration = Duration::from_millis(5);
@@ -49,7 +49,7 @@ pub(super) enum LinkError {
     #[error("{0}")]
     Socket(#[from] io::Error),
     #[error("closed by the peer")]
-    Peer,
+    Closed,
     #[error("it is not who it says it is: {0}")]
     Unauthenticated(io::Error),
     #[error("{0}")]
@@ -72,7 +72,7 @@ impl LinkError {
                 tracing::warn!(%peer, end = %self, "{direction} link down")
             }
             // Strangers are told of once, where they are refused.
-            Self::Socket(_) | Self::Peer | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
+            Self::Socket(_) | Self::Closed | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
                 tracing::debug!(%peer, end = %self, "{direction} link down")
             }
         }
@@ -163,7 +163,7 @@ impl Channel {
         ready: Readiness,
         links: &Links,
         sink: &mut impl EventSink,
-    ) -> Result<Next, LinkError> {
+    ) -> Result<Schedule, LinkError> {
         self.socket.add_readiness(ready);
         self.outbox.expect_flush();
         for id in self.inbox.admit() {
@@ -173,7 +173,7 @@ impl Channel {
             && !self.is_full()
             && links.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
         {
-            return Err(LinkError::Peer);
+            return Err(LinkError::Closed);
         }
         let was_full = self.decode(now, links, sink)?;
         self.outbox.flush(&mut self.socket)?;
@@ -187,7 +187,11 @@ impl Channel {
         // What the socket has taken at once leaves whole frames to decode, or more to read or send.
         let continues = !is_full && (was_full || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
-        Ok(if continues { Next::Yield } else { Next::Wait(self.poll_interval().map(|wait| now.mono.after(wait))) })
+        Ok(if continues {
+            Schedule::Yield
+        } else {
+            Schedule::Wait(self.poll_interval().map(|wait| now.mono.after(wait)))
+        })
     }
 
     /// Hands over whole messages; true if it stopped because too much is unsent.
@@ -209,17 +213,17 @@ impl Channel {
                 Ok(Some(DecodedFrame::Message(message))) => self.deliver_or_park(message, sink)?,
                 Ok(Some(DecodedFrame::Started(id, bytes))) => {
                     self.last_fragment = now.mono;
-                    if self.inbox.begin(id, bytes) == Fate::Refused {
+                    if self.inbox.begin(id, bytes) == Acceptance::Refused {
                         self.refuse_arrival(id, sink)?;
                     } else {
                         self.report_progress(id, sink)?;
                     }
                 }
-                Ok(Some(DecodedFrame::Part(id))) => {
+                Ok(Some(DecodedFrame::Partial(id))) => {
                     self.last_fragment = now.mono;
                     self.report_progress(id, sink)?;
                 }
-                Ok(Some(DecodedFrame::Leave(id, credit))) => {
+                Ok(Some(DecodedFrame::Credit(id, credit))) => {
                     if let Some(refused) = self.outbox.on_credit(id, credit)
                         && self.side == Side::Dialled
                     {
@@ -346,6 +350,6 @@ impl Channel {
         }
         let outbox = &self.outbox;
         let has_timeout = self.inbox.expects_fragments() || outbox.long_frames().is_some() || outbox.awaits_features();
-        has_timeout.then_some(LOOK_EVERY)
+        has_timeout.then_some(TIMEOUT_POLL)
     }
 }

@@ -53,12 +53,12 @@ pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
 
 /// What it answers to a node of another cluster.
 pub(crate) fn refusal(settings: &Settings) -> Bytes {
-    let mut words = BytesMut::from(&preamble(settings, 0)[..]);
+    let mut bytes = BytesMut::from(&preamble(settings, 0)[..]);
     let message = RingMessage::OtherCluster { cluster: settings.cluster.clone() };
     let request = Request::Control(ControlRequest::Ring { from: settings.name.clone(), message });
     // Two legal names fit any frame.
-    let _ = frame::encode(&Message::Request(RequestId(0), request), &mut words);
-    words.freeze()
+    let _ = frame::encode(&Message::Request(RequestId(0), request), &mut bytes);
+    bytes.freeze()
 }
 
 /// Tells a node of another cluster so, that it can tell its operator.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, Leave};
+use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, SendCredit};
 use memring_protocol::message::RequestId;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -21,7 +21,7 @@ type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
 
 /// What becomes of a large message that has begun.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum Acceptance {
     /// It goes on, now or once there is room.
     Accepted,
     /// It is too large, at any time.
@@ -58,20 +58,20 @@ impl Inbox {
     }
 
     /// A message of so many bytes has begun: it goes on when there is room.
-    pub(super) fn begin(&mut self, id: RequestId, bytes: usize) -> Fate {
+    pub(super) fn begin(&mut self, id: RequestId, bytes: usize) -> Acceptance {
         if self.budget.never_fits(bytes) {
             tracing::warn!(bytes, "refused a message from a peer: larger than -I of this node allows");
             self.decline(id);
-            return Fate::Refused;
+            return Acceptance::Refused;
         }
         if let Some(permit) = self.budget.try_acquire(bytes) {
-            return self.go_on(id, permit);
+            return self.grant(id, permit);
         }
         let budget = Arc::clone(&self.budget);
         self.waiting.push((id, Box::pin(async move { budget.acquire(bytes).await })));
         // The next turn takes its place in the queue.
         self.outbox.wake();
-        Fate::Accepted
+        Acceptance::Accepted
     }
 
     /// Lets those go on for which there is room by now. Returns those that must be refused after all.
@@ -89,7 +89,10 @@ impl Inbox {
             }
             Poll::Pending => true,
         });
-        found.into_iter().filter_map(|(id, permit)| (self.go_on(id, permit) == Fate::Refused).then_some(id)).collect()
+        found
+            .into_iter()
+            .filter_map(|(id, permit)| (self.grant(id, permit) == Acceptance::Refused).then_some(id))
+            .collect()
     }
 
     /// A message was handed over: its room is the store's business from here on.
@@ -104,19 +107,19 @@ impl Inbox {
         self.streams.expects_fragments()
     }
 
-    fn go_on(&mut self, id: RequestId, permit: OwnedSemaphorePermit) -> Fate {
-        if !self.streams.go_on(id) {
+    fn grant(&mut self, id: RequestId, permit: OwnedSemaphorePermit) -> Acceptance {
+        if !self.streams.grant(id) {
             tracing::warn!("refused a message from a peer: no memory for it");
             self.decline(id);
-            return Fate::Refused;
+            return Acceptance::Refused;
         }
         self.permits.insert(id, permit);
-        self.outbox.push_credit(id, self.of_replies, Leave::Granted);
-        Fate::Accepted
+        self.outbox.push_credit(id, self.of_replies, SendCredit::Granted);
+        Acceptance::Accepted
     }
 
     fn decline(&mut self, id: RequestId) {
         self.streams.deny(id);
-        self.outbox.push_credit(id, self.of_replies, Leave::Denied);
+        self.outbox.push_credit(id, self.of_replies, SendCredit::Denied);
     }
 }

@@ -18,7 +18,7 @@ use super::outbox::Outbox;
 use super::set_socket_options;
 use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
-use crate::reactor::{Next, RawStream, Readiness, Task};
+use crate::reactor::{RawStream, Readiness, Schedule, Task};
 
 /// Who dialled.
 pub(crate) struct Caller {
@@ -70,7 +70,7 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
 }
 
 impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
-    fn run(&mut self, now: Now, ready: Readiness) -> Next {
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         let Self { thread, link, pass, outbox, channel, .. } = self;
         let mut deliver = |event: LinkEvent<'_>| {
             let event = if pass.is_valid() { event } else { restricted(pass, event)? };
@@ -79,7 +79,7 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
         channel.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|error| {
             error.log(link.0, "incoming");
             thread.links.remove_incoming(*link);
-            Next::Done
+            Schedule::Done
         })
     }
 }

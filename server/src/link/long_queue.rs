@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use memring_protocol::frame::{FragmentedMessage, Leave};
+use memring_protocol::frame::{FragmentedMessage, SendCredit};
 use memring_protocol::limits::STREAMS_MAX;
 use memring_protocol::message::{Message, RequestId};
 
@@ -99,9 +99,9 @@ impl LongQueue {
     }
 
     /// See `Outbox::hear_leave`. A leave for a message that is not there says nothing.
-    pub(super) fn on_credit(&mut self, id: RequestId, credit: Leave) -> Option<Message> {
+    pub(super) fn on_credit(&mut self, id: RequestId, credit: SendCredit) -> Option<Message> {
         let at = self.started.iter().position(|started| started.message.id() == id && !started.has_credit)?;
-        if credit == Leave::Granted {
+        if credit == SendCredit::Granted {
             self.started[at].has_credit = true;
             return None;
         }

@@ -188,7 +188,7 @@ impl Links {
         self.incoming.borrow_mut().remove(&link);
     }
 
-    fn forget(&self, peer: SocketAddr) {
+    fn remove_outgoing(&self, peer: SocketAddr) {
         self.outgoing.borrow_mut().remove(&peer);
     }
 

@@ -13,7 +13,7 @@ use std::task::Waker;
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError,
-    Leave, MILLISECONDS, PREFIX_FLUSHES, TraceContext, put_context, put_credit,
+    MILLISECONDS, PREFIX_FLUSHES, SendCredit, TraceContext, put_context, put_credit,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
@@ -52,8 +52,8 @@ impl PeerFeatures {
     /// The message without some fields that the peer cannot decode, if it has any.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
-        let plain = message.without_prefix_fields();
-        if plain.is_some() || self.has_evictions() { plain } else { message.without_eviction_fields() }
+        let downgraded = message.without_prefix_fields();
+        if downgraded.is_some() || self.has_evictions() { downgraded } else { message.without_eviction_fields() }
     }
 
     /// How it is told when items end.
@@ -111,9 +111,9 @@ impl Outbox {
     /// Queues a message; what is queued in one turn is sent together.
     pub(crate) fn push(&self, message: &Message) {
         if !self.peer.get().has_prefix_flushes()
-            && let Some(plain) = self.peer.get().downgrade(message)
+            && let Some(downgraded) = self.peer.get().downgrade(message)
         {
-            return self.push(&plain);
+            return self.push(&downgraded);
         }
         let (peer, unsent) = (self.peer.get(), &mut *self.unsent.borrow_mut());
         let start = unsent.len();
@@ -190,7 +190,7 @@ impl Outbox {
     }
 
     /// Lets the peer send the rest of a long message, or tells it not to.
-    pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: Leave) {
+    pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: SendCredit) {
         put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut());
         self.wake_to_send();
     }
@@ -214,7 +214,7 @@ impl Outbox {
     }
 
     /// The peer has answered the opening of a long message. What stands for the reply to a request that it will not take.
-    pub(super) fn on_credit(&self, id: RequestId, credit: Leave) -> Option<Message> {
+    pub(super) fn on_credit(&self, id: RequestId, credit: SendCredit) -> Option<Message> {
         self.long.borrow_mut().on_credit(id, credit)
     }
 

@@ -18,7 +18,7 @@ use super::outbox::Outbox;
 use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, set_socket_options};
 use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
-use crate::reactor::{Next, RawStream, Readiness, Socket, Task};
+use crate::reactor::{RawStream, Readiness, Schedule, Socket, Task};
 
 /// Queues a request for a peer by `push`, dialling first if there is no link. False if a dial has just failed. Whatever is queued
 /// on a link that ends is lost, and so is what comes behind [`LINK_QUEUE_BYTES_MAX`] that the peer has let pile up: that
@@ -62,12 +62,12 @@ struct OutgoingLink<M, S> {
     thread: Rc<EventLoop<M, S>>,
     peer: SocketAddr,
     outbox: Rc<Outbox>,
-    state: State,
+    state: DialState,
     /// How often the node had left a ring when it dialled.
     rings_left: u64,
 }
 
-enum State {
+enum DialState {
     /// The socket is taken out when it is connected.
     Dialling {
         socket: Option<Socket>,
@@ -91,14 +91,14 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
             Some(session) => socket.with_tls(session, thread.reactor.scratch()),
             None => socket,
         };
-        let state = State::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
+        let state = DialState::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
         Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left })
     })?;
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
 }
 
 impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
-    fn run(&mut self, now: Now, ready: Readiness) -> Next {
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         self.poll(now, ready).unwrap_or_else(|error| {
             let links = &self.thread.links;
             if let LinkError::Unauthenticated(why) | LinkError::Socket(why) = &error
@@ -107,24 +107,24 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
                 links.security.refuse_peer(self.peer, why);
             }
             match self.state {
-                State::Dialling { .. } => links.dial_failed(self.peer, now.mono),
-                State::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
+                DialState::Dialling { .. } => links.dial_failed(self.peer, now.mono),
+                DialState::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
             }
             error.log(self.peer, "outgoing");
-            links.forget(self.peer);
+            links.remove_outgoing(self.peer);
             self.thread.peer_lost(self.peer);
-            Next::Done
+            Schedule::Done
         })
     }
 }
 
 impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
-    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Next, LinkError> {
+    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Schedule, LinkError> {
         let Self { thread, peer, outbox, state, rings_left } = self;
         if *rings_left != thread.links.addresses.rings_left() {
             return Err(LinkError::Replaced);
         }
-        if let State::Dialling { socket, until } = state {
+        if let DialState::Dialling { socket, until } = state {
             let Some(mut dialled) = socket.take() else { return Err(LinkError::Overflowed) };
             dialled.add_readiness(ready);
             if !dialled.is_connected()? {
@@ -132,7 +132,7 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
                     return Err(LinkError::Socket(io::ErrorKind::TimedOut.into()));
                 }
                 *socket = Some(dialled);
-                return Ok(Next::Wait(Some(*until)));
+                return Ok(Schedule::Wait(Some(*until)));
             }
             if !dialled.is_established()? {
                 let deadline = until.after(HANDSHAKE_TIMEOUT);
@@ -141,14 +141,14 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
                 }
                 let continues = dialled.is_readable();
                 *socket = Some(dialled);
-                return Ok(if continues { Next::Yield } else { Next::Wait(Some(deadline)) });
+                return Ok(if continues { Schedule::Yield } else { Schedule::Wait(Some(deadline)) });
             }
             tracing::debug!(%peer, "link up");
             set_socket_options(&dialled);
             let channel = Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
-            *state = State::Up { since: now.mono, channel: Box::new(channel) };
+            *state = DialState::Up { since: now.mono, channel: Box::new(channel) };
         }
-        let State::Up { channel, .. } = state else { return Ok(Next::Yield) };
+        let DialState::Up { channel, .. } = state else { return Ok(Schedule::Yield) };
         let mut deliver = |event: LinkEvent<'_>| deliver(thread, *peer, now, event);
         channel.poll(now, ready, &thread.links, &mut deliver)
     }

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, encode, encode_preamble};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -159,7 +159,7 @@ fn large(id: u64, bytes: usize) -> Message {
 
 fn ending(id: u64, bytes: usize, expiry: Expiry) -> Message {
     let value = Bytes::from(vec![id as u8; bytes]);
-    let item = Item { value, flags: 0, cas: 0, expiry, marks: Marks::NONE };
+    let item = Item { value, flags: 0, cas: 0, expiry, marks: ItemMarks::NONE };
     let entry = Some(Entry { version: Version::default(), body: Body::Item(item) });
     let key = Key::copy_from(b"key").expect("legal");
     Message::Request(

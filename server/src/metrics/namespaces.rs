@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use MetricKind::{Counter, Gauge};
 use memring_engine::state::NamespaceReport;
-use memring_engine::store::Share;
+use memring_engine::store::MemoryShare;
 
 use super::families::{Families, MetricKind};
 use super::own::{integer, label};
@@ -53,7 +53,8 @@ pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
         of(|namespace| namespace.held.evicted_age_s),
     );
     let shares = namespaces.iter().flat_map(|namespace| {
-        let bounds = [("min", namespace.share.min, Share::NONE.min), ("max", namespace.share.max, Share::NONE.max)];
+        let bounds =
+            [("min", namespace.share.min, MemoryShare::NONE.min), ("max", namespace.share.max, MemoryShare::NONE.max)];
         let given = bounds.into_iter().filter(|(_, bytes, none)| bytes != none);
         given.map(|(bound, bytes, _)| {
             let mut labels = label("prefix", prefix(namespace));

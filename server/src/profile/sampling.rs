@@ -39,11 +39,11 @@ const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result<Profile, String> {
     // Of the process, as the handler is.
     static OVERFLOW_DIR: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let folder = OVERFLOW_DIR
+    let dir = OVERFLOW_DIR
         .get_or_init(|| check_lock_free_unwinder().and_then(|()| choose_overflow_dir()))
         .as_ref()
         .map_err(String::clone)?;
-    let _overflow = OverflowDir::new(folder).map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
+    let _overflow = OverflowDir::new(dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
     let processor_seconds = (time.as_secs() as u32).saturating_mul(threads::cores().into()).max(1);
     let hertz = (SAMPLES_MAX / processor_seconds).clamp(1, HERTZ_MAX);
     let failed = |error: rpprof::Error| format!("cannot take samples: {error}");
@@ -68,8 +68,8 @@ pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result
 struct OverflowDir<'a>(&'a Path);
 
 impl<'a> OverflowDir<'a> {
-    fn new(folder: &'a Path) -> io::Result<Self> {
-        fs::create_dir(folder).map(|()| Self(folder))
+    fn new(dir: &'a Path) -> io::Result<Self> {
+        fs::create_dir(dir).map(|()| Self(dir))
     }
 }
 
@@ -95,10 +95,10 @@ fn check_lock_free_unwinder() -> Result<(), String> {
 fn choose_overflow_dir() -> Result<PathBuf, String> {
     let make = |parent: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(parent);
     let made = make(Path::new(MEMORY_DIR)).or_else(|_| make(&std::env::temp_dir()));
-    let folder = made.map_err(|error| format!("cannot make a folder in {MEMORY_DIR}: {error}"))?;
+    let dir = made.map_err(|error| format!("cannot make a folder in {MEMORY_DIR}: {error}"))?;
     let other = |before: PathBuf| format!("files already go to {}", before.display());
-    tempfile::env::override_temp_dir(folder.path()).map_err(other)?;
-    Ok(folder.path().to_owned())
+    tempfile::env::override_temp_dir(dir.path()).map_err(other)?;
+    Ok(dir.path().to_owned())
 }
 
 fn stacks(report: &UnresolvedReport) -> Vec<Stack> {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
-use memring_uring::{Happened, Ring};
+use memring_uring::{Ring, RingEvent};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
@@ -47,12 +47,12 @@ const REMOTE: Token = Token(usize::MAX);
 /// What a thread's reactor runs.
 pub(crate) trait Task {
     /// Does what can be done at once.
-    fn run(&mut self, now: Now, ready: Readiness) -> Next;
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule;
 }
 
 /// When a task is to run again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
+pub(crate) enum Schedule {
     /// When its socket is ready or it is woken, and at this time at the latest.
     Wait(Option<Mono>),
     /// Once others have had their turn.
@@ -93,7 +93,7 @@ pub(crate) struct Reactor {
     /// Whether several sockets are ready in this turn.
     is_busy: Cell<bool>,
     /// Tasks that run at its end.
-    together: RefCell<Vec<usize>>,
+    deferred: RefCell<Vec<usize>>,
     tasks: RefCell<Tasks>,
     run_queue: Rc<RunQueue>,
     remote: Arc<ThreadWaker>,
@@ -111,7 +111,7 @@ impl Reactor {
             poll: RefCell::new(poll),
             events: RefCell::new(Events::with_capacity(EVENTS_MAX)),
             is_busy: Cell::new(false),
-            together: RefCell::default(),
+            deferred: RefCell::default(),
             tasks: RefCell::default(),
             run_queue: Rc::default(),
             remote,
@@ -222,12 +222,12 @@ impl Reactor {
         self.read_clock();
         loop {
             // In a statement of its own: the task uses the ring.
-            let happened = uring.borrow_mut().next_event();
-            match happened {
+            let event = uring.borrow_mut().next_event();
+            match event {
                 None => return Ok(()),
-                Some(Happened::Others) => self.poll_epoll(Duration::ZERO)?,
-                Some(Happened::Writable(index)) => self.run(index, Readiness::WRITE),
-                Some(Happened::Readable(index)) => {
+                Some(RingEvent::Others) => self.poll_epoll(Duration::ZERO)?,
+                Some(RingEvent::Writable(index)) => self.run(index, Readiness::WRITE),
+                Some(RingEvent::Readable(index)) => {
                     self.run(index, Readiness::READ);
                     uring.borrow_mut().hold(index);
                 }
@@ -236,10 +236,10 @@ impl Reactor {
     }
 
     fn run_deferred(&self) {
-        let mut together = self.together.take();
-        together.drain(..).for_each(|index| self.run(index, Readiness::NOTHING));
+        let mut deferred = self.deferred.take();
+        deferred.drain(..).for_each(|index| self.run(index, Readiness::NOTHING));
         // Kept for its memory.
-        self.together.replace(together);
+        self.deferred.replace(deferred);
     }
 
     /// Whether the next turn will find something to do without waiting.
@@ -288,19 +288,19 @@ impl Reactor {
         let next = task.run(self.now.get(), ready);
         let mut tasks = self.tasks.borrow_mut();
         match next {
-            Next::Wait(deadline) => {
+            Schedule::Wait(deadline) => {
                 tasks.put_back(index, task, deadline);
             }
-            Next::Yield => tasks.put_back(index, task, None).wake(),
-            Next::Defer => {
+            Schedule::Yield => tasks.put_back(index, task, None).wake(),
+            Schedule::Defer => {
                 tasks.put_back(index, task, None);
                 drop(tasks);
-                self.together.borrow_mut().push(index);
-                if self.together.borrow().len() == DEFERRED_MAX {
+                self.deferred.borrow_mut().push(index);
+                if self.deferred.borrow().len() == DEFERRED_MAX {
                     self.run_deferred();
                 }
             }
-            Next::Done => {
+            Schedule::Done => {
                 tasks.free(index);
                 drop(tasks);
                 drop(task);

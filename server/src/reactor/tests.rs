@@ -18,7 +18,7 @@ struct Reader {
 }
 
 impl Task for Reader {
-    fn run(&mut self, now: Now, ready: Readiness) -> Next {
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         self.socket.add_readiness(ready);
         if self.deadline.take_if(|deadline| *deadline <= now.mono).is_some() {
             self.notes.borrow_mut().push("late".to_owned());
@@ -29,11 +29,11 @@ impl Task for Reader {
                 ReadResult::WouldBlock => {}
                 ReadResult::Eof => {
                     self.notes.borrow_mut().push("end".to_owned());
-                    return Next::Done;
+                    return Schedule::Done;
                 }
             }
         }
-        Next::Wait(self.deadline)
+        Schedule::Wait(self.deadline)
     }
 }
 

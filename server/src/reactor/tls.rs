@@ -74,7 +74,7 @@ impl TlsLayer {
         drop(incoming);
         // Answers of TLS's own, and what is wrong.
         self.flush(socket)?;
-        match decrypted.map_err(wrong)? {
+        match decrypted.map_err(invalid_data)? {
             0 if self.session.is_peer_closed() => Ok(ReadResult::Eof),
             0 => Ok(ReadResult::WouldBlock),
             count => Ok(ReadResult::Bytes(count)),
@@ -119,7 +119,7 @@ impl TlsLayer {
             }
             let mut encrypted = self.scratch.encrypted.borrow_mut();
             encrypted.resize(CIPHERTEXT_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
-            let Some(count) = self.session.encrypt_records(plain, cuts, &mut encrypted).map_err(wrong)? else {
+            let Some(count) = self.session.encrypt_records(plain, cuts, &mut encrypted).map_err(invalid_data)? else {
                 if self.session.is_established() {
                     continue;
                 }
@@ -174,7 +174,7 @@ impl TlsLayer {
     }
 }
 
-fn wrong(error: TlsError) -> io::Error {
+fn invalid_data(error: TlsError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use memring_engine::now::Mono;
 
 use super::Process;
-use crate::attending::Waiting;
+use crate::attending::JobRunner;
 use crate::config::Config;
 use crate::control::ControlLoop;
 use crate::data_dir::DataDir;
@@ -61,7 +61,7 @@ impl Process {
         SnapshotFile::beside_disk(&config.disks.first()?.path, self.context.disks.as_ref()?.last_snapshot())
     }
 
-    fn job_runner<'a>(&'a self, signals: &'a mut Signals) -> Waiting<'a> {
-        Waiting { clock: self.clock, heartbeats: &self.heartbeats, signals }
+    fn job_runner<'a>(&'a self, signals: &'a mut Signals) -> JobRunner<'a> {
+        JobRunner { clock: self.clock, heartbeats: &self.heartbeats, signals }
     }
 }

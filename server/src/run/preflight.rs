@@ -64,22 +64,22 @@ fn check_disk(path: &Path, config: &Config) -> io::Result<()> {
 
 /// Whether this file can be created in its folder.
 fn check_directory(path: &Path, config: &Config) -> io::Result<()> {
-    let folder = folder_of(path);
-    match fs::metadata(folder) {
-        Ok(found) if found.is_dir() => may_write(folder),
+    let directory = directory_of(path);
+    match fs::metadata(directory) {
+        Ok(found) if found.is_dir() => may_write(directory),
         Ok(_) => Err(ErrorKind::NotADirectory.into()),
         // The data folder is created first, and was checked with its option.
-        Err(_) if config.data_dir.as_ref().is_some_and(|data| data.starts_with(folder)) => Ok(()),
+        Err(_) if config.data_dir.as_ref().is_some_and(|data| data.starts_with(directory)) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// The path without links, as far as it exists.
 fn resolved(path: &Path) -> PathBuf {
-    let in_directory = || Some(fs::canonicalize(folder_of(path)).ok()?.join(path.file_name()?));
+    let in_directory = || Some(fs::canonicalize(directory_of(path)).ok()?.join(path.file_name()?));
     fs::canonicalize(path).ok().or_else(in_directory).unwrap_or_else(|| path.to_owned())
 }

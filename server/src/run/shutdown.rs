@@ -74,12 +74,12 @@ impl Process {
     /// Ends the workers, and waits for them unless they hang. False if one does.
     pub(super) async fn join_workers(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
         self.enter_phase(Phase::Ended);
-        let ended = async {
+        let exited = async {
             while !handles.iter().all(JoinHandle::is_finished) {
                 tokio::time::sleep(EXIT_POLL).await;
             }
         };
-        if tokio::time::timeout(STOP_GRACE, ended).await.is_err() {
+        if tokio::time::timeout(STOP_GRACE, exited).await.is_err() {
             tracing::warn!("a worker does not stop; exiting without it");
             return false;
         }

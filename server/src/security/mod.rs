@@ -33,7 +33,7 @@ use crate::gauges::SharedCounter;
 
 /// How often it is looked whether files have changed. They are read when they have rested for so long: a certificate and its
 /// key are two files.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The same about the same is told again after so long.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
@@ -76,7 +76,7 @@ pub(crate) struct LoadedCredentials {
     token: Option<String>,
     /// In seconds since 1970.
     certificate_expiry: Option<u64>,
-    read: Mono,
+    loaded_at: Mono,
 }
 
 impl Security {
@@ -146,7 +146,7 @@ impl Security {
         };
         let (mut read, mut seen, mut failure) = (file_states(), file_states(), None);
         while !read.is_empty() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let now = file_states();
             if now == seen && now != read {
                 // Refused files are tried again: a certificate may be valid in a moment, or a file may become readable.
@@ -237,7 +237,7 @@ impl Security {
 
     /// Since the files that are in use were read.
     pub(crate) fn seconds_since_read(&self) -> u64 {
-        let read = self.current().read;
+        let read = self.current().loaded_at;
         self.clock.mono().since(read).as_secs()
     }
 
@@ -293,7 +293,16 @@ impl LoadedCredentials {
         let expiry = certificates.into_iter().flatten().filter_map(memring_tls::certificate_expiry);
         let certificate_expiry = expiry.min();
         let token = options.token().map_err(describe)?;
-        Ok(Self { clients, admin, credentials, peers, keys: keys.map(Arc::new), token, certificate_expiry, read: now })
+        Ok(Self {
+            clients,
+            admin,
+            credentials,
+            peers,
+            keys: keys.map(Arc::new),
+            token,
+            certificate_expiry,
+            loaded_at: now,
+        })
     }
 
     /// Why others would refuse the certificates now.

@@ -39,7 +39,7 @@ use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
 use self::read::{OpenedSnapshot, SnapshotReader};
-use crate::attending::{FileJob, Progress, Waiting};
+use crate::attending::{FileJob, JobRunner, RestoreProgress};
 use crate::data_dir::DataDir;
 use crate::threads;
 
@@ -94,7 +94,7 @@ impl SnapshotFile {
         shared: &Arc<Shared>,
         saved: Option<SavedCopies>,
         deadline: Mono,
-        mut waiting: Waiting<'_>,
+        mut waiting: JobRunner<'_>,
     ) -> SnapshotContent {
         let (path, shared) = (self.path.clone(), Arc::clone(shared));
         if let Some(saved) = saved {
@@ -117,8 +117,8 @@ impl SnapshotFile {
     pub(crate) async fn restore(
         &self,
         shared: &Arc<Shared>,
-        progress: &Progress,
-        mut waiting: Waiting<'_>,
+        progress: &RestoreProgress,
+        mut waiting: JobRunner<'_>,
     ) -> io::Result<bool> {
         let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
         let work = move |attempt: &FileJob| {
@@ -126,14 +126,14 @@ impl SnapshotFile {
             let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
             match SnapshotReader::open(&path, id, &shared, attempt) {
                 OpenedSnapshot::Readable(reading) => {
-                    threads::together("snapshot", settings.workers.min(READERS_MAX), || reading.work());
+                    threads::run_parallel("snapshot", settings.workers.min(READERS_MAX), || reading.work());
                     reading.finish();
                 }
                 OpenedSnapshot::Missing
                     if matches!(location, SnapshotLocation::InDataDir { was_used: true }) && !settings.joining =>
                 {
-                    let folder = path.parent().unwrap_or(&path).display();
-                    tracing::info!("{folder} has no saved items; a node saves them at a planned stop (SIGTERM)");
+                    let dir = path.parent().unwrap_or(&path).display();
+                    tracing::info!("{dir} has no saved items; a node saves them at a planned stop (SIGTERM)");
                 }
                 OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
             }
@@ -152,9 +152,9 @@ impl SnapshotFile {
         let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
         if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.
-            let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            if let Err(error) = File::open(folder).and_then(|folder| folder.sync_all()) {
-                tracing::warn!("cannot sync {}: {error}", folder.display());
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            if let Err(error) = File::open(dir).and_then(|dir| dir.sync_all()) {
+                tracing::warn!("cannot sync {}: {error}", dir.display());
             }
         } else if path.exists() {
             read::remove(path, File::options().write(true).open(path).ok().as_ref());

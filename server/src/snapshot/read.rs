@@ -315,8 +315,8 @@ impl PageIndex {
             }
             index.pages.push(page);
         }
-        let is_whole = if head.version == 1 { at == length } else { index.items.is_some() };
-        index.truncation = (!is_whole).then_some("the file ends too early, as after an interrupted stop");
+        let is_complete = if head.version == 1 { at == length } else { index.items.is_some() };
+        index.truncation = (!is_complete).then_some("the file ends too early, as after an interrupted stop");
         Ok(index)
     }
 

@@ -11,7 +11,7 @@ use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use super::{Disk, ValueDisks};
-use crate::attending::{FileJob, Progress, Waiting};
+use crate::attending::{FileJob, JobRunner, RestoreProgress};
 use crate::clock::Clock;
 use crate::snapshot::SnapshotContent;
 use crate::threads;
@@ -24,7 +24,7 @@ const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
     /// Reads back what the files hold, and has them written from then on. False if the node is to stop instead.
-    pub(crate) async fn restore(&self, progress: &Progress, mut waiting: Waiting<'_>) -> Result<bool, String> {
+    pub(crate) async fn restore(&self, progress: &RestoreProgress, mut waiting: JobRunner<'_>) -> Result<bool, String> {
         let no_thread = |error| format!("cannot start a thread: {error}");
         if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
@@ -52,7 +52,7 @@ impl ValueDisks {
 
     /// Leaves the files for the next run, until a moment or the next reason to stop. The values in memory are written too, unless
     /// a snapshot holds them.
-    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: Waiting<'_>) {
+    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: JobRunner<'_>) {
         let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
         let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, deadline, snapshot_content)));
         if tokio::time::timeout(self.clock.until(deadline) + CLOSING_MIN, saved).await.is_err() {
@@ -65,7 +65,7 @@ impl ValueDisks {
         let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
         move |attempt| {
             let next = || remaining.lock().pop();
-            threads::together("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
+            threads::run_parallel("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
         }
     }
 }

@@ -19,7 +19,7 @@ use memring_tests::real::namespaces::{NetNamespaces, Owned};
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
-use memring_tests::real::scenarios::{self, Options};
+use memring_tests::real::scenarios::{self, FaultOptions};
 use memring_tests::real::securing;
 use memring_tests::real::upgrade;
 
@@ -44,7 +44,7 @@ const SCENARIOS: [(&str, bool); 13] = [
 const BY_DEFAULT: std::ops::Range<usize> = 1..12;
 
 struct Arguments {
-    options: Options,
+    options: FaultOptions,
     scenarios: Vec<String>,
     /// The process that has made the namespaces in which this one is.
     inside: Option<u32>,
@@ -63,9 +63,9 @@ fn main() -> ExitCode {
 }
 
 fn arguments() -> Result<Arguments, String> {
-    let mut words = std::env::args().skip(1);
+    let mut args = std::env::args().skip(1);
     let logs = std::env::temp_dir().join(format!("memring-faults-{}", std::process::id()));
-    let options = Options {
+    let options = FaultOptions {
         binary: String::new(),
         older: None,
         seed: 1,
@@ -75,8 +75,8 @@ fn arguments() -> Result<Arguments, String> {
         logs,
     };
     let mut parsed = Arguments { options, scenarios: Vec::new(), inside: None };
-    while let Some(arg) = words.next() {
-        let mut value = || words.next().ok_or_else(|| format!("{arg} needs a value"));
+    while let Some(arg) = args.next() {
+        let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is no number"));
         match arg.as_str() {
             "--binary" => parsed.options.binary = value()?,
@@ -114,7 +114,7 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     if inside.is_none() {
         println!("faults: seed {}, logs in {}", options.seed, options.logs.display());
     }
-    let mut wrong = 0;
+    let mut failed = 0;
     for (scenario, needs_namespaces) in
         SCENARIOS.iter().filter(|(scenario, _)| scenarios.iter().any(|name| name == scenario))
     {
@@ -125,18 +125,18 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
         };
         if let Err(why) = outcome {
             println!("{scenario}: FAILED: {why}");
-            wrong += 1;
+            failed += 1;
         }
     }
-    if inside.is_none() && wrong == 0 {
+    if inside.is_none() && failed == 0 {
         // What is of no use is not left behind.
         let _ = std::fs::remove_dir_all(&options.logs);
         println!("faults: every promise held");
     }
-    Ok(wrong)
+    Ok(failed)
 }
 
-fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&NetNamespaces>) -> Result<(), String> {
+fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetNamespaces>) -> Result<(), String> {
     match (scenario, namespaces) {
         ("calm", _) => scenarios::calm(options),
         ("weak", _) => scenarios::weak(options),
@@ -156,7 +156,7 @@ fn run_scenario(scenario: &str, options: &Options, namespaces: Option<&NetNamesp
 }
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
-fn run_in_namespaces(scenario: &str, options: &Options) -> Result<(), String> {
+fn run_in_namespaces(scenario: &str, options: &FaultOptions) -> Result<(), String> {
     let namespaces = Owned::create().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let current_exe = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.

@@ -3,7 +3,7 @@
 //! Any operation may find the key absent. From then on it is absent for all, so a value that returns after a write was answered "not
 //! found" has no explanation. A read that misses promises nothing.
 
-use super::order::{Linearizable, Verdict, check_order};
+use super::order::{Linearizable, OrderVerdict, check_order};
 
 /// Whether the nodes that answered had the memory for every key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ pub trait OnEvictableKey: Linearizable {
 }
 
 /// As [`judge`], for nodes with free or with full memory.
-pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<T> {
+pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> OrderVerdict<T> {
     if memory == Memory::Free {
         return check_order(operations);
     }
@@ -80,9 +80,9 @@ pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> Verdict<
         }
     }
     match check_order(&evictable) {
-        Verdict::Explained => Verdict::Explained,
-        Verdict::Unknown => Verdict::Unknown,
-        Verdict::Unexplained(stuck) => Verdict::Unexplained(stuck.operation),
+        OrderVerdict::Explained => OrderVerdict::Explained,
+        OrderVerdict::Unknown => OrderVerdict::Unknown,
+        OrderVerdict::Unexplained(stuck) => OrderVerdict::Unexplained(stuck.operation),
     }
 }
 

@@ -40,7 +40,7 @@ impl Operation {
 
 /// The result of [`check_flushes`].
 #[derive(Debug, Default)]
-pub struct Checked {
+pub struct FlushReport {
     /// Broken promises.
     pub violations: Vec<Violation>,
     /// Reads that missed an item because it was flushed.
@@ -50,8 +50,8 @@ pub struct Checked {
 }
 
 /// Checks each successful read of the history. The cluster must not evict these keys.
-pub fn check_flushes(history: &[Operation]) -> Checked {
-    let mut checked = Checked::default();
+pub fn check_flushes(history: &[Operation]) -> FlushReport {
+    let mut checked = FlushReport::default();
     let of_kind =
         |action: FlushAction| history.iter().filter(|operation| operation.action == action).collect::<Vec<_>>();
     let (all_flushes, all_sets) = (of_kind(FlushAction::Flush), of_kind(FlushAction::Set));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::checks::Violation;
 use super::evictable::{Memory, OnEvictableKey, judge_in};
-use super::order::{Linearizable, Verdict};
+use super::order::{Linearizable, OrderVerdict};
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -241,9 +241,9 @@ pub fn check_keys(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Vi
     for (key, operations) in by_key.iter().enumerate() {
         violations.extend(check_tokens(key, operations));
         match judge_in(memory, operations) {
-            Verdict::Explained => {}
-            Verdict::Unknown => unknown += 1,
-            Verdict::Unexplained(stuck) => {
+            OrderVerdict::Explained => {}
+            OrderVerdict::Unknown => unknown += 1,
+            OrderVerdict::Unexplained(stuck) => {
                 let near: Vec<String> = operations
                     .iter()
                     .filter(|other| other.begun_us <= stuck.ended_us)

@@ -14,7 +14,7 @@
 
 use super::checks::Violation;
 use super::evictable::{Memory, OnEvictableKey, judge_in};
-use super::order::{Linearizable, Verdict};
+use super::order::{Linearizable, OrderVerdict};
 
 /// How a key is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -255,9 +255,9 @@ pub fn check_leases(history: &[Operation], keys: usize, memory: Memory) -> (Vec<
     let (mut violations, mut unknown) = (Vec::new(), 0);
     for (key, operations) in by_key.iter().enumerate() {
         match judge_in(memory, operations) {
-            Verdict::Explained => {}
-            Verdict::Unknown => unknown += 1,
-            Verdict::Unexplained(stuck) => {
+            OrderVerdict::Explained => {}
+            OrderVerdict::Unknown => unknown += 1,
+            OrderVerdict::Unexplained(stuck) => {
                 let near: Vec<String> = operations
                     .iter()
                     .filter(|other| other.begun_us <= stuck.ended_us)

@@ -40,7 +40,7 @@ pub trait Linearizable: Clone {
 
 /// What the search found.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict<T> {
+pub enum OrderVerdict<T> {
     /// Some order explains everything.
     Explained,
     /// Nothing explains this operation.
@@ -81,18 +81,18 @@ impl OpSet {
 }
 
 /// What the key holds, by number, and what has taken effect.
-type Reached = (u32, OpSet);
+type SearchState = (u32, OpSet);
 
 /// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
 /// since every one makes the search longer.
-pub fn check_order<T: Linearizable>(history: &[T]) -> Verdict<T> {
+pub fn check_order<T: Linearizable>(history: &[T]) -> OrderVerdict<T> {
     match judge_with(history, 1) {
-        Verdict::Unexplained(_) => judge_with(history, usize::MAX),
+        OrderVerdict::Unexplained(_) => judge_with(history, usize::MAX),
         verdict => verdict,
     }
 }
 
-fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> {
+fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerdict<T> {
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
@@ -116,26 +116,26 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> Verdict<T> 
     }
     events.sort_unstable();
     let mut search = Search::new(operations);
-    let mut states: BTreeSet<Reached> = [(0, OpSet::default())].into();
+    let mut states: BTreeSet<SearchState> = [(0, OpSet::default())].into();
     for (_, event, index) in events {
         if event == BEGINS {
             if !search.begin(index) {
-                return Verdict::Unknown;
+                return OrderVerdict::Unknown;
             }
             continue;
         }
         let bit = search.end(index);
         if event == ENDS {
-            let Some(explained) = search.explain(states, (index, bit)) else { return Verdict::Unknown };
+            let Some(explained) = search.explain(states, (index, bit)) else { return OrderVerdict::Unknown };
             states = explained;
             if states.is_empty() {
-                return Verdict::Unexplained(search.operations[index].clone());
+                return OrderVerdict::Unexplained(search.operations[index].clone());
             }
         } else {
             states = states.into_iter().map(|(state, done)| (state, done.without(bit))).collect();
         }
     }
-    Verdict::Explained
+    OrderVerdict::Explained
 }
 
 /// The operations of a history, and the states that were met, each with what every operation makes of it.
@@ -155,7 +155,7 @@ struct Search<'a, T: Linearizable> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Effect {
     /// Nobody has asked yet.
-    Unasked,
+    NotComputed,
     /// It cannot take effect there.
     None,
     /// This state.
@@ -202,24 +202,24 @@ impl<'a, T: Linearizable> Search<'a, T> {
         let number = self.states.len() as u32;
         self.states.push(state.clone());
         self.numbers.insert(state, number);
-        self.effects.push(vec![Effect::Unasked; self.operations.len()]);
+        self.effects.push(vec![Effect::NotComputed; self.operations.len()]);
         number
     }
 
     fn effect(&mut self, state: u32, index: usize) -> Option<u32> {
-        if self.effects[state as usize][index] == Effect::Unasked {
+        if self.effects[state as usize][index] == Effect::NotComputed {
             let after = self.operations[index].effect(&self.states[state as usize]);
             let effect = after.map_or(Effect::None, |after| Effect::To(self.intern(after)));
             self.effects[state as usize][index] = effect;
         }
         match self.effects[state as usize][index] {
             Effect::To(after) => Some(after),
-            Effect::Unasked | Effect::None => None,
+            Effect::NotComputed | Effect::None => None,
         }
     }
 
     /// What changed nothing and fits may as well have been now: that saves the search from asking when.
-    fn apply_no_ops(&mut self, open: &[(usize, usize)], (state, mut done): Reached) -> Reached {
+    fn apply_no_ops(&mut self, open: &[(usize, usize)], (state, mut done): SearchState) -> SearchState {
         for (index, bit) in open {
             if self.operations[*index].changed_nothing() && self.effect(state, *index) == Some(state) {
                 done = done.with(*bit);
@@ -230,11 +230,11 @@ impl<'a, T: Linearizable> Search<'a, T> {
 
     /// The states in which the operation that ends has taken effect; none if nothing explains it. `None`: too many to
     /// follow.
-    fn explain(&mut self, states: BTreeSet<Reached>, ending: (usize, usize)) -> Option<BTreeSet<Reached>> {
+    fn explain(&mut self, states: BTreeSet<SearchState>, ending: (usize, usize)) -> Option<BTreeSet<SearchState>> {
         let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
         let mut ended = Minimal { doubtful: self.doubtful, known: BTreeMap::new() };
-        let mut seen: BTreeSet<Reached> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
-        let mut unexplored: Vec<Reached> = seen.iter().copied().collect();
+        let mut seen: BTreeSet<SearchState> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
+        let mut unexplored: Vec<SearchState> = seen.iter().copied().collect();
         while let Some((state, done)) = unexplored.pop() {
             if done.contains(ending.1) {
                 ended.insert(state, done.without(ending.1));
@@ -262,7 +262,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
 struct Minimal {
     doubtful: OpSet,
     /// For a state, and what has taken effect for certain: what else has.
-    known: BTreeMap<Reached, Vec<OpSet>>,
+    known: BTreeMap<SearchState, Vec<OpSet>>,
 }
 
 impl Minimal {
@@ -276,8 +276,8 @@ impl Minimal {
         }
     }
 
-    fn states(self) -> BTreeSet<Reached> {
-        let with = |((state, certain), all): (Reached, Vec<OpSet>)| {
+    fn states(self) -> BTreeSet<SearchState> {
+        let with = |((state, certain), all): (SearchState, Vec<OpSet>)| {
             all.into_iter().map(move |in_doubt| (state, certain.zip(in_doubt, |one, other| one | other)))
         };
         self.known.into_iter().flat_map(with).collect()

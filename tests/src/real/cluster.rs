@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 
 use super::clock::wait_for;
 use super::namespaces::NetNamespaces;
-use super::node::Node;
+use super::node::NodeProcess;
 
 /// How many nodes.
 pub const NODES: usize = 3;
@@ -48,7 +48,7 @@ pub fn relay_address(node: usize) -> Ipv4Addr {
 #[derive(Debug)]
 pub struct RealCluster {
     /// Its nodes.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<NodeProcess>,
     /// Where their logs are.
     pub logs: PathBuf,
     /// Their peer ports; with [`Place::Relayed`] also those of the relay.
@@ -93,7 +93,7 @@ impl RealCluster {
     }
 
     /// One more node on loopback, which joins the others. It does not run yet.
-    pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut Node, String> {
+    pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut NodeProcess, String> {
         let after = self.nodes.iter().map(|node| node.client.port()).max().unwrap_or_default();
         let is_free = |port: &u16| (*port..port + 3).all(|port| is_free_on(Ipv4Addr::LOCALHOST, port));
         let mut ports = (1..100).map(|number| after + PORTS_A_NODE * number);
@@ -151,7 +151,7 @@ impl NodeAddresses {
         join: &[String],
         extra_args: &[&str],
         logs: &Path,
-    ) -> Node {
+    ) -> NodeProcess {
         let (name, port) = (format!("n{}", number + 1), self.port);
         let options = [
             ("--name", name.clone()),
@@ -168,7 +168,7 @@ impl NodeAddresses {
         command.extend(options.into_iter().flat_map(|(option, value)| [option.to_owned(), value]));
         command.extend(extra_args.iter().map(|&word| word.to_owned()));
         let (client, admin) = (SocketAddr::new(self.client, port), SocketAddr::new(self.peer, port + 2));
-        Node::new(name, client, admin, command, logs)
+        NodeProcess::new(name, client, admin, command, logs)
     }
 }
 
@@ -181,12 +181,12 @@ fn known_address(networking: Networking<'_>, node: usize) -> IpAddr {
 }
 
 /// Whether a node sees so many alive and whole, by its admin port.
-pub(super) fn sees_all_whole(node: &Node, count: usize) -> Result<(), String> {
+pub(super) fn sees_all_whole(node: &NodeProcess, count: usize) -> Result<(), String> {
     let (_, body) = node.admin("/api/cluster")?;
     let view: serde_json::Value = serde_json::from_str(&body).map_err(|error| format!("{}: {error}", node.name))?;
     let members = view["members"].as_array().ok_or_else(|| format!("{} lists no members", node.name))?;
-    let is_whole = |member: &&serde_json::Value| member["state"] == "alive" && member["synced"] == 1.0;
-    if members.len() == count && members.iter().filter(is_whole).count() == count {
+    let is_healthy = |member: &&serde_json::Value| member["state"] == "alive" && member["synced"] == 1.0;
+    if members.len() == count && members.iter().filter(is_healthy).count() == count {
         return Ok(());
     }
     let seen = members.iter().map(|member| format!("{} {} {}", member["name"], member["state"], member["synced"]));

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
 use super::context::{ClientContext, Unmet};
-use super::wire::{Framing, Reply, Wire};
+use super::wire::{Framing, Wire, WireReply};
 use crate::check::key_order::{Action, KeyOutcome, Operation};
 use crate::sim::contention::{classic, meta, meta_outcome, mixed};
 use crate::sim::meta::MetaAnswer;
@@ -41,7 +41,7 @@ struct ContendedKey {
 }
 
 #[derive(Debug)]
-struct Ring {
+struct KeyPool {
     keys: Vec<ContendedKey>,
     created: usize,
     /// Values that were stored have numbers up to this.
@@ -50,12 +50,12 @@ struct Ring {
 
 /// The keys, shared by all rivals.
 #[derive(Debug)]
-pub struct ContendedKeys(Mutex<Ring>);
+pub struct ContendedKeys(Mutex<KeyPool>);
 
 impl Default for ContendedKeys {
     fn default() -> Self {
         let keys = (0..KEYS).map(|number| ContendedKey { number, ..ContendedKey::default() }).collect();
-        Self(Mutex::new(Ring { keys, created: KEYS, numbers: 0 }))
+        Self(Mutex::new(KeyPool { keys, created: KEYS, numbers: 0 }))
     }
 }
 
@@ -126,13 +126,13 @@ impl ContendedKeys {
 }
 
 /// Readers use meta commands alone: `gets` does not say whether an item ends.
-fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<Reply> {
+fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<WireReply> {
     let reads = matches!(action, Action::Read | Action::ReadAndTouch);
     let request = if is_meta || reads { meta(key, action) } else { classic(key, action) };
     wire.request(&request, Framing::AtOnce)
 }
 
-fn outcome_of(action: Action, reply: &Reply) -> KeyOutcome {
+fn outcome_of(action: Action, reply: &WireReply) -> KeyOutcome {
     let number = reply.line.parse::<u64>();
     match (reply.line.as_str(), number) {
         (line, _) if line.starts_with("SERVER_ERROR") => KeyOutcome::InDoubt,
@@ -144,7 +144,7 @@ fn outcome_of(action: Action, reply: &Reply) -> KeyOutcome {
         (_, Ok(number)) => KeyOutcome::Counted(number, None),
         (line, _) => {
             let response = Response::Meta(MetaLine::from_slice(line.as_bytes()), reply.block.clone().map(Bytes::from));
-            MetaAnswer::read(&response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer))
+            MetaAnswer::parse(&response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer))
         }
     }
 }

@@ -64,7 +64,7 @@ impl ClientContext {
     }
 
     /// With free or with full memory.
-    pub fn with(self, memory: Memory) -> Self {
+    pub fn with_memory(self, memory: Memory) -> Self {
         Self { memory, ..self }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::clock::{now_us, pause, seconds_since};
 use super::history::counters;
 use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
-use super::wire::{Framing, Reply, Wire};
+use super::wire::{Framing, Wire, WireReply};
 use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 
@@ -18,7 +18,7 @@ pub const EQUAL_WITHIN: Duration = Duration::from_secs(10);
 const COMPARED_WITHIN: Duration = Duration::from_secs(35);
 
 /// How often that is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// Reads that are under way at a time.
 const PIPELINE: usize = 256;
@@ -53,7 +53,7 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String>
             return Err(format!("nodes list {count} items differently after {seconds:.1} s, as {some:?}"));
         }
         differed.get_or_insert(differing);
-        pause(LOOK_EVERY);
+        pause(POLL_PERIOD);
     }
 }
 
@@ -65,9 +65,9 @@ fn listing(node: SocketAddr) -> Result<ItemListing, String> {
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
     let names = ["exp=", "cas=", "size="];
     let row = |line: &String| {
-        let mut words = line.split(' ');
-        let key = words.next()?.to_owned();
-        let fields: Vec<&str> = words.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
+        let mut args = line.split(' ');
+        let key = args.next()?.to_owned();
+        let fields: Vec<&str> = args.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
         (fields.len() == names.len()).then(|| (key, fields.join(" ")))
     };
     // It begins with OK.
@@ -116,7 +116,7 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
     Ok(seen)
 }
 
-fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<Reply>, String> {
+fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<WireReply>, String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
     let mut wire = Wire::connect(node).map_err(describe)?;
     let mut replies = Vec::with_capacity(keys.len());

@@ -11,7 +11,7 @@ use super::cluster::{NODES, Networking, RealCluster};
 use super::context::Unmet;
 use super::history::HistoryReport;
 use super::registers::{ClientLog, key_name};
-use super::scenarios::Options;
+use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
@@ -30,7 +30,7 @@ const DOWNTIME: Duration = Duration::from_secs(10);
 const SPREAD: Duration = Duration::from_secs(1);
 
 /// See the top of the file.
-pub fn disks(options: &Options) -> Result<(), String> {
+pub fn disks(options: &FaultOptions) -> Result<(), String> {
     let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
     let mut cluster = RealCluster::new(
         [options.binary.as_str(); NODES],

@@ -15,7 +15,7 @@ const RESIDENT_BYTES_MAX: u64 = (64 + 64 + 32) * MIB;
 const HINT_BYTES_MAX: u64 = 64 * MIB;
 
 /// How often nodes' gauges are read.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_PERIOD: Duration = Duration::from_millis(500);
 
 /// What nodes' gauges have shown since the first look.
 #[derive(Debug, Default)]
@@ -75,7 +75,7 @@ impl Gauges {
         let deadline = Deadline::after(time);
         while !deadline.is_over() {
             self.sample(cluster);
-            pause(LOOK_EVERY.min(time));
+            pause(POLL_PERIOD.min(time));
         }
     }
 

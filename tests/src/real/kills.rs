@@ -11,7 +11,7 @@ use super::cluster::{NODES, Networking, RealCluster};
 use super::context::Unmet;
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scenarios::{Options, between, conclude, print_speed, with_clients};
+use super::scenarios::{FaultOptions, between, conclude, print_speed, with_clients};
 
 /// A loop of kills has so many at least, …
 const KILLS_MIN: u64 = 5;
@@ -34,7 +34,7 @@ struct Strikes {
     /// Of a node that had not yet copied everything from the others.
     during_recovery: u64,
     /// With another one frozen meanwhile, so that there was no majority.
-    beside: u64,
+    without_majority: u64,
     freezes: u64,
     longest_return_s: f64,
 }
@@ -45,23 +45,23 @@ impl Strikes {
         node.freeze()?;
         pause(between(random, 300, 4000));
         self.freezes += 1;
-        node.go_on()
+        node.resume()
     }
 
     /// Kills a node, and waits until it is whole again. No other one dies meanwhile: that is more than is promised for.
     fn kill(&mut self, cluster: &mut RealCluster, gauges: &mut Gauges, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
-        let (during_recovery, beside) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
+        let (during_recovery, without_majority) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
         self.rounds += 1;
         gauges.look_last(cluster, victim);
-        if beside {
+        if without_majority {
             cluster.nodes[other].freeze()?;
         }
         cluster.nodes[victim].kill();
         pause(between(random, 100, 3000));
-        if beside {
-            cluster.nodes[other].go_on()?;
+        if without_majority {
+            cluster.nodes[other].resume()?;
         }
         cluster.nodes[victim].start()?;
         if during_recovery {
@@ -71,7 +71,7 @@ impl Strikes {
         }
         self.kills += 1 + u64::from(during_recovery);
         self.during_recovery += u64::from(during_recovery);
-        self.beside += u64::from(beside);
+        self.without_majority += u64::from(without_majority);
         let started_us = now_us();
         cluster.wait_whole()?;
         self.longest_return_s = self.longest_return_s.max(seconds_since(started_us));
@@ -80,7 +80,7 @@ impl Strikes {
 }
 
 /// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
-pub fn kills(options: &Options) -> Result<(), String> {
+pub fn kills(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.cluster("kills", Networking::Loopback, Unmet::Miss)?;
     let ctx = options.context(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
     create_counters(ctx.clients[0])?;
@@ -104,7 +104,7 @@ pub fn kills(options: &Options) -> Result<(), String> {
     let Strikes { kills, freezes, longest_return_s, .. } = strikes;
     println!(
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",
-        strikes.during_recovery, strikes.beside
+        strikes.during_recovery, strikes.without_majority
     );
     println!("kills: a node was whole again {longest_return_s:.1} s after its start at most");
     conclude("kills", &mut cluster, &ctx, tale, gauges)

@@ -32,7 +32,7 @@ enum Honest {
     /// That, or a miss: the truth is at the source.
     Miss,
     /// It is about the node itself, or its own copy.
-    Own,
+    Local,
 }
 
 /// A command: what is sent, with `{k}` for a key and `{t}` for its cas token; what it is answered where all is well, of a key
@@ -40,7 +40,7 @@ enum Honest {
 struct Case(&'static str, Framing, &'static str, &'static str, Honest);
 
 use Framing::{AtOnce, WithEnd};
-use Honest::{Error, Miss, Own};
+use Honest::{Error, Local, Miss};
 
 #[rustfmt::skip]
 const COMMANDS: &[Case] = &[
@@ -80,12 +80,12 @@ const COMMANDS: &[Case] = &[
     Case("ma {k} MD v", AtOnce, "VA 1", "NF", Error),
     Case("ma {k} N30 J5 v", AtOnce, "VA 1", "VA 1", Error),
     // What one copy decides for itself: the only level at which a lone node serves.
-    Case("mg {k} v Lone", AtOnce, "VA 1", "EN", Own),
-    Case("ms {k} 1 Lone\r\n2", AtOnce, "HD", "HD", Own),
-    Case("mn", AtOnce, "MN", "MN", Own),
-    Case("verbosity 0", AtOnce, "OK", "OK", Own),
-    Case("version", AtOnce, "VERSION ", "VERSION ", Own),
-    Case("stats", WithEnd, "STAT ", "STAT ", Own),
+    Case("mg {k} v Lone", AtOnce, "VA 1", "EN", Local),
+    Case("ms {k} 1 Lone\r\n2", AtOnce, "HD", "HD", Local),
+    Case("mn", AtOnce, "MN", "MN", Local),
+    Case("verbosity 0", AtOnce, "OK", "OK", Local),
+    Case("version", AtOnce, "VERSION ", "VERSION ", Local),
+    Case("stats", WithEnd, "STAT ", "STAT ", Local),
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
@@ -251,7 +251,7 @@ fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
         let is_honest = |line: &&String| match honest {
             Error => line.starts_with("SERVER_ERROR "),
             Miss => line.starts_with("SERVER_ERROR ") || *line == "END" || *line == "EN",
-            Own => true,
+            Local => true,
         };
         let samples: Vec<&str> = replies.iter().map(String::as_str).take(4).collect();
         let shown = request.replace("\r\n", " ");

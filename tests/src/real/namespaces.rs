@@ -108,9 +108,9 @@ impl NetNamespaces {
     /// What nft says to some commands.
     fn nft(&self, node: usize, commands: &str) -> Result<String, String> {
         let describe = |error: std::io::Error| format!("nft: {error}");
-        let words = self.exec_prefix(node);
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).args(["nft", "-f", "-"]);
+        let args = self.exec_prefix(node);
+        let mut command = Command::new(&args[0]);
+        command.args(&args[1..]).args(["nft", "-f", "-"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(describe)?;
         // Dropped at once: nft waits for the end.
@@ -174,8 +174,8 @@ fn remove_left_over() {
     }
 }
 
-fn ip(words: &[&str]) -> Result<(), String> {
-    let done = Command::new("ip").args(words).output().map_err(|error| format!("ip: {error}"))?;
+fn ip(args: &[&str]) -> Result<(), String> {
+    let done = Command::new("ip").args(args).output().map_err(|error| format!("ip: {error}"))?;
     let why = String::from_utf8_lossy(&done.stderr);
-    if done.status.success() { Ok(()) } else { Err(format!("ip {}: {}", words.join(" "), why.trim())) }
+    if done.status.success() { Ok(()) } else { Err(format!("ip {}: {}", args.join(" "), why.trim())) }
 }

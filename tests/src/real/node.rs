@@ -19,7 +19,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A process and where it listens.
 #[derive(Debug)]
-pub struct Node {
+pub struct NodeProcess {
     /// Its name on the ring.
     pub name: String,
     /// Where clients find it.
@@ -33,7 +33,7 @@ pub struct Node {
     process: Option<Child>,
 }
 
-impl Node {
+impl NodeProcess {
     /// A node that is not running yet.
     pub fn new(name: String, client: SocketAddr, admin: SocketAddr, command: Vec<String>, logs: &Path) -> Self {
         let log = logs.join(format!("{name}.log"));
@@ -45,10 +45,10 @@ impl Node {
         let describe = |error: std::io::Error| format!("{}: {error}", self.command.join(" "));
         let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(describe)?;
         let mut command = Command::new(&self.command[0]);
-        let mut words = self.command[1..].iter();
-        while let Some(word) = words.next() {
+        let mut args = self.command[1..].iter();
+        while let Some(word) = args.next() {
             if word.starts_with("--") && self.overrides.contains(word) {
-                words.next();
+                args.next();
             } else {
                 command.arg(word);
             }
@@ -110,7 +110,7 @@ impl Node {
     }
 
     /// SIGCONT.
-    pub fn go_on(&self) -> Result<(), String> {
+    pub fn resume(&self) -> Result<(), String> {
         self.signal("CONT")
     }
 
@@ -165,7 +165,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         self.kill();
     }

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 use super::clock::{now_us, seconds_since};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::scenarios::Options;
-use super::wire::{Framing, Reply, Wire};
+use super::scenarios::FaultOptions;
+use super::wire::{Framing, Wire, WireReply};
 
 /// More nodes than a ring needs: most know a key's homes and are none.
 const MORE_NODES: usize = 3;
@@ -27,7 +27,7 @@ struct Anomalies {
 }
 
 /// Writes and reads back, through the first node and then through each other.
-pub fn own_writes(options: &Options) -> Result<(), String> {
+pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
     let mut random = options.random("own");
     let logs = options.logs.join("own");
     let more = ["--replicas", "2"];
@@ -42,15 +42,15 @@ pub fn own_writes(options: &Options) -> Result<(), String> {
     for (number, node) in cluster.nodes.iter().enumerate() {
         let pairs = if number == 0 { options.writes } else { options.writes / OTHERS_SHARE };
         let began = now_us();
-        let wrong = read_back(node.client, &node.name, pairs).map_err(|error| format!("{}: {error}", node.name))?;
+        let anomalies = read_back(node.client, &node.name, pairs).map_err(|error| format!("{}: {error}", node.name))?;
         println!(
             "own: {pairs} writes read back through {}: {} misses, {} old values, in {:.1} s",
             node.name,
-            wrong.misses,
-            wrong.old,
+            anomalies.misses,
+            anomalies.old,
             seconds_since(began)
         );
-        if let Some(first) = wrong.first {
+        if let Some(first) = anomalies.first {
             println!("own: the first: {first}");
             broken = true;
         }
@@ -60,27 +60,27 @@ pub fn own_writes(options: &Options) -> Result<(), String> {
 
 fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> {
     let mut wire = Wire::connect(node)?;
-    let (mut wrong, keys) = (Anomalies::default(), (pairs / WRITES_A_KEY).max(1));
+    let (mut anomalies, keys) = (Anomalies::default(), (pairs / WRITES_A_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
         expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::AtOnce)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        wrong.check(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
+        anomalies.check(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
                 expect(&wire.request(&format!("incr {key} 1"), Framing::AtOnce)?, &(number + 1).to_string())?;
                 let found = wire.request(&format!("mg {key} v"), Framing::AtOnce)?;
-                wrong.check(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
+                anomalies.check(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
                 expect(&wire.request(&format!("touch {key} 1000"), Framing::AtOnce)?, "TOUCHED")?;
                 // The one that is asked for first is the first of the reply.
                 let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::WithEnd)?;
-                wrong.check(&found, Some(&value), &format!("{key} after touch"));
+                anomalies.check(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
                 expect(&wire.request(&format!("delete {key}"), Framing::AtOnce)?, "DELETED")?;
-                wrong.check(
+                anomalies.check(
                     &wire.request(&format!("get {key}"), Framing::WithEnd)?,
                     None,
                     &format!("{key} after delete"),
@@ -89,15 +89,15 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> 
             _ => {}
         }
     }
-    Ok(wrong)
+    Ok(anomalies)
 }
 
-fn expect(reply: &Reply, line: &str) -> io::Result<()> {
+fn expect(reply: &WireReply, line: &str) -> io::Result<()> {
     if reply.line == line { Ok(()) } else { Err(io::Error::other(format!("{} and not {line}", reply.line))) }
 }
 
 impl Anomalies {
-    fn check(&mut self, reply: &Reply, expected: Option<&str>, what: &str) {
+    fn check(&mut self, reply: &WireReply, expected: Option<&str>, what: &str) {
         let found = reply.block.as_deref().map(|block| String::from_utf8_lossy(block).trim_end().to_owned());
         if found.as_deref() == expected {
             return;

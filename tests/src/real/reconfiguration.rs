@@ -14,8 +14,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::node::Node;
-use super::scenarios::Options;
+use super::node::NodeProcess;
+use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 
 const HOT_KEYS: usize = 2000;
@@ -55,7 +55,7 @@ impl ReadCounts {
 
 /// What the scenario and its client share.
 #[derive(Default)]
-struct Load {
+struct BackgroundLoad {
     /// The nodes that the client uses, and whether each is stopping.
     targets: Mutex<BTreeMap<SocketAddr, bool>>,
     counts: Mutex<ReadCounts>,
@@ -63,7 +63,7 @@ struct Load {
 }
 
 /// Replaces all nodes in turn: starts a new one, and stops an old one.
-pub fn replace(options: &Options) -> Result<(), String> {
+pub fn replace(options: &FaultOptions) -> Result<(), String> {
     under_load("replace", "3", options, |cluster, load, calm| {
         for old in 0..NODES {
             let new = cluster.add(&options.binary, &["-m", MEMORY])?;
@@ -77,7 +77,7 @@ pub fn replace(options: &Options) -> Result<(), String> {
 }
 
 /// Restarts all nodes in turn with three copies, and again with two.
-pub fn copies(options: &Options) -> Result<(), String> {
+pub fn copies(options: &FaultOptions) -> Result<(), String> {
     under_load("copies", "2", options, |cluster, load, calm| {
         for replicas in [3, 2] {
             for node in &mut cluster.nodes {
@@ -85,7 +85,7 @@ pub fn copies(options: &Options) -> Result<(), String> {
                 node.set_overrides(vec!["--replicas".to_owned(), replicas.to_string()]);
                 load.start(node)?;
             }
-            let has_changed = |node: &Node| match node.admin("/api/cluster")? {
+            let has_changed = |node: &NodeProcess| match node.admin("/api/cluster")? {
                 (_, view) if view.contains(&format!("\"replicas\":{replicas},")) => Ok(()),
                 (_, view) => Err(view),
             };
@@ -102,8 +102,8 @@ pub fn copies(options: &Options) -> Result<(), String> {
 fn under_load(
     name: &str,
     replicas: &str,
-    options: &Options,
-    steps: impl FnOnce(&mut RealCluster, &Load, f64) -> Result<(), String>,
+    options: &FaultOptions,
+    steps: impl FnOnce(&mut RealCluster, &BackgroundLoad, f64) -> Result<(), String>,
 ) -> Result<(), String> {
     let (more, logs) = (["--replicas", replicas, "-m", MEMORY], options.logs.join(name));
     let mut random = options.random(name);
@@ -112,8 +112,10 @@ fn under_load(
     cluster.start()?;
     let mut wire = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
     (0..FILLERS).try_for_each(|key| store(&mut wire, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
-    let load =
-        Load { targets: Mutex::new(cluster.clients().into_iter().map(|at| (at, false)).collect()), ..Load::default() };
+    let load = BackgroundLoad {
+        targets: Mutex::new(cluster.clients().into_iter().map(|at| (at, false)).collect()),
+        ..BackgroundLoad::default()
+    };
     std::thread::scope(|scope| {
         scope.spawn(|| load.run(options.seed));
         let outcome = load.calm_hit_rate().and_then(|calm| {
@@ -126,7 +128,7 @@ fn under_load(
     })
 }
 
-impl Load {
+impl BackgroundLoad {
     fn run(&self, seed: u64) {
         let (mut random, mut wires) = (StdRng::seed_from_u64(seed), BTreeMap::new());
         for iteration in (0_usize..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
@@ -175,7 +177,7 @@ impl Load {
         Ok(std::mem::take(&mut *self.counts.lock()).hit_rate())
     }
 
-    fn start(&self, node: &mut Node) -> Result<(), String> {
+    fn start(&self, node: &mut NodeProcess) -> Result<(), String> {
         node.start()?;
         wait_for(STEP_WITHIN, || match node.admin("/startupz")? {
             (200, _) => Ok(()),
@@ -185,7 +187,7 @@ impl Load {
         Ok(())
     }
 
-    fn stop(&self, node: &mut Node) -> Result<(), String> {
+    fn stop(&self, node: &mut NodeProcess) -> Result<(), String> {
         let began = now_us();
         self.targets.lock().insert(node.client, true);
         node.stop()?;

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
 use super::context::ClientContext;
-use super::wire::{Framing, Reply, Wire};
+use super::wire::{Framing, Wire, WireReply};
 use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
@@ -198,7 +198,7 @@ impl<'a> RegisterClient<'a> {
         self.log.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
     }
 
-    fn outcome_of(&mut self, one: PlannedOp, reply: &Reply) -> RegisterOutcome {
+    fn outcome_of(&mut self, one: PlannedOp, reply: &WireReply) -> RegisterOutcome {
         if reply.is_doubtful() {
             return if one.action == Action::Read { RegisterOutcome::Unread } else { RegisterOutcome::InDoubt };
         }
@@ -270,7 +270,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// What a reader of a register saw; or how the value is torn.
-fn read_outcome(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
+fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
     let Some(block) = &reply.block else {
         let is_miss = matches!(reply.line.as_str(), "END" | "EN");
         return if is_miss {
@@ -290,7 +290,7 @@ fn read_outcome(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
 }
 
 /// What a reader of a register or counter saw.
-pub fn outcome_of_read(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
+pub fn outcome_of_read(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
     if reply.is_doubtful() { Ok(RegisterOutcome::Unread) } else { read_outcome(key, reply) }
 }
 
@@ -299,8 +299,8 @@ fn number_of(key: usize, block: &[u8]) -> Option<u64> {
     let (value, sum) = text.rsplit_once('.')?;
     let mut parts = value.split('.');
     let (named, number) = (parts.next()?.parse::<usize>().ok()?, parts.next()?.parse().ok()?);
-    let is_whole = u64::from_str_radix(sum, 16).ok()? == checksum(value.as_bytes());
-    (is_whole && named == key).then_some(number)
+    let is_intact = u64::from_str_radix(sum, 16).ok()? == checksum(value.as_bytes());
+    (is_intact && named == key).then_some(number)
 }
 
 fn count_of(block: &[u8]) -> Option<u64> {
@@ -311,9 +311,9 @@ fn count_of(block: &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn shown(key: usize, number: u64, value: &str) -> Reply {
+    fn shown(key: usize, number: u64, value: &str) -> WireReply {
         let line = format!("VALUE {} {} {} 9", key_name(key), flags_of(number), value.len());
-        Reply { line, block: Some(value.as_bytes().to_vec()) }
+        WireReply { line, block: Some(value.as_bytes().to_vec()) }
     }
 
     #[test]

@@ -178,7 +178,7 @@ impl Lane {
         let reading = async {
             let mut chunk = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut chunk).await {
-                let due = Instant::now() + late(&self.weather, &mut random);
+                let due = Instant::now() + random_delay(&self.weather, &mut random);
                 if push.send((due, chunk[..length].to_vec())).await.is_err() {
                     return;
                 }
@@ -224,7 +224,7 @@ impl Post {
             let doubled = random.random_range(0..100) < self.weather.doubled_percent;
             switch.doubled.fetch_add(u64::from(doubled), Ordering::Relaxed);
             for _ in 0..=usize::from(doubled) {
-                let mut delay = late(&self.weather, &mut random);
+                let mut delay = random_delay(&self.weather, &mut random);
                 if random.random_range(0..100) < self.weather.held_back_percent {
                     switch.held_back.fetch_add(1, Ordering::Relaxed);
                     delay += HELD_BACK;
@@ -248,6 +248,6 @@ impl Post {
     }
 }
 
-fn late(weather: &Weather, random: &mut StdRng) -> Duration {
+fn random_delay(weather: &Weather, random: &mut StdRng) -> Duration {
     weather.delay + weather.jitter.mul_f64(random.random())
 }

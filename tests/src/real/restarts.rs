@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::scenarios::Options;
+use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 
 /// Items of [`VALUE_BYTES`].
@@ -21,7 +21,7 @@ const TOGETHER: usize = 500;
 const RETURNS_WITHIN: Duration = Duration::from_secs(60);
 
 /// A node that cannot lend waits for at least so long; the others are found to have failed later than that.
-const WAITS: Duration = Duration::from_millis(500);
+const MIN_STOP_WAIT: Duration = Duration::from_millis(500);
 
 /// And ends so soon when it is told again.
 const AT_ONCE: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ const AT_ONCE: Duration = Duration::from_secs(3);
 const KEPT_PERMILLE: usize = 900;
 
 /// Restarts each node in turn, and counts what is left.
-pub fn restarts(options: &Options) -> Result<(), String> {
+pub fn restarts(options: &FaultOptions) -> Result<(), String> {
     let mut random = options.random("restarts");
     let more = ["--replicas", "1", "--memory-limit", "512m"];
     let logs = options.logs.join("restarts");
@@ -77,13 +77,13 @@ fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
     cluster.nodes[2].freeze()?;
     let node = &mut cluster.nodes[0];
     node.terminate()?;
-    pause(WAITS);
+    pause(MIN_STOP_WAIT);
     if node.has_died() {
         return Err(format!("{} did not wait for its share to be lent", node.name));
     }
     node.terminate()?;
-    let ended = || if node.has_died() { Ok(()) } else { Err("it goes on".to_owned()) };
-    wait_for(AT_ONCE, ended).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
+    let exited = || if node.has_died() { Ok(()) } else { Err("it goes on".to_owned()) };
+    wait_for(AT_ONCE, exited).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
 }
 
 fn fill(node: SocketAddr) -> std::io::Result<()> {

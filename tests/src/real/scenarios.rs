@@ -28,7 +28,7 @@ const CALM_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a run is told.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct FaultOptions {
     /// The program `memring`.
     pub binary: String,
     /// Another release of it, and how many nodes run that, from the first on.
@@ -45,7 +45,7 @@ pub struct Options {
     pub logs: PathBuf,
 }
 
-impl Options {
+impl FaultOptions {
     pub(super) fn cluster(&self, name: &str, networking: Networking<'_>, unmet: Unmet) -> Result<RealCluster, String> {
         let more: &[&str] = if unmet == Unmet::Error { &["--unmet", "error"] } else { &[] };
         let mut random = StdRng::seed_from_u64(self.seed ^ u64::from(std::process::id()));
@@ -65,7 +65,7 @@ impl Options {
     }
 
     pub(super) fn context(&self, cluster: &RealCluster, unmet: Unmet) -> ClientContext {
-        ClientContext::new(cluster.clients(), unmet, self.seed).with(self.memory)
+        ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory)
     }
 
     /// What each node runs.
@@ -187,7 +187,7 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
 }
 
 /// Nodes at the defaults without any fault: how fast, and how many doubts there are when the machine is full.
-pub fn calm(options: &Options) -> Result<(), String> {
+pub fn calm(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Networking::Loopback, Unmet::Miss)?;
     let ctx = options.context(&cluster, Unmet::Miss);
     create_counters(ctx.clients[0])?;
@@ -202,7 +202,7 @@ pub fn calm(options: &Options) -> Result<(), String> {
 
 /// Nodes at level one, which promises less: if no read is found to be stale there, and all contested keys to have an order, nothing
 /// would be found. What one node has taken is some milliseconds on its way to the others.
-pub fn weak(options: &Options) -> Result<(), String> {
+pub fn weak(options: &FaultOptions) -> Result<(), String> {
     let weather = Weather { delay: Duration::from_millis(2), jitter: Duration::from_millis(8), ..Weather::default() };
     let more = ["--read", "one", "--write", "one", "--unmet", "error"];
     behind_relay(options, "weak", &more, weather, |cluster, _| {
@@ -232,14 +232,14 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
 }
 
 /// One node cut off: what both sides answer, and how soon all is equal again.
-pub fn minority(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
+pub fn minority(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Networking::Namespaces(namespaces), Unmet::Miss)?;
     let logs = cluster.logs.clone();
     minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
 /// Links that fail in part: one way, between two of three, and for one packet in ten.
-pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), String> {
+pub fn partitions(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     namespaces.heal()?;
     let mut cluster = options.cluster("partitions", Networking::Namespaces(namespaces), Unmet::Error)?;
     let ctx = options.context(&cluster, Unmet::Error);
@@ -275,7 +275,7 @@ pub fn partitions(options: &Options, namespaces: &NetNamespaces) -> Result<(), S
 }
 
 /// A relay between the nodes: late, jittery, doubled, reordered; and silent towards one node for a while.
-pub fn relayed(options: &Options) -> Result<(), String> {
+pub fn relayed(options: &FaultOptions) -> Result<(), String> {
     let weather = Weather {
         delay: Duration::from_millis(2),
         jitter: Duration::from_millis(8),
@@ -290,15 +290,15 @@ pub fn relayed(options: &Options) -> Result<(), String> {
 
 /// A cluster whose nodes reach each other through a relay.
 fn behind_relay(
-    options: &Options,
+    options: &FaultOptions,
     name: &str,
     more: &[&str],
     weather: Weather,
     live: impl FnOnce(&mut RealCluster, &Switch) -> Result<(), String>,
 ) -> Result<(), String> {
-    let folder = options.logs.join(name);
+    let dir = options.logs.join(name);
     let mut ports = StdRng::seed_from_u64(options.seed ^ u64::from(std::process::id()));
-    let mut cluster = RealCluster::new(options.programs(), Networking::Relayed, more, &folder, &mut ports)?;
+    let mut cluster = RealCluster::new(options.programs(), Networking::Relayed, more, &dir, &mut ports)?;
     let (switch, is_over, is_ready) = (Arc::new(Switch::new(NODES)), AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let (peer_ports, seed, ready, over) = (cluster.peer_ports.clone(), options.seed, &is_ready, &is_over);
@@ -318,7 +318,7 @@ fn behind_relay(
 }
 
 fn live_with_relay(
-    options: &Options,
+    options: &FaultOptions,
     cluster: &mut RealCluster,
     switch: &Switch,
     random: &mut StdRng,

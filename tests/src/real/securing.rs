@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster, sees_all_whole};
-use super::scenarios::Options;
+use super::scenarios::FaultOptions;
 use crate::check::evictable::Memory;
 
 /// Values that are there from the start.
@@ -66,22 +66,22 @@ struct MigrationLoad {
 }
 
 /// Moves a cluster of this program, or of another release, to TLS and back.
-pub fn securing(options: &Options) -> Result<(), String> {
+pub fn securing(options: &FaultOptions) -> Result<(), String> {
     let logs = options.logs.join("tls");
     let plain = options.older.as_ref().map_or(&options.binary, |(older, _)| older);
     let mut cluster = RealCluster::new([plain; NODES], Networking::Loopback, &[], &logs, &mut options.random("tls"))?;
-    let folder = logs.join("certificates");
-    memring(options, &["certs", "create", &folder.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
+    let dir = logs.join("certificates");
+    memring(options, &["certs", "create", &dir.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
     options.start(&mut cluster)?;
-    let tls = Tls::with_ca(folder.join("ca.crt")).map_err(|error| error.to_string())?;
+    let tls = Tls::with_ca(dir.join("ca.crt")).map_err(|error| error.to_string())?;
     let (runtime, work) = (runtime()?, MigrationLoad::default());
     runtime.block_on(fill(cluster.nodes[0].client)).map_err(|error| format!("filling: {error}"))?;
     work.nodes.iter().for_each(|node| node.store(OPEN, Ordering::Relaxed));
     let nodes = cluster.clients();
     let summary = std::thread::scope(|scope| {
-        let clients = scope.spawn(|| runtime.block_on(work.go_on(&nodes, &tls)));
+        let clients = scope.spawn(|| runtime.block_on(work.run_clients(&nodes, &tls)));
         let links = [Links::Plain; NODES];
-        let mut moves = Moves { options, plain, folder: &folder, cluster: &mut cluster, links, work: &work };
+        let mut moves = Moves { options, plain, dir: &dir, cluster: &mut cluster, links, work: &work };
         let summary = moves.there_and_back();
         work.is_over.store(true, Ordering::Relaxed);
         clients.join().expect("no client panics");
@@ -109,10 +109,10 @@ pub fn securing(options: &Options) -> Result<(), String> {
 }
 
 struct Moves<'a> {
-    options: &'a Options,
+    options: &'a FaultOptions,
     /// The program without TLS.
     plain: &'a str,
-    folder: &'a Path,
+    dir: &'a Path,
     cluster: &'a mut RealCluster,
     links: [Links; NODES],
     work: &'a MigrationLoad,
@@ -146,13 +146,13 @@ impl Moves<'_> {
             Links::Plain => (self.options.binary.as_str(), self.plain),
             _ => (self.plain, self.options.binary.as_str()),
         };
-        let words = self.words(number, links);
+        let args = self.args(number, links);
         let node = &mut self.cluster.nodes[number];
         node.stop()?;
         if !node.runs(to) {
             node.run_program(from, to);
         }
-        node.set_overrides(words);
+        node.set_overrides(args);
         node.start()?;
         self.links[number] = links;
         wait_for(WHOLE_WITHIN, || {
@@ -166,40 +166,40 @@ impl Moves<'_> {
         Ok(())
     }
 
-    fn words(&self, number: usize, links: Links) -> Vec<String> {
+    fn args(&self, number: usize, links: Links) -> Vec<String> {
         if links == Links::Plain {
             return Vec::new();
         }
         let node = &self.cluster.nodes[number];
-        let file = |name: &str| self.folder.join(name).to_string_lossy().into_owned();
+        let file = |name: &str| self.dir.join(name).to_string_lossy().into_owned();
         let (host, port) = (node.client.ip(), node.client.port() + SECURE_PORT);
-        let mut words = vec!["--listen".to_owned(), format!("{host}:{port},notls:{host}")];
+        let mut args = vec!["--listen".to_owned(), format!("{host}:{port},notls:{host}")];
         for (option, value) in [
             ("--tls-cert", file(&format!("{}.crt", node.name))),
             ("--tls-key", file(&format!("{}.key", node.name))),
             ("--tls-ca", file("ca.crt")),
             ("--gossip-keys", file("gossip.keys")),
         ] {
-            words.extend([option.to_owned(), value]);
+            args.extend([option.to_owned(), value]);
         }
         if links == Links::Either {
-            words.push("--allow-plain-peers".to_owned());
+            args.push("--allow-plain-peers".to_owned());
         }
-        words
+        args
     }
 
     /// By the command that operators have.
     fn rotate(&self) -> Result<(), String> {
         let node = self.cluster.nodes[0].client;
         let server = SocketAddr::new(node.ip(), node.port() + SECURE_PORT).to_string();
-        memring(self.options, &["certs", "rotate", &self.folder.to_string_lossy(), "--server", &server])
+        memring(self.options, &["certs", "rotate", &self.dir.to_string_lossy(), "--server", &server])
     }
 }
 
-fn memring(options: &Options, words: &[&str]) -> Result<(), String> {
-    let done = Command::new(&options.binary).args(words).output().map_err(|error| error.to_string())?;
+fn memring(options: &FaultOptions, args: &[&str]) -> Result<(), String> {
+    let done = Command::new(&options.binary).args(args).output().map_err(|error| error.to_string())?;
     let why = String::from_utf8_lossy(&done.stderr);
-    if done.status.success() { Ok(()) } else { Err(format!("memring {}: {}", words.join(" "), why.trim())) }
+    if done.status.success() { Ok(()) } else { Err(format!("memring {}: {}", args.join(" "), why.trim())) }
 }
 
 fn runtime() -> Result<Runtime, String> {
@@ -237,7 +237,7 @@ async fn fill(node: SocketAddr) -> Result<(), memring_client::Error> {
 
 impl MigrationLoad {
     /// A client with and one without TLS at each node, until it is over.
-    async fn go_on(&self, nodes: &[SocketAddr], tls: &Tls) {
+    async fn run_clients(&self, nodes: &[SocketAddr], tls: &Tls) {
         let [one, two, three] = [0, 1, 2].map(|node| async move {
             let open = self.client(node, OPEN, nodes[node], Access::default());
             let secure = SocketAddr::new(nodes[node].ip(), nodes[node].port() + SECURE_PORT);

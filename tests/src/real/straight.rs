@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::node::Node;
+use super::node::NodeProcess;
 
 /// Keys of all runs.
 const KEYS: usize = 2000;
@@ -190,8 +190,8 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
     for number in 0..3 {
         let port = free_port()?;
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
-        let words = [binary, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
-        let mut server = Node::new(format!("memcached-{number}"), address, address, words.to_vec(), logs);
+        let args = [binary, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
+        let mut server = NodeProcess::new(format!("memcached-{number}"), address, address, args.to_vec(), logs);
         server.start()?;
         wait_for(Duration::from_secs(10), || server.stats().map(|_| ()))?;
         servers.push(server);

@@ -9,7 +9,7 @@ use super::cluster::{NODES, Networking};
 use super::context::Unmet;
 use super::copies::create_counters;
 use super::gauges::Gauges;
-use super::scenarios::{Options, conclude, print_speed, with_clients};
+use super::scenarios::{FaultOptions, conclude, print_speed, with_clients};
 
 /// Writes a second, so that the history can be searched.
 const WRITES_PER_S: u64 = 10_000;
@@ -18,7 +18,7 @@ const WRITES_PER_S: u64 = 10_000;
 const MIXED_FOR: Duration = Duration::from_secs(2);
 
 /// Upgrades in both orders of nodes, and the way back: every pair of neighbours mixes, each way.
-pub fn upgrade(options: &Options) -> Result<(), String> {
+pub fn upgrade(options: &FaultOptions) -> Result<(), String> {
     let Some((older, _)) = &options.older else { return Err("--older PATH names the release before".to_owned()) };
     let first_to_last: Vec<usize> = (0..NODES).collect();
     let last_to_first: Vec<usize> = (0..NODES).rev().collect();
@@ -33,8 +33,8 @@ pub fn upgrade(options: &Options) -> Result<(), String> {
     Ok(())
 }
 
-fn replace(options: &Options, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
-    let all_from = Options { binary: from.to_owned(), older: None, ..options.clone() };
+fn replace(options: &FaultOptions, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
+    let all_from = FaultOptions { binary: from.to_owned(), older: None, ..options.clone() };
     let mut cluster = all_from.cluster(name, Networking::Loopback, Unmet::Miss)?;
     let ctx = options.context(&cluster, Unmet::Miss).paced(WRITES_PER_S);
     create_counters(ctx.clients[0])?;

@@ -24,14 +24,14 @@ pub enum Framing {
 
 /// A reply: its first line, and the block behind it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Reply {
+pub struct WireReply {
     /// Without CR LF.
     pub line: String,
     /// The block, if the line announced one.
     pub block: Option<Vec<u8>>,
 }
 
-impl Reply {
+impl WireReply {
     /// The words of the line.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.line.split(' ')
@@ -63,13 +63,13 @@ impl Wire {
     }
 
     /// Sends one request and reads its reply.
-    pub fn request(&mut self, request: &str, framing: Framing) -> io::Result<Reply> {
+    pub fn request(&mut self, request: &str, framing: Framing) -> io::Result<WireReply> {
         self.send(format!("{request}\r\n").as_bytes())?;
         self.read(framing)
     }
 
     /// The next reply. Of several values the first.
-    pub fn read(&mut self, framing: Framing) -> io::Result<Reply> {
+    pub fn read(&mut self, framing: Framing) -> io::Result<WireReply> {
         let first = self.read_one()?;
         if framing == Framing::WithEnd && is_followed(&first) {
             while is_followed(&self.read_one()?) {}
@@ -83,20 +83,20 @@ impl Wire {
         let mut lines = Vec::new();
         loop {
             let line = self.line()?;
-            if !is_followed(&Reply { line: line.clone(), block: None }) {
+            if !is_followed(&WireReply { line: line.clone(), block: None }) {
                 return if line == "END" { Ok(lines) } else { Err(io::Error::other(format!("{request}: {line}"))) };
             }
             lines.push(line);
         }
     }
 
-    fn read_one(&mut self) -> io::Result<Reply> {
+    fn read_one(&mut self) -> io::Result<WireReply> {
         let line = self.line()?;
         let mut words = line.split(' ');
         let size = match words.next() {
             Some("VA") => words.next(),
             Some("VALUE") => words.nth(2),
-            _ => return Ok(Reply { line, block: None }),
+            _ => return Ok(WireReply { line, block: None }),
         };
         let size: usize = size.and_then(|size| size.parse().ok()).ok_or_else(|| io::Error::other(line.clone()))?;
         let mut block = vec![0; size + 2];
@@ -105,7 +105,7 @@ impl Wire {
             return Err(io::Error::other(format!("{line}: its block does not end where it should")));
         }
         block.truncate(size);
-        Ok(Reply { line, block: Some(block) })
+        Ok(WireReply { line, block: Some(block) })
     }
 
     fn line(&mut self) -> io::Result<String> {
@@ -119,7 +119,7 @@ impl Wire {
 }
 
 /// Whether more lines of the same reply follow.
-fn is_followed(reply: &Reply) -> bool {
+fn is_followed(reply: &WireReply) -> bool {
     let errors = ["SERVER_ERROR", "CLIENT_ERROR", "ERROR", "BUSY"];
     reply.line != "END" && !errors.iter().any(|error| reply.line.starts_with(error))
 }

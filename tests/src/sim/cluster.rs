@@ -14,8 +14,8 @@ use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
 use memring_engine::store::{DiskRead, LoadOutcome};
-use memring_engine::worker::Node;
-use memring_protocol::entry::{Expiry, Item, Marks, UnixMillis};
+use memring_engine::worker::Worker;
+use memring_protocol::entry::{Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{self, AckBatch, BorrowedMessage, ExpiryFormat, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
@@ -28,7 +28,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::data_dir::DataDir;
 use super::disk::Disk;
-use super::network::{Fate, Network};
+use super::network::{Delivery, Network};
 use super::pressure::{self, Pressure};
 use super::trace;
 use super::value_disk::{ValueDisk, ValueFile};
@@ -109,7 +109,7 @@ struct Running {
     shared: Arc<Shared>,
     values: Option<ValueDisk>,
     control: Control,
-    workers: Vec<Node>,
+    workers: Vec<Worker>,
     started_us: u64,
     time: ClusterTime,
     /// How much faster than time its monotonic clock goes, in millionths.
@@ -290,7 +290,7 @@ impl Cluster {
         }
         let all: Vec<usize> = (0..cluster.hosts.len()).collect();
         assert!(
-            cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)),
+            cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
             "no whole ring at the start"
         );
         Pressure::begin(&mut cluster);
@@ -345,7 +345,7 @@ impl Cluster {
         let settings = self.settings(node);
         let wall_ms = settings.generation;
         let shared = Shared::new(settings);
-        let workers = (0..self.options.workers).map(|worker| Node::new(Arc::clone(&shared), worker as u16)).collect();
+        let workers = (0..self.options.workers).map(|worker| Worker::new(Arc::clone(&shared), worker as u16)).collect();
         let drift_ppm = self.drift_ppm[node];
         let host = &mut self.hosts[node];
         let time = ClusterTime::of_base(wall_ms);
@@ -589,7 +589,7 @@ impl Cluster {
     /// How many operations a node has under way: none when all is quiet.
     pub fn operations(&self, node: usize) -> usize {
         let workers = self.hosts[node].running.iter().flat_map(|running| &running.workers);
-        workers.map(Node::operations).sum()
+        workers.map(Worker::operations).sum()
     }
 
     /// What a running node takes for the time.
@@ -643,7 +643,7 @@ impl Cluster {
     }
 
     /// What a node holds of live items: of each its token, its end and its marks.
-    fn items(&self, node: usize) -> BTreeMap<Bytes, (u64, Expiry, Marks)> {
+    fn items(&self, node: usize) -> BTreeMap<Bytes, (u64, Expiry, ItemMarks)> {
         let (mut items, mut cursor) = (BTreeMap::new(), Some(DumpCursor::default()));
         let Some(running) = &self.hosts[node].running else { return items };
         while let Some(from) = cursor {
@@ -697,7 +697,7 @@ impl Cluster {
     }
 
     /// Whether these nodes run as one ring, each sees all others alive, and all are synced.
-    pub fn is_whole(&self, nodes: &[usize]) -> bool {
+    pub fn is_healthy(&self, nodes: &[usize]) -> bool {
         let views: Vec<Option<ClusterView>> = nodes.iter().map(|node| self.view(*node)).collect();
         let Some(Some(first)) = views.first() else { return false };
         let (ring, epoch) = (first.ring_id.clone(), first.epoch);
@@ -1137,7 +1137,7 @@ impl Cluster {
                 Effect::Packet(to, bytes) => {
                     self.gossip = (self.gossip.0 + 1, self.gossip.1 + bytes.len() as u64);
                     let Some(to) = node_at(to).filter(|to| *to < self.hosts.len()) else { continue };
-                    if let Fate::Arrives(delays) = self.network.packet(node, to) {
+                    if let Delivery::Arrives(delays) = self.network.packet(node, to) {
                         for delay in delays {
                             self.push(delay, Event::Packet { from: node, to, bytes: bytes.clone() });
                         }
@@ -1151,15 +1151,15 @@ impl Cluster {
     fn answer(&mut self, node: usize, link: LinkId, bytes: &BytesMut) {
         let Some(to) = self.link_owners.get(&link).copied() else { return };
         match self.network.frame(node, to.node) {
-            Fate::Arrives(delays) => {
+            Delivery::Arrives(delays) => {
                 for delay in delays {
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
                     self.push(delay, Event::Answer { to, from: node, bytes: bytes.clone() });
                 }
             }
-            Fate::Vanishes => {}
-            Fate::Resets(delay) => self.push(delay, Event::Lost { to, peer: node }),
+            Delivery::Vanishes => {}
+            Delivery::Resets(delay) => self.push(delay, Event::Lost { to, peer: node }),
         }
     }
 
@@ -1168,10 +1168,10 @@ impl Cluster {
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
         let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
         let link = self.link(from, to);
-        let fate = self.network.frame(from.node, to);
+        let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
             // Refused, if the refusal finds its way back.
-            if fate != Fate::Vanishes {
+            if delivery != Delivery::Vanishes {
                 let delay = self.network.delay();
                 self.push(delay, Event::Lost { to: from, peer: to });
             }
@@ -1179,8 +1179,8 @@ impl Cluster {
         }
         let to_generation = self.hosts[to].generation;
         let ring = self.shared(from.node).map(|shared| shared.addresses().own_ring());
-        match fate {
-            Fate::Arrives(mut delays) => {
+        match delivery {
+            Delivery::Arrives(mut delays) => {
                 if matches!(message, Message::Request(_, Request::Write(_))) {
                     // A TCP stream gives nothing twice, and a write is the one frame that could not bear it.
                     delays.truncate(1);
@@ -1193,8 +1193,8 @@ impl Cluster {
                     self.push(delay, Event::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }
-            Fate::Vanishes => {}
-            Fate::Resets(delay) => self.push(delay, Event::Lost { to: from, peer: to }),
+            Delivery::Vanishes => {}
+            Delivery::Resets(delay) => self.push(delay, Event::Lost { to: from, peer: to }),
         }
     }
 
@@ -1212,7 +1212,7 @@ impl Cluster {
 
     fn schedule(&mut self, node: usize) {
         let Some(running) = &self.hosts[node].running else { return };
-        let deadlines = running.workers.iter().map(Node::next_deadline).chain([running.control.next_deadline()]);
+        let deadlines = running.workers.iter().map(Worker::next_deadline).chain([running.control.next_deadline()]);
         let Some(at) = deadlines.flatten().min() else { return };
         let at_us = running.reaches(at).max(self.now_us + 1);
         if at_us < self.hosts[node].wakes_us {
@@ -1257,7 +1257,7 @@ fn values_of(mut blocks: Bytes) -> Response {
             flags,
             cas: cas.unwrap_or(0),
             expiry: Expiry::NEVER,
-            marks: Marks::NONE,
+            marks: ItemMarks::NONE,
         };
         with_cas = cas.is_some();
         values.push((Bytes::copy_from_slice(key), item));
@@ -1272,7 +1272,7 @@ fn disk(options: &ClusterOptions, seed: u64, node: u64) -> Option<Disk> {
 
 enum Machine<'a> {
     Control(&'a mut Control),
-    Worker(&'a mut Node),
+    Worker(&'a mut Worker),
 }
 
 /// A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix flushes either.

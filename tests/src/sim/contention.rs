@@ -238,7 +238,7 @@ fn outcome_of(action: Action, response: &Response) -> KeyOutcome {
         (_, Response::Exists) => KeyOutcome::Exists,
         (_, Response::NotFound) => KeyOutcome::Missing,
         (_, Response::Number(number)) => KeyOutcome::Counted(*number, None),
-        _ => MetaAnswer::read(response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer)),
+        _ => MetaAnswer::parse(response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer)),
     }
 }
 

@@ -73,11 +73,11 @@ enum Event {
     /// A node is away for minutes with its memory, and comes back with it.
     Outage,
     /// A node is killed and never seen again.
-    Gone,
+    Loss,
 }
 
 const EVENTS: [Event; 7] =
-    [Event::Kill, Event::Pause, Event::Roll, Event::ScaleOut, Event::ScaleIn, Event::Outage, Event::Gone];
+    [Event::Kill, Event::Pause, Event::Roll, Event::ScaleOut, Event::ScaleIn, Event::Outage, Event::Loss];
 
 impl Event {
     fn kind(self) -> &'static str {
@@ -88,14 +88,14 @@ impl Event {
             Self::ScaleOut => "scale-out",
             Self::ScaleIn => "scale-in",
             Self::Outage => "outage",
-            Self::Gone => "gone for good",
+            Self::Loss => "gone for good",
         }
     }
 }
 
 /// What else is wrong meanwhile.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Trouble {
+enum SideFault {
     NoFault,
     Storm,
     Slow(usize, u64),
@@ -105,7 +105,7 @@ enum Trouble {
     Frozen(usize),
 }
 
-impl Trouble {
+impl SideFault {
     fn kind(self) -> &'static str {
         match self {
             Self::NoFault => "nothing else",
@@ -179,7 +179,7 @@ pub(super) struct EventRun {
     pub(super) random: StdRng,
     pub(super) members: BTreeSet<usize>,
     /// What else goes wrong, from and until when, in microseconds.
-    trouble: Option<(u64, u64, Trouble)>,
+    fault: Option<(u64, u64, SideFault)>,
     in_trouble: bool,
     pub(super) past: Vec<(u64, String)>,
     met: Met,
@@ -190,7 +190,7 @@ impl EventRun {
     fn new(nodes: usize, events: &[Event], mut random: StdRng, seed: u64) -> Self {
         let joiners = if events.contains(&Event::ScaleOut) { 1 + nodes / 15 } else { 0 };
         let replicas = if nodes == SIX && random.random_bool(0.2) { 5 } else { 3 };
-        let adjust: fn(&mut Settings) = if events.contains(&Event::Gone) { removed_soon } else { |_| {} };
+        let adjust: fn(&mut Settings) = if events.contains(&Event::Loss) { removed_soon } else { |_| {} };
         let members: BTreeSet<usize> = (0..nodes - joiners).collect();
         let options = ClusterOptions {
             nodes,
@@ -215,13 +215,13 @@ impl EventRun {
             clients: Clients::new(seed, memory_of(seed)),
             random,
             members,
-            trouble: None,
+            fault: None,
             in_trouble: false,
             past: Vec::new(),
             met: Met::new(),
         };
         let all = run.all();
-        assert!(run.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+        assert!(run.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
         Pressure::begin(&mut run.cluster);
         run.clients.workload.create_counters(&mut run.cluster);
         run
@@ -258,18 +258,18 @@ impl EventRun {
         let node = self.any_member();
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
         let other = others[self.random.random_range(0..others.len())];
-        let trouble = match self.random.random_range(0..8) {
-            0 => Trouble::NoFault,
-            1 | 2 => Trouble::Storm,
-            3 => Trouble::Slow(node, self.random.random_range(1_000..300_000)),
-            4 => Trouble::Isolated(node),
-            5 => Trouble::Bridge(node, other),
-            6 => Trouble::OneWay(node, other),
-            _ => Trouble::Frozen(node),
+        let fault = match self.random.random_range(0..8) {
+            0 => SideFault::NoFault,
+            1 | 2 => SideFault::Storm,
+            3 => SideFault::Slow(node, self.random.random_range(1_000..300_000)),
+            4 => SideFault::Isolated(node),
+            5 => SideFault::Bridge(node, other),
+            6 => SideFault::OneWay(node, other),
+            _ => SideFault::Frozen(node),
         };
         let begins = self.cluster.now_us() + self.random.random_range(0..time.as_millis() as u64) * 1000;
         let ends = begins + self.random.random_range(LASTS_MS) * 1000;
-        self.trouble = Some((begins, ends, trouble));
+        self.fault = Some((begins, ends, fault));
     }
 
     /// Lets clients work for so long; what else goes wrong begins and ends in its time.
@@ -277,7 +277,7 @@ impl EventRun {
         let until = self.cluster.now_us() + time.as_micros() as u64;
         while self.cluster.now_us() < until {
             let now = self.cluster.now_us();
-            let next = match self.trouble {
+            let next = match self.fault {
                 Some((begins, ..)) if !self.in_trouble => begins,
                 Some((_, ends, _)) => ends,
                 None => until,
@@ -293,49 +293,49 @@ impl EventRun {
     }
 
     fn begin_trouble(&mut self) {
-        let Some((_, _, trouble)) = self.trouble else { return };
+        let Some((_, _, fault)) = self.fault else { return };
         self.in_trouble = true;
         let everyone: Vec<usize> = (0..self.cluster.size()).collect();
         let network = &mut self.cluster.network;
-        match trouble {
-            Trouble::NoFault => {}
-            Trouble::Storm => network.weather = Weather::foul(),
-            Trouble::Slow(node, extra_us) => network.slow_down(node, extra_us),
-            Trouble::Isolated(node) => {
+        match fault {
+            SideFault::NoFault => {}
+            SideFault::Storm => network.weather = Weather::foul(),
+            SideFault::Slow(node, extra_us) => network.slow_down(node, extra_us),
+            SideFault::Isolated(node) => {
                 let others: Vec<usize> = everyone.into_iter().filter(|other| *other != node).collect();
                 network.split(&[node], &others);
             }
-            Trouble::Bridge(node, other) => network.split(&[node], &[other]),
-            Trouble::OneWay(node, other) => network.cut(other, node),
+            SideFault::Bridge(node, other) => network.split(&[node], &[other]),
+            SideFault::OneWay(node, other) => network.cut(other, node),
             // Unless it is down already: then this is an event alone.
-            Trouble::Frozen(node) if self.cluster.is_up(node) => self.cluster.freeze(node),
-            Trouble::Frozen(_) => self.trouble = None,
+            SideFault::Frozen(node) if self.cluster.is_up(node) => self.cluster.freeze(node),
+            SideFault::Frozen(_) => self.fault = None,
         }
-        if let Some((_, _, trouble)) = self.trouble {
-            self.record(trouble.kind(), format!("{trouble:?}"));
+        if let Some((_, _, fault)) = self.fault {
+            self.record(fault.kind(), format!("{fault:?}"));
         } else {
             self.in_trouble = false;
         }
     }
 
     pub(super) fn end_trouble(&mut self) {
-        let Some((_, _, trouble)) = self.trouble.take() else { return };
+        let Some((_, _, fault)) = self.fault.take() else { return };
         if !std::mem::take(&mut self.in_trouble) {
             return;
         }
         self.cluster.network.heal();
         self.cluster.network.weather = Weather::fair();
-        if let Trouble::Frozen(node) = trouble
+        if let SideFault::Frozen(node) = fault
             && self.cluster.is_running(node)
         {
             self.cluster.thaw(node);
         }
-        self.past.push((self.cluster.now_us() / 1000, format!("{trouble:?} ends")));
+        self.past.push((self.cluster.now_us() / 1000, format!("{fault:?} ends")));
     }
 
     /// Whether the other thing that is wrong, or will be, is about this node's process.
     pub(super) fn is_fault_target(&self, node: usize) -> bool {
-        matches!(self.trouble, Some((_, _, Trouble::Frozen(frozen))) if frozen == node)
+        matches!(self.fault, Some((_, _, SideFault::Frozen(frozen))) if frozen == node)
     }
 
     /// A member whose process nothing else happens to.
@@ -357,7 +357,7 @@ impl EventRun {
             Event::ScaleOut => self.scale_out(),
             Event::ScaleIn => self.scale_in(),
             Event::Outage => self.outage(),
-            Event::Gone => self.lose(),
+            Event::Loss => self.lose(),
         }
     }
 
@@ -464,7 +464,7 @@ impl EventRun {
     pub(super) fn until_whole(&mut self) {
         let members = self.all();
         let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
-        while !(self.cluster.is_whole(&members) && self.has_members(&members)) {
+        while !(self.cluster.is_healthy(&members) && self.has_members(&members)) {
             self.pass(Duration::from_millis(100));
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
             assert!(self.cluster.now_us() < until, "not whole in time after {:?}: {views:#?}", self.past);

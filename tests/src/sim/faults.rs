@@ -36,7 +36,7 @@ const WEIGHTS: [u32; 4] = [USUAL_WEIGHT, USUAL_WEIGHT, 40, 250];
 
 /// One thing that goes wrong, and then right again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum ClusterFault {
     /// A node is killed, and starts again empty, its wall clock off by so many milliseconds.
     Crash(usize, i64),
     /// A node is killed, and starts again empty with so much weight: its share of the ring changes.
@@ -89,7 +89,7 @@ pub const KINDS: [&str; 22] = [
     "calm reads that had to hit",
 ];
 
-impl Fault {
+impl ClusterFault {
     fn kind(self) -> &'static str {
         match self {
             Self::Crash(_, 0) => "crash",
@@ -128,13 +128,13 @@ pub struct Troubles {
     members: BTreeSet<usize>,
     /// N.
     replicas: usize,
-    active: Vec<Fault>,
+    active: Vec<ClusterFault>,
     /// Nodes that have lost their memory in this episode.
     emptied: BTreeSet<usize>,
     /// Copies that each node gave up when the ring was new and nobody had any.
     given_up_at_first: Vec<u64>,
     /// All faults so far, each with the times when it began and ended, in milliseconds.
-    pub past: Vec<(u64, u64, Fault)>,
+    pub past: Vec<(u64, u64, ClusterFault)>,
     /// Those that have begun: not all that is planned can.
     pub met: Met,
 }
@@ -166,7 +166,7 @@ impl Troubles {
         let plan = self.plan(random, cluster.size());
         let began = cluster.now_us() / 1000;
         self.past.extend(plan.iter().map(|(begins, ends, fault)| (began + begins, began + ends, *fault)));
-        let mut events: Vec<(u64, bool, Fault)> = Vec::new();
+        let mut events: Vec<(u64, bool, ClusterFault)> = Vec::new();
         for (begins, ends, fault) in &plan {
             events.push((*begins, true, *fault));
             events.push((*ends, false, *fault));
@@ -183,7 +183,7 @@ impl Troubles {
         self.recover(cluster, work, &plan);
     }
 
-    fn plan(&self, random: &mut StdRng, nodes: usize) -> Vec<(u64, u64, Fault)> {
+    fn plan(&self, random: &mut StdRng, nodes: usize) -> Vec<(u64, u64, ClusterFault)> {
         let mut victims = Vec::new();
         while victims.len() < self.replicas - majority(self.replicas) {
             let node = random.random_range(0..nodes);
@@ -201,67 +201,72 @@ impl Troubles {
         plan
     }
 
-    fn choose(&self, random: &mut StdRng, nodes: usize, victims: &[usize]) -> Fault {
+    fn choose(&self, random: &mut StdRng, nodes: usize, victims: &[usize]) -> ClusterFault {
         let node = random.random_range(0..nodes);
         let other = (node + random.random_range(1..nodes)) % nodes;
         let victim = victims[random.random_range(0..victims.len())];
         let weight = WEIGHTS[random.random_range(0..WEIGHTS.len())];
         match random.random_range(0..20) {
-            4 => Fault::Reweigh(victim, weight),
-            0..=3 => Fault::Crash(victim, [0, -JUMP_MS, JUMP_MS][random.random_range(0..3)]),
-            5 => Fault::Restart(victim),
-            6 => Fault::Pause(node),
-            7 | 8 => Fault::Freeze(node),
-            9 => Fault::Isolate(node),
-            10 => Fault::OneWay(node, other),
-            11 => Fault::Bridge(node, other),
-            12 | 13 => Fault::Slow(node, random.random_range(1_000..300_000)),
-            14 if !self.members.contains(&node) => Fault::Join(node, weight),
+            4 => ClusterFault::Reweigh(victim, weight),
+            0..=3 => ClusterFault::Crash(victim, [0, -JUMP_MS, JUMP_MS][random.random_range(0..3)]),
+            5 => ClusterFault::Restart(victim),
+            6 => ClusterFault::Pause(node),
+            7 | 8 => ClusterFault::Freeze(node),
+            9 => ClusterFault::Isolate(node),
+            10 => ClusterFault::OneWay(node, other),
+            11 => ClusterFault::Bridge(node, other),
+            12 | 13 => ClusterFault::Slow(node, random.random_range(1_000..300_000)),
+            14 if !self.members.contains(&node) => ClusterFault::Join(node, weight),
             // Three copies want three members.
             14..=17 if nodes > 3 => match (0..nodes).find(|node| !self.members.contains(node)) {
-                Some(absent) => Fault::Join(absent, weight),
-                None => Fault::Leave(node),
+                Some(absent) => ClusterFault::Join(absent, weight),
+                None => ClusterFault::Leave(node),
             },
-            _ => Fault::Storm,
+            _ => ClusterFault::Storm,
         }
     }
 
     /// Does nothing if the node is troubled otherwise.
-    fn begin(&mut self, cluster: &mut Cluster, fault: Fault) {
+    fn begin(&mut self, cluster: &mut Cluster, fault: ClusterFault) {
         let busy = |node: usize| self.active.iter().any(|active| active.process() == Some(node));
         if fault.process().is_some_and(busy) || self.active.contains(&fault) {
             return;
         }
         match fault {
-            Fault::Join(node, _) if self.members.contains(&node) => return,
-            Fault::Leave(_) if self.members.len() <= 3 || self.is_too_much(&[], self.members.len() - 1) => return,
-            Fault::Crash(node, _) | Fault::Reweigh(node, _) | Fault::Restart(node)
+            ClusterFault::Join(node, _) if self.members.contains(&node) => return,
+            ClusterFault::Leave(_) if self.members.len() <= 3 || self.is_too_much(&[], self.members.len() - 1) => {
+                return;
+            }
+            ClusterFault::Crash(node, _) | ClusterFault::Reweigh(node, _) | ClusterFault::Restart(node)
                 if self.is_too_much(&[node], self.members.len()) =>
             {
                 return;
             }
-            Fault::Reweigh(node, weight) if cluster.weights[node] == weight => return,
-            Fault::Leave(node) | Fault::Crash(node, _) | Fault::Reweigh(node, _) | Fault::Restart(node)
+            ClusterFault::Reweigh(node, weight) if cluster.weights[node] == weight => return,
+            ClusterFault::Leave(node)
+            | ClusterFault::Crash(node, _)
+            | ClusterFault::Reweigh(node, _)
+            | ClusterFault::Restart(node)
                 if !self.members.contains(&node) =>
             {
                 return;
             }
-            Fault::Pause(node) | Fault::Freeze(node) if !cluster.is_up(node) => return,
-            Fault::Crash(node, _) | Fault::Reweigh(node, _) => {
+            ClusterFault::Pause(node) | ClusterFault::Freeze(node) if !cluster.is_up(node) => return,
+            ClusterFault::Crash(node, _) | ClusterFault::Reweigh(node, _) => {
                 self.emptied.insert(node);
                 cluster.crash(node);
             }
-            Fault::Restart(node) => {
+            ClusterFault::Restart(node) => {
                 self.emptied.insert(node);
                 cluster.terminate(node, STOP_WAIT);
             }
-            Fault::Pause(node) => cluster.pause(node),
-            Fault::Freeze(node) => cluster.freeze(node),
-            Fault::Leave(node) => {
+            ClusterFault::Pause(node) => cluster.pause(node),
+            ClusterFault::Freeze(node) => cluster.freeze(node),
+            ClusterFault::Leave(node) => {
                 self.members.remove(&node);
                 cluster.drain(node);
             }
-            Fault::Join(node, weight) => {
+            ClusterFault::Join(node, weight) => {
                 self.members.insert(node);
                 cluster.weights[node] = weight;
                 self.given_up_at_first[node] = 0;
@@ -282,22 +287,22 @@ impl Troubles {
         emptied.len() > copies - majority(copies)
     }
 
-    fn end(&mut self, cluster: &mut Cluster, fault: Fault) {
+    fn end(&mut self, cluster: &mut Cluster, fault: ClusterFault) {
         let Some(index) = self.active.iter().position(|active| *active == fault) else { return };
         match fault {
             // These go on.
-            Fault::Leave(_) | Fault::Join(..) => return,
-            Fault::Crash(node, skew_ms) => {
+            ClusterFault::Leave(_) | ClusterFault::Join(..) => return,
+            ClusterFault::Crash(node, skew_ms) => {
                 cluster.skew_ms[node] = skew_ms;
                 self.given_up_at_first[node] = 0;
                 cluster.start(node);
             }
-            Fault::Reweigh(node, weight) => {
+            ClusterFault::Reweigh(node, weight) => {
                 cluster.weights[node] = weight;
                 self.given_up_at_first[node] = 0;
                 cluster.start(node);
             }
-            Fault::Restart(node) => {
+            ClusterFault::Restart(node) => {
                 // One that still waits has waited for as long as whoever told it to stop does.
                 if cluster.is_running(node) {
                     cluster.crash(node);
@@ -305,8 +310,8 @@ impl Troubles {
                 self.given_up_at_first[node] = 0;
                 cluster.start(node);
             }
-            Fault::Pause(node) => cluster.resume(node),
-            Fault::Freeze(node) => cluster.thaw(node),
+            ClusterFault::Pause(node) => cluster.resume(node),
+            ClusterFault::Freeze(node) => cluster.thaw(node),
             _ => {}
         }
         self.active.remove(index);
@@ -319,32 +324,32 @@ impl Troubles {
         cluster.network.weather = Weather::fair();
         for fault in &self.active {
             match *fault {
-                Fault::Isolate(node) => {
+                ClusterFault::Isolate(node) => {
                     let others: Vec<usize> = (0..cluster.size()).filter(|other| *other != node).collect();
                     cluster.network.split(&[node], &others);
                 }
-                Fault::OneWay(node, other) => cluster.network.cut(other, node),
-                Fault::Bridge(node, other) => cluster.network.split(&[node], &[other]),
-                Fault::Slow(node, extra_us) => cluster.network.slow_down(node, extra_us),
-                Fault::Storm => cluster.network.weather = Weather::foul(),
+                ClusterFault::OneWay(node, other) => cluster.network.cut(other, node),
+                ClusterFault::Bridge(node, other) => cluster.network.split(&[node], &[other]),
+                ClusterFault::Slow(node, extra_us) => cluster.network.slow_down(node, extra_us),
+                ClusterFault::Storm => cluster.network.weather = Weather::foul(),
                 _ => {}
             }
         }
     }
 
     /// The next fault may take another node's memory: all copies must be whole before it.
-    fn recover(&mut self, cluster: &mut Cluster, work: &mut ClientRunner<'_>, plan: &[(u64, u64, Fault)]) {
+    fn recover(&mut self, cluster: &mut Cluster, work: &mut ClientRunner<'_>, plan: &[(u64, u64, ClusterFault)]) {
         let members = self.members();
         let mut waited = Duration::ZERO;
         let step = Duration::from_millis(200);
-        while !(cluster.is_whole(&members) && has_its_shares(cluster, &members)) {
+        while !(cluster.is_healthy(&members) && has_its_shares(cluster, &members)) {
             work(cluster, step);
             waited += step;
             let views: BTreeMap<usize, _> = members.iter().map(|node| (*node, cluster.view(*node))).collect();
             assert!(waited < Duration::from_secs(90), "not whole 90 s after {plan:?}: {views:#?}");
         }
         for fault in self.active.drain(..) {
-            if let Fault::Leave(node) = fault {
+            if let ClusterFault::Leave(node) = fault {
                 cluster.crash(node);
             }
         }

@@ -230,7 +230,7 @@ fn outcome_of(action: Action, response: &Response) -> LeaseOutcome {
     if *response == Response::Stored {
         return LeaseOutcome::Done(None);
     }
-    let Some(answer) = MetaAnswer::read(response) else { return LeaseOutcome::Odd };
+    let Some(answer) = MetaAnswer::parse(response) else { return LeaseOutcome::Odd };
     match (action, answer.code.as_str()) {
         (Action::Read(_), "VA") => match (&answer.value, answer.token) {
             (Some(value), Some(token)) => saw(value, token, &answer),

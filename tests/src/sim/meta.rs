@@ -26,7 +26,7 @@ pub struct MetaAnswer {
 
 impl MetaAnswer {
     /// Reads a response; `None` if it is none to a meta command.
-    pub fn read(response: &Response) -> Option<Self> {
+    pub fn parse(response: &Response) -> Option<Self> {
         let Response::Meta(line, value) = response else { return None };
         let line = std::str::from_utf8(line).expect("answers to these tests' commands are text");
         let mut words = line.trim_end().split(' ');

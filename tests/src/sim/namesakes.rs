@@ -74,7 +74,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     cluster.names[second] = cluster.names[first];
     (0..members).for_each(|node| cluster.start(node));
     let all: Vec<usize> = (0..members).collect();
-    assert!(cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+    assert!(cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
     Pressure::begin(&mut cluster);
     let mut clients = Clients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
@@ -83,8 +83,8 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     let mut run = DuplicateNameRun { cluster, clients, random, first, second };
     run.pass(500);
     let cause = CAUSES[run.random.random_range(0..CAUSES.len())];
-    let trouble = run.random.random_range(0..4);
-    if trouble == 0 {
+    let fault = run.random.random_range(0..4);
+    if fault == 0 {
         run.cluster.network.weather = Weather::foul();
     }
     run.start_duplicate(cause);
@@ -99,7 +99,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     run.until_whole(&ending, cause);
     let which = if survivor == first { "the first lives on" } else { "the second lives on" };
     let met = Met::from([(cause.kind(), 1), (which, 1)]);
-    let past = format!("{cause:?} of {first}, trouble {trouble}");
+    let past = format!("{cause:?} of {first}, trouble {fault}");
     let ending = Ending { members: ending, with_tombstones: true, past, met };
     let mut report = conclude(seed, &mut run.cluster, &ending, &mut run.clients);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}, {}", violation.0, ending.past));
@@ -202,7 +202,7 @@ impl DuplicateNameRun {
 
     fn until_whole(&mut self, members: &[usize], cause: DuplicateCause) {
         let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
-        while !self.cluster.is_whole(members) {
+        while !self.cluster.is_healthy(members) {
             self.pass(100);
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
             assert!(self.cluster.now_us() < until, "not whole in time after {cause:?} of {}: {views:#?}", self.first);

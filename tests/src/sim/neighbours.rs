@@ -163,7 +163,7 @@ impl World {
 
     fn until_whole(&mut self) {
         let end_us = self.cluster.now_us() + WHOLE_WITHIN_US;
-        while self.report.violations.is_empty() && !self.hosts().iter().all(|hosts| self.cluster.is_whole(hosts)) {
+        while self.report.violations.is_empty() && !self.hosts().iter().all(|hosts| self.cluster.is_healthy(hosts)) {
             self.step();
             if self.cluster.now_us() > end_us {
                 let views: Vec<_> = (0..ADDRESSES).map(|host| self.cluster.view(host)).collect();

@@ -57,7 +57,7 @@ impl Weather {
 
 /// What becomes of one message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum Delivery {
     /// It arrives after so many microseconds, once for each.
     Arrives(Vec<u64>),
     /// It never arrives, and nobody is told.
@@ -134,38 +134,38 @@ impl Network {
     }
 
     /// What becomes of a gossip packet.
-    pub fn packet(&mut self, from: usize, to: usize) -> Fate {
+    pub fn packet(&mut self, from: usize, to: usize) -> Delivery {
         if !self.hears(from, to) || self.random.random_bool(self.weather.packet_loss) {
-            return Fate::Vanishes;
+            return Delivery::Vanishes;
         }
         let delay = self.delay_between(from, to);
         if self.random.random_bool(self.weather.duplicate) {
             self.record("messages doubled");
-            return Fate::Arrives(vec![delay, self.delay_between(from, to)]);
+            return Delivery::Arrives(vec![delay, self.delay_between(from, to)]);
         }
-        Fate::Arrives(vec![delay])
+        Delivery::Arrives(vec![delay])
     }
 
     /// What becomes of a frame.
-    pub fn frame(&mut self, from: usize, to: usize) -> Fate {
+    pub fn frame(&mut self, from: usize, to: usize) -> Delivery {
         let weather = self.weather.clone();
         if !self.hears(from, to) {
-            return Fate::Vanishes;
+            return Delivery::Vanishes;
         }
         if self.random.random_bool(weather.frame_loss) {
             self.record("frames lost");
-            return Fate::Vanishes;
+            return Delivery::Vanishes;
         }
         let delay = self.delay_between(from, to);
         if self.random.random_bool(weather.reset) {
             self.record("links reset");
-            return Fate::Resets(delay);
+            return Delivery::Resets(delay);
         }
         if self.random.random_bool(weather.duplicate) {
             self.record("messages doubled");
-            return Fate::Arrives(vec![delay, self.delay_between(from, to)]);
+            return Delivery::Arrives(vec![delay, self.delay_between(from, to)]);
         }
-        Fate::Arrives(vec![delay])
+        Delivery::Arrives(vec![delay])
     }
 
     /// A frame from one node to another is on its way, and will be there at this moment.
@@ -184,8 +184,8 @@ impl Network {
 
     fn delay_between(&mut self, from: usize, to: usize) -> u64 {
         let slower = [from, to].map(|node| self.slow.get(&node).copied().unwrap_or(0));
-        let way = self.slow_ways.get(&(from, to)).copied().unwrap_or(0);
-        self.delay() + slower[0] + slower[1] + way
+        let link_us = self.slow_ways.get(&(from, to)).copied().unwrap_or(0);
+        self.delay() + slower[0] + slower[1] + link_us
     }
 
     /// One way's time, in microseconds.

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::Cluster;
 use super::network::Met;
 use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, SimReport, begin, check_bounds, conclude, live, print_violations};
+use super::runs::{Clients, Ending, SimReport, check_bounds, conclude, live, print_violations, random_cluster};
 use super::value_disk::DiskFault;
 use super::workload::Workload;
 use crate::check::checks::{RegisterOutcome, check_monotonic, check_registers};
@@ -62,7 +62,7 @@ fn live_putting_away(
     mut also: impl FnMut(&Cluster, &mut StdRng),
 ) -> (Cluster, Ending, Clients) {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6469_736b_7321);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, memory_of(seed), Some(segments));
+    let (mut cluster, mut troubles) = random_cluster(&mut random, seed, memory_of(seed), Some(segments));
     clients.workload.create_counters(&mut cluster);
     let mut disks = StdRng::seed_from_u64(seed ^ 0x6177_6179);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| {

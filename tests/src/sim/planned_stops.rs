@@ -63,7 +63,7 @@ struct ExpectedValue {
     may_be_absent: bool,
 }
 
-struct Run {
+struct PlannedStopRun {
     cluster: Cluster,
     random: StdRng,
     mode: Mode,
@@ -100,7 +100,7 @@ pub fn stop_and_return(seed: u64) -> SimReport {
     let cluster = Cluster::started_with(options, memory_of(seed), seed);
     let met = Met::from([(kind, 1)]);
     let report = SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met };
-    let mut run = Run { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
+    let mut run = PlannedStopRun { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
     for episode in 0..EPISODES {
         run.write(2 * KEYS);
         run.stop_and_return(episode == 0);
@@ -111,7 +111,7 @@ pub fn stop_and_return(seed: u64) -> SimReport {
     run.report
 }
 
-impl Run {
+impl PlannedStopRun {
     fn meets(&mut self, kind: &'static str, chance: f64) -> bool {
         let meets = self.random.random_bool(chance);
         *self.report.met.entry(kind).or_default() += u64::from(meets);
@@ -140,8 +140,8 @@ impl Run {
             self.cluster.start(*node);
             self.cluster.run_for(Duration::from_millis(self.random.random_range(0..300)));
         }
-        let is_whole = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_whole(&all));
-        assert!(is_whole, "no whole ring after {stopping:?} returned");
+        let is_healthy = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&all));
+        assert!(is_healthy, "no whole ring after {stopping:?} returned");
         self.cluster.network.weather = Weather::fair();
         self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
         let hits = self.check();

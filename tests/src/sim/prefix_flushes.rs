@@ -70,7 +70,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     let slow = flushes.clone().filter(|flush| flush.succeeded > Some(flush.began + 1_000_000));
     let from_disk = ending.members.iter().filter_map(|node| cluster.stat(*node, "get_extstore")).sum();
     let (flushes, slow) = (flushes.count() as u64, slow.count() as u64);
-    let counts = [flushes, slow, clients.ended, checked.flushed_misses, checked.hits_after_flush, from_disk];
+    let counts = [flushes, slow, clients.expired, checked.flushed_misses, checked.hits_after_flush, from_disk];
     ending.met.extend(KINDS.into_iter().zip(counts));
     let (done, searched) = (succeeded().count(), GROUPS.len() * KEYS_PER_GROUP);
     SimReport { violations, done, failed: clients.history.len() - done, searched, unjudged: 0, met: ending.met }
@@ -91,7 +91,10 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
         cluster.skew_ms[node] = random.random_range(-50..=50);
         cluster.start(node);
     }
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&[0, 1, 2])), "no ring at the start");
+    assert!(
+        cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&[0, 1, 2])),
+        "no ring at the start"
+    );
     Pressure::begin(&mut cluster);
     cluster
 }
@@ -106,7 +109,7 @@ struct Clients {
     /// The chance that a request is a flush. With few, a flush has time to end before its prefix is flushed again.
     flush_chance: f64,
     /// How often the largest table of the cluster has shrunk, and its last length.
-    ended: u64,
+    expired: u64,
     longest_table: usize,
 }
 
@@ -114,7 +117,7 @@ impl Clients {
     fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6173_6b73);
         let flush_chance = [0.003, 0.01, 0.03][random.random_range(0..3)];
-        Self { random, history: Vec::new(), flush_chance, ended: 0, longest_table: 0 }
+        Self { random, history: Vec::new(), flush_chance, expired: 0, longest_table: 0 }
     }
 
     fn run(&mut self, cluster: &mut Cluster, time: Duration) {
@@ -138,7 +141,7 @@ impl Clients {
             let pause = self.random.random_range(1_000..20_000).min(until - cluster.now_us());
             self.wait(cluster, pause);
             let longest = (0..cluster.size()).map(|node| pending(cluster, node)).max().unwrap_or(0);
-            self.ended += u64::from(longest == 0 && self.longest_table > 0);
+            self.expired += u64::from(longest == 0 && self.longest_table > 0);
             self.longest_table = longest;
         }
     }

@@ -152,7 +152,7 @@ pub fn change_replicas(seed: u64) -> SimReport {
         run.start(node);
     }
     until(&mut run, "the change", |cluster| {
-        (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_whole(&Vec::from_iter(0..size)))
+        (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_healthy(&Vec::from_iter(0..size)))
     });
     run.pass(Duration::from_secs(1));
     run.end_trouble();

@@ -72,13 +72,13 @@ pub fn is_seen(cluster: &Cluster, viewer: usize, node: usize, state: &str) -> bo
 
 /// Whether these nodes are a whole ring without other members.
 pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
-    cluster.is_whole(nodes) && cluster.view(nodes[0]).is_some_and(|view| view.members.len() == nodes.len())
+    cluster.is_healthy(nodes) && cluster.view(nodes[0]).is_some_and(|view| view.members.len() == nodes.len())
 }
 
 /// One seed: one of the three operations.
 pub fn operate_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
-    let (mut cluster, mut troubles) = runs::begin(&mut random, seed, memory_of(seed), None);
+    let (mut cluster, mut troubles) = runs::random_cluster(&mut random, seed, memory_of(seed), None);
     let mut clients = Clients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
     clients.run(&mut cluster, Duration::from_millis(300));
@@ -211,12 +211,12 @@ impl RemovalRun {
     fn cancel(&mut self, nodes: &[usize]) {
         let (node, other) = (nodes[0], nodes[1]);
         let epoch = |cluster: &Cluster| cluster.view(node).map_or(0, |view| view.epoch);
-        let (before, trouble) = (epoch(&self.cluster), self.random.random_range(0..3));
-        if trouble == 0 {
+        let (before, fault) = (epoch(&self.cluster), self.random.random_range(0..3));
+        if fault == 0 {
             self.record("cancelled with a member down");
             self.cluster.freeze(other);
             self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
-        } else if trouble == 1 && self.cluster.memory() == Memory::Free {
+        } else if fault == 1 && self.cluster.memory() == Memory::Free {
             self.record("cancelled beside an earlier release");
             self.cluster.in_seconds[other] = true;
         }
@@ -227,7 +227,7 @@ impl RemovalRun {
         self.pass(ms);
         cancel_drain(&mut self.cluster, node);
         self.pass(1_000);
-        if trouble == 0 {
+        if fault == 0 {
             self.cluster.thaw(other);
         }
         self.cluster.network.weather = Weather::fair();

@@ -85,7 +85,7 @@ impl Ending {
 }
 
 /// A cluster of a size and with limits that `random` chooses.
-pub(super) fn begin(
+pub(super) fn random_cluster(
     random: &mut StdRng,
     seed: u64,
     memory: Memory,
@@ -119,7 +119,10 @@ pub(super) fn begin(
         cluster.start(node);
     }
     let all: Vec<usize> = (0..members).collect();
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_whole(&all)), "no whole ring at the start");
+    assert!(
+        cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
+        "no whole ring at the start"
+    );
     Pressure::begin(&mut cluster);
     let troubles = Troubles::new(&mut cluster, all, usize::from(replicas));
     (cluster, troubles)
@@ -133,7 +136,7 @@ pub fn live_through_faults(seed: u64) -> SimReport {
 /// The same, with free or with full memory.
 pub fn live_through_faults_with(memory: Memory, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, memory, None);
+    let (mut cluster, mut troubles) = random_cluster(&mut random, seed, memory, None);
     let mut clients = Clients::new(seed, memory);
     clients.workload.create_counters(&mut cluster);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| clients.run(cluster, time));
@@ -177,7 +180,7 @@ impl Clients {
 /// The same with clients of leases.
 pub fn lease_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
-    let (mut cluster, mut troubles) = begin(&mut random, seed, memory_of(seed), None);
+    let (mut cluster, mut troubles) = random_cluster(&mut random, seed, memory_of(seed), None);
     let mut leases = Leases::new(seed ^ 0x776f_726b);
     live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| leases.run(cluster, time));
     conclude_leases(seed, &mut cluster, &Ending::of(&troubles), &mut leases)

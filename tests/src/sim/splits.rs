@@ -191,7 +191,7 @@ impl World {
 
     fn until_one_ring(&mut self, within: Duration, nodes: &[usize]) {
         let end_us = self.cluster.now_us() + within.as_micros() as u64;
-        while !self.cluster.is_whole(nodes) {
+        while !self.cluster.is_healthy(nodes) {
             self.pass(STEP);
             let views = || nodes.iter().map(|node| self.cluster.view(*node)).collect::<Vec<_>>();
             assert!(self.cluster.now_us() < end_us, "no whole ring of {nodes:?} from {:?}: {:#?}", self.rings, views());

@@ -195,7 +195,7 @@ fn meta(name: &str, action: Action) -> String {
 }
 
 fn outcome_of(action: Action, response: &Response) -> RegisterOutcome {
-    if let Some(answer) = MetaAnswer::read(response) {
+    if let Some(answer) = MetaAnswer::parse(response) {
         return meta_outcome(action, &answer);
     }
     match (action, response) {

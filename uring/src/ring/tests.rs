@@ -36,7 +36,7 @@ impl Scenario {
         (ours, theirs)
     }
 
-    fn next(&mut self) -> Happened {
+    fn next(&mut self) -> RingEvent {
         loop {
             if let Some(happened) = self.ring.next_event() {
                 return happened;
@@ -84,14 +84,14 @@ fn what_arrives_is_read_in_parts_and_then_the_end() {
     let (_ours, mut client) = scenario.socket(3);
     assert_eq!(scenario.read(3, 10), None);
     client.write_all(b"hello").expect("sent");
-    assert_eq!(scenario.next(), Happened::Readable(3));
+    assert_eq!(scenario.next(), RingEvent::Readable(3));
     assert_eq!(scenario.read(3, 3), Some(b"hel".to_vec()));
     // It waits elsewhere now, and is the same.
     scenario.ring.hold(3);
     assert!(scenario.ring.is_readable(3));
     assert_eq!((scenario.read(3, 10), scenario.read(3, 10)), (Some(b"lo".to_vec()), None));
     client.shutdown(Shutdown::Write).expect("ended");
-    assert_eq!(scenario.next(), Happened::Readable(3));
+    assert_eq!(scenario.next(), RingEvent::Readable(3));
     assert_eq!((scenario.read(3, 10), scenario.read(3, 10)), (Some(vec![]), Some(vec![])));
 }
 
@@ -104,7 +104,7 @@ fn more_sockets_than_buffers_are_all_heard() {
     }
     let mut heard = vec![false; sockets.len()];
     while heard.contains(&false) {
-        let Happened::Readable(index) = scenario.next() else { panic!("something else has happened") };
+        let RingEvent::Readable(index) = scenario.next() else { panic!("something else has happened") };
         assert_eq!(scenario.read(index, 100), Some((index as u32).to_le_bytes().to_vec()));
         heard[index] = true;
     }
@@ -120,7 +120,7 @@ fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_mos
     let (mut reads, mut completions) = ([0; SOCKETS], 0);
     for _ in 0..ITERATIONS {
         completions += scenario.wait_for_all();
-        while let Some(Happened::Readable(index)) = scenario.ring.next_event() {
+        while let Some(RingEvent::Readable(index)) = scenario.ring.next_event() {
             sockets[index].1.write_all(b"x").expect("sent");
             assert_eq!(scenario.read(index, 10), Some(b"x".to_vec()));
             reads[index] += 1;
@@ -138,7 +138,7 @@ fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_succes
     let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| scenario.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
     scenario.wait_for_all();
-    while let Some(Happened::Readable(index)) = scenario.ring.next_event() {
+    while let Some(RingEvent::Readable(index)) = scenario.ring.next_event() {
         scenario.read(index, 10);
     }
     let index =
@@ -152,7 +152,7 @@ fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_succes
         scenario.wait_for_all();
     }
     for byte in [b"1", b"2"] {
-        assert_eq!(scenario.next(), Happened::Readable(index));
+        assert_eq!(scenario.next(), RingEvent::Readable(index));
         assert_eq!(scenario.read(index, 10), Some(byte.to_vec()));
     }
 }
@@ -174,7 +174,7 @@ fn a_client_that_does_not_read_holds_up_its_own_writes_alone() {
     other.read_exact(&mut heard).expect("an answer");
     assert_eq!(&heard, b"hello");
     scenario.drain(&mut client, sent);
-    assert_eq!(scenario.next(), Happened::Writable(0));
+    assert_eq!(scenario.next(), RingEvent::Writable(0));
     assert!(scenario.ring.is_flushed(0));
 }
 
@@ -184,7 +184,7 @@ fn a_socket_that_is_closed_gives_back_what_it_had() {
     for _ in 0..1000 {
         let (ours, mut client) = scenario.socket(0);
         client.write_all(b"unread").expect("sent");
-        assert_eq!(scenario.next(), Happened::Readable(0));
+        assert_eq!(scenario.next(), RingEvent::Readable(0));
         while scenario.ring.write(0, &[0; WRITE_BYTES_MAX]) == WriteResult::Queued {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
             assert_eq!(scenario.ring.next_event(), None);
@@ -209,7 +209,7 @@ fn other_descriptors_wake_the_ring_and_nothing_does_for_ever() {
     let Some(mut scenario) = scenario() else { return };
     for _ in 0..3 {
         scenario.other.write_all(b"x").expect("sent");
-        assert_eq!(scenario.next(), Happened::Others);
+        assert_eq!(scenario.next(), RingEvent::Others);
     }
     scenario.ring.wait(Duration::from_millis(5)).expect("a wait that ends");
     assert_eq!(scenario.ring.next_event(), None);
@@ -281,7 +281,7 @@ fn no_byte_is_lost_or_moved_whatever_clients_do() {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
             while let Some(happened) = scenario.ring.next_event() {
                 // As a server does with what its owner did not read.
-                if let Happened::Readable(index) = happened {
+                if let RingEvent::Readable(index) = happened {
                     scenario.ring.hold(index);
                 }
             }

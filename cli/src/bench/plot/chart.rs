@@ -5,22 +5,22 @@
 use super::super::report::BenchReport;
 use super::font::Font;
 use super::heat_map;
-use super::picture::{Anchor, Area, Ink, Picture, Shape};
-use super::scale::{self, Latency, Marks, Percentile, Time};
+use super::picture::{Anchor, Area, ColourRole, Picture, Shape};
+use super::scale::{self, LatencyAxis, PercentileAxis, Ticks, TimeAxis};
 
 /// The most runs: there are so many colours, and so much room side by side.
 pub(super) const RUNS_MAX: usize = 2;
 
 /// All lengths are in units of the picture.
 const WIDTH: f64 = 920.0;
-const EDGE: f64 = 24.0;
+const MARGIN: f64 = 24.0;
 
 /// From one line of text to the next.
-const LINE: f64 = 26.0;
+const LINE_HEIGHT: f64 = 26.0;
 
 /// Where plots begin: right of the labels of latencies.
-const LEFT: f64 = EDGE + 66.0;
-const RIGHT: f64 = WIDTH - EDGE;
+const LEFT: f64 = MARGIN + 66.0;
+const RIGHT: f64 = WIDTH - MARGIN;
 
 const PERCENTILES_HEIGHT: f64 = 300.0;
 const HEAT_HEIGHT: f64 = 230.0;
@@ -29,7 +29,7 @@ const HEAT_HEIGHT: f64 = 230.0;
 const GAP: f64 = 40.0;
 
 /// How much wider the fonts of some readers are.
-const WIDER: f64 = 1.15;
+const FONT_SLACK: f64 = 1.15;
 
 /// How far a label may reach beyond its plot: not into that of the next one.
 const LABEL_REACH: f64 = 8.0;
@@ -40,35 +40,35 @@ const COLUMNS: [(f64, &str); 6] =
 
 /// A load that has ended.
 #[derive(Clone, PartialEq, Debug)]
-pub(in super::super) struct Run {
+pub(in super::super) struct BenchRun {
     pub(in super::super) name: String,
     pub(in super::super) report: BenchReport,
 }
 
 /// Draws from the top to the bottom.
 struct Chart<'a> {
-    runs: &'a [Run],
+    runs: &'a [BenchRun],
     font: Font,
-    latency: Latency,
+    latency: LatencyAxis,
     shapes: Vec<Shape>,
     y: f64,
 }
 
 /// One picture of one or two runs.
-pub(super) fn draw(runs: &[Run]) -> Picture {
+pub(super) fn draw(runs: &[BenchRun]) -> Picture {
     let latencies = runs.iter().flat_map(|run| run.report.percentiles.iter().map(|(_, us)| *us));
-    let latency = Latency::over(latencies);
-    let mut chart = Chart { runs, font: Font::new(), latency, shapes: Vec::new(), y: EDGE };
+    let latency = LatencyAxis::over(latencies);
+    let mut chart = Chart { runs, font: Font::new(), latency, shapes: Vec::new(), y: MARGIN };
     chart.table();
     chart.percentiles();
     chart.heat_maps();
     let names: Vec<&str> = runs.iter().map(|run| run.name.as_str()).collect();
     let title = format!("Latency of {}: percentiles, and over time", names.join(" and "));
-    Picture { width: WIDTH as u32, height: (chart.y + EDGE) as u32, title, shapes: chart.shapes }
+    Picture { width: WIDTH as u32, height: (chart.y + MARGIN) as u32, title, shapes: chart.shapes }
 }
 
 impl Chart<'_> {
-    fn text(&mut self, x: f64, y: f64, anchor: Anchor, ink: Ink, text: impl Into<String>) {
+    fn text(&mut self, x: f64, y: f64, anchor: Anchor, ink: ColourRole, text: impl Into<String>) {
         self.shapes.push(Shape::Text { x, y, anchor, ink, text: text.into() });
     }
 
@@ -76,21 +76,21 @@ impl Chart<'_> {
     fn table(&mut self) {
         self.y += 14.0;
         for (x, name) in COLUMNS {
-            self.text(x, self.y, Anchor::End, Ink::Muted, name);
+            self.text(x, self.y, Anchor::End, ColourRole::Muted, name);
         }
         let loads: Vec<String> = self.runs.iter().map(|run| run.report.parameters.brief()).collect();
         let is_same_load = loads.windows(2).all(|pair| pair[0] == pair[1]);
         for (at, run) in self.runs.iter().enumerate() {
-            self.y += LINE;
-            let line = vec![(EDGE, self.y - 6.0), (EDGE + 20.0, self.y - 6.0)];
-            self.shapes.push(Shape::Line { points: line, width: 4.0, ink: Ink::Run(at) });
-            let name = self.font.fitted(&run.name, (COLUMNS[0].0 - 100.0 - EDGE - 32.0) / WIDER);
-            self.text(EDGE + 32.0, self.y, Anchor::Start, Ink::Text, name);
-            let (report, felt) = (&run.report, run.report.felt());
-            let latencies = [felt.p50, felt.p99, felt.p99_9, felt.max].map(scale::latency);
+            self.y += LINE_HEIGHT;
+            let line = vec![(MARGIN, self.y - 6.0), (MARGIN + 20.0, self.y - 6.0)];
+            self.shapes.push(Shape::Line { points: line, width: 4.0, ink: ColourRole::Run(at) });
+            let name = self.font.truncated(&run.name, (COLUMNS[0].0 - 100.0 - MARGIN - 32.0) / FONT_SLACK);
+            self.text(MARGIN + 32.0, self.y, Anchor::Start, ColourRole::Text, name);
+            let (report, observed) = (&run.report, run.report.observed());
+            let latencies = [observed.p50, observed.p99, observed.p99_9, observed.max].map(scale::latency);
             let cells = [grouped(report.operations_per_second)].into_iter().chain(latencies);
             for ((x, _), cell) in COLUMNS.iter().zip(cells.chain([grouped(report.errors_total as f64)])) {
-                self.text(*x, self.y, Anchor::End, Ink::Text, cell);
+                self.text(*x, self.y, Anchor::End, ColourRole::Text, cell);
             }
             if !is_same_load {
                 self.load(&loads[at]);
@@ -103,100 +103,104 @@ impl Chart<'_> {
     }
 
     fn load(&mut self, load: &str) {
-        self.y += LINE;
-        let load = self.font.fitted(load, (RIGHT - EDGE - 32.0) / WIDER);
-        self.text(EDGE + 32.0, self.y, Anchor::Start, Ink::Muted, load);
+        self.y += LINE_HEIGHT;
+        let load = self.font.truncated(load, (RIGHT - MARGIN - 32.0) / FONT_SLACK);
+        self.text(MARGIN + 32.0, self.y, Anchor::Start, ColourRole::Muted, load);
     }
 
     fn percentiles(&mut self) {
-        self.y += LINE;
-        self.text(EDGE, self.y, Anchor::Start, Ink::Text, "Latency by percentile");
+        self.y += LINE_HEIGHT;
+        self.text(MARGIN, self.y, Anchor::Start, ColourRole::Text, "Latency by percentile");
         self.y += 16.0;
-        let requests = |run: &Run| run.report.operations;
-        let scale = Percentile::new(self.runs.iter().map(requests).max().unwrap_or(0));
+        let requests = |run: &BenchRun| run.report.operations;
+        let scale = PercentileAxis::new(self.runs.iter().map(requests).max().unwrap_or(0));
         let area = Area { left: LEFT, top: self.y, right: RIGHT, bottom: self.y + PERCENTILES_HEIGHT };
-        self.latencies(area, true);
-        self.bottom(area, &scale.marks());
+        self.latency_axis(area, true);
+        self.x_axis(area, &scale.ticks());
         for (at, run) in self.runs.iter().enumerate() {
             let to_point = |(percent, us): &(f64, f64)| {
-                (across(area, scale.at(*percent, requests(run))), up(area, self.latency.at(*us)))
+                (x_at(area, scale.at(*percent, requests(run))), y_at(area, self.latency.at(*us)))
             };
             let points = run.report.percentiles.iter().map(to_point).collect();
-            self.shapes.push(Shape::Line { points, width: 2.5, ink: Ink::Run(at) });
+            self.shapes.push(Shape::Line { points, width: 2.5, ink: ColourRole::Run(at) });
         }
-        self.y = area.bottom + LINE + 20.0;
+        self.y = area.bottom + LINE_HEIGHT + 20.0;
     }
 
     fn heat_maps(&mut self) {
-        self.y += LINE;
-        self.text(EDGE, self.y, Anchor::Start, Ink::Text, "Latency over time");
+        self.y += LINE_HEIGHT;
+        self.text(MARGIN, self.y, Anchor::Start, ColourRole::Text, "Latency over time");
         self.legend();
         self.y += 16.0;
-        let scale = Time::new(self.runs.iter().map(|run| run.report.seconds).fold(0.0, f64::max));
+        let scale = TimeAxis::new(self.runs.iter().map(|run| run.report.seconds).fold(0.0, f64::max));
         let count = self.runs.len() as f64;
         let width = (RIGHT - LEFT - GAP * (count - 1.0)) / count;
         for (at, run) in self.runs.iter().enumerate() {
             let left = LEFT + (width + GAP) * at as f64;
             let area = Area { left, top: self.y, right: left + width, bottom: self.y + HEAT_HEIGHT };
-            self.latencies(area, at == 0);
-            self.bottom(area, &scale.marks(10 / self.runs.len()));
+            self.latency_axis(area, at == 0);
+            self.x_axis(area, &scale.ticks(10 / self.runs.len()));
             if let Some(map) = &run.report.heat_map {
-                let to_point = |seconds, us| (across(area, scale.at(seconds)), up(area, self.latency.at(us)));
-                self.shapes.extend(heat_map::draw(map, Ink::Run(at), to_point));
+                let to_point = |seconds, us| (x_at(area, scale.at(seconds)), y_at(area, self.latency.at(us)));
+                self.shapes.extend(heat_map::draw(map, ColourRole::Run(at), to_point));
             }
         }
-        self.y += HEAT_HEIGHT + LINE;
+        self.y += HEAT_HEIGHT + LINE_HEIGHT;
     }
 
     /// What the strengths of colour mean.
     fn legend(&mut self) {
-        let ink = if self.runs.len() == 1 { Ink::Run(0) } else { Ink::Muted };
+        let ink = if self.runs.len() == 1 { ColourRole::Run(0) } else { ColourRole::Muted };
         let (least, most) = ("share of requests: under 0.1 %", "over 30 %");
-        let (size, end) = (16.0, RIGHT - self.font.width(most) * WIDER - 10.0);
-        let begin = end - size * heat_map::STRENGTHS.len() as f64;
-        for (at, strength) in heat_map::STRENGTHS.into_iter().enumerate() {
+        let (size, end) = (16.0, RIGHT - self.font.width(most) * FONT_SLACK - 10.0);
+        let begin = end - size * heat_map::OPACITIES.len() as f64;
+        for (at, strength) in heat_map::OPACITIES.into_iter().enumerate() {
             let left = begin + size * at as f64;
             let area = Area { left, top: self.y - 13.0, right: left + size, bottom: self.y + 3.0 };
             self.shapes.push(Shape::Areas { areas: vec![area], strength, ink });
         }
-        self.text(begin - 10.0, self.y, Anchor::End, Ink::Muted, least);
-        self.text(end + 10.0, self.y, Anchor::Start, Ink::Muted, most);
+        self.text(begin - 10.0, self.y, Anchor::End, ColourRole::Muted, least);
+        self.text(end + 10.0, self.y, Anchor::Start, ColourRole::Muted, most);
     }
 
     /// The lines of an area for round latencies, and what they are.
-    fn latencies(&mut self, area: Area, is_labelled: bool) {
-        let marks = self.latency.marks();
+    fn latency_axis(&mut self, area: Area, is_labelled: bool) {
+        let marks = self.latency.ticks();
         // With those that frame it.
         for at in marks.iter().map(|(at, _)| *at).chain([0.0, 1.0]) {
-            let (left, right) = ((area.left, up(area, at)), (area.right, up(area, at)));
-            self.shapes.push(Shape::Line { points: vec![left, right], width: 1.0, ink: Ink::Grid });
+            let (left, right) = ((area.left, y_at(area, at)), (area.right, y_at(area, at)));
+            self.shapes.push(Shape::Line { points: vec![left, right], width: 1.0, ink: ColourRole::Grid });
         }
         for (at, label) in marks.into_iter().filter(|_| is_labelled) {
-            self.text(area.left - 10.0, up(area, at) + 6.0, Anchor::End, Ink::Muted, label);
+            self.text(area.left - 10.0, y_at(area, at) + 6.0, Anchor::End, ColourRole::Muted, label);
         }
     }
 
     /// The lines of an area from its bottom, and what they are where there is room.
-    fn bottom(&mut self, area: Area, marks: &Marks) {
+    fn x_axis(&mut self, area: Area, marks: &Ticks) {
         let mut taken = 0.0;
         for (at, label) in marks {
-            let x = across(area, *at);
-            self.shapes.push(Shape::Line { points: vec![(x, area.top), (x, area.bottom)], width: 1.0, ink: Ink::Grid });
+            let x = x_at(area, *at);
+            self.shapes.push(Shape::Line {
+                points: vec![(x, area.top), (x, area.bottom)],
+                width: 1.0,
+                ink: ColourRole::Grid,
+            });
             let half = self.font.width(label) / 2.0;
             let middle = x.max(area.left + half - LABEL_REACH).min(area.right - half + LABEL_REACH);
             if middle - half > taken {
-                self.text(middle, area.bottom + 23.0, Anchor::Middle, Ink::Muted, label);
+                self.text(middle, area.bottom + 23.0, Anchor::Middle, ColourRole::Muted, label);
                 taken = middle + half + 8.0;
             }
         }
     }
 }
 
-fn across(area: Area, part: f64) -> f64 {
+fn x_at(area: Area, part: f64) -> f64 {
     area.left + (area.right - area.left) * part
 }
 
-fn up(area: Area, part: f64) -> f64 {
+fn y_at(area: Area, part: f64) -> f64 {
     area.bottom - (area.bottom - area.top) * part
 }
 
@@ -220,7 +224,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A run of ten seconds, of which the fifth had a pause.
-    pub(in super::super) fn run(name: &str) -> Run {
+    pub(in super::super) fn run(name: &str) -> BenchRun {
         let times =
             json!({ "count": 90, "mean": 80.0, "p50": 61.5, "p90": 90.0, "p99": 900.0, "p99.9": 900.0, "max": 1000.0 });
         let kinds = json!({ "all": times, "get": times, "set": times });
@@ -238,7 +242,7 @@ pub(super) mod tests {
             "heat_map": { "column_ms": 1000, "rows_us": [48, 64, 96, 128, 512, 1024], "columns": columns },
             "series": [],
         });
-        Run { name: name.to_owned(), report: serde_json::from_value(report).expect("a result") }
+        BenchRun { name: name.to_owned(), report: serde_json::from_value(report).expect("a result") }
     }
 
     fn texts(picture: &Picture) -> Vec<&str> {
@@ -293,7 +297,7 @@ pub(super) mod tests {
         let mut curves = Vec::new();
         for shape in &picture.shapes {
             match shape {
-                Shape::Line { points, ink: Ink::Run(_), .. } if points.len() == 4 => curves.push(points),
+                Shape::Line { points, ink: ColourRole::Run(_), .. } if points.len() == 4 => curves.push(points),
                 _ => {}
             }
         }
@@ -302,7 +306,7 @@ pub(super) mod tests {
         assert!(slow[3].1 < fast[3].1, "the slower one ends higher");
         let longest = |run| {
             let areas = picture.shapes.iter().filter_map(|shape| match shape {
-                Shape::Areas { areas, ink, .. } if *ink == Ink::Run(run) => Some(areas),
+                Shape::Areas { areas, ink, .. } if *ink == ColourRole::Run(run) => Some(areas),
                 _ => None,
             });
             areas.flatten().map(|area| area.right - area.left).fold(0.0, f64::max)

@@ -39,7 +39,7 @@ pub(super) struct Font {
 
 /// A letter's part of the strip.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Letter {
+pub(super) struct Glyph {
     start: usize,
     end: usize,
 }
@@ -58,7 +58,7 @@ impl Font {
         Self { greys, width, starts }
     }
 
-    pub(super) fn letter(&self, c: char) -> Letter {
+    pub(super) fn glyph(&self, c: char) -> Glyph {
         let mut before = 0;
         let index = LETTERS.iter().find_map(|range| {
             let count = *range.end() as usize - *range.start() as usize + 1;
@@ -66,32 +66,32 @@ impl Font {
             range.contains(&c).then(|| before - count + (c as usize - *range.start() as usize))
         });
         let index = index.unwrap_or(0);
-        Letter { start: self.starts[index], end: self.starts[index + 1] }
+        Glyph { start: self.starts[index], end: self.starts[index + 1] }
     }
 
     /// In units of pictures.
     pub(super) fn width(&self, text: &str) -> f64 {
-        text.chars().map(|letter| self.letter(letter).advance()).sum::<usize>() as f64 / SCALE as f64
+        text.chars().map(|letter| self.glyph(letter).advance()).sum::<usize>() as f64 / SCALE as f64
     }
 
     /// The text, or as much of it as there is room for.
-    pub(super) fn fitted(&self, text: &str, width_max: f64) -> String {
+    pub(super) fn truncated(&self, text: &str, width_max: f64) -> String {
         if self.width(text) <= width_max {
             return text.to_owned();
         }
-        let (mut left, mut fitted) = (width_max - self.width("…"), String::new());
+        let (mut left, mut text_so_far) = (width_max - self.width("…"), String::new());
         for letter in text.chars() {
-            left -= self.letter(letter).advance() as f64 / SCALE as f64;
+            left -= self.glyph(letter).advance() as f64 / SCALE as f64;
             if left < 0.0 {
                 break;
             }
-            fitted.push(letter);
+            text_so_far.push(letter);
         }
-        fitted + "…"
+        text_so_far + "…"
     }
 
     /// The pixels of a letter: columns and lines from the left and the top of its cell, with how black they are.
-    pub(super) fn pixels(&self, letter: Letter) -> impl Iterator<Item = (usize, usize, u8)> {
+    pub(super) fn pixels(&self, letter: Glyph) -> impl Iterator<Item = (usize, usize, u8)> {
         let lines = self.greys.chunks(self.width).enumerate();
         lines.flat_map(move |(line, greys)| {
             greys[letter.start..letter.end].iter().enumerate().map(move |(column, grey)| (column, line, *grey))
@@ -99,7 +99,7 @@ impl Font {
     }
 }
 
-impl Letter {
+impl Glyph {
     /// Pixels to the next letter.
     pub(super) fn advance(self) -> usize {
         self.end - self.start - 2 * MARGIN
@@ -115,7 +115,7 @@ mod tests {
         let font = Font::new();
         let count: usize = LETTERS.iter().map(|range| range.clone().count()).sum();
         assert_eq!(font.starts.len(), count + 1);
-        let drawn = |letter| font.pixels(font.letter(letter)).map(|(_, _, grey)| u64::from(grey)).sum::<u64>();
+        let drawn = |letter| font.pixels(font.glyph(letter)).map(|(_, _, grey)| u64::from(grey)).sum::<u64>();
         assert!(drawn(' ') == 0 && drawn('i') > 0 && drawn('M') > drawn('i') && drawn('Я') > 0 && drawn('…') > 0);
         assert_eq!((drawn('昨'), drawn('\u{202e}')), (drawn('□'), drawn('□')));
         assert!(font.width("iii") < font.width("MMM"));
@@ -124,8 +124,14 @@ mod tests {
     #[test]
     fn text_that_does_not_fit_is_truncated() {
         let font = Font::new();
-        let fitted = font.fitted("memcached-1.example.com", 100.0);
-        assert!(fitted.starts_with("memcach") && fitted.ends_with('…') && font.width(&fitted) <= 100.0, "{fitted}");
-        assert_eq!((font.fitted("short", 100.0), font.fitted("short", 0.0)), ("short".to_owned(), "…".to_owned()));
+        let truncated = font.truncated("memcached-1.example.com", 100.0);
+        assert!(
+            truncated.starts_with("memcach") && truncated.ends_with('…') && font.width(&truncated) <= 100.0,
+            "{truncated}"
+        );
+        assert_eq!(
+            (font.truncated("short", 100.0), font.truncated("short", 0.0)),
+            ("short".to_owned(), "…".to_owned())
+        );
     }
 }

@@ -3,26 +3,26 @@
 //! Must not know where it stands, or what is around it.
 
 use super::super::heat::HeatMap;
-use super::picture::{Area, Ink, Shape};
+use super::picture::{Area, ColourRole, Shape};
 
 /// Parts of a column's requests, from which on the next colour holds.
-const PARTS: [f64; 6] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3];
+const THRESHOLDS: [f64; 6] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3];
 
 /// The colours for them, from weak to strong.
-pub(super) const STRENGTHS: [f64; PARTS.len() + 1] = [0.16, 0.26, 0.36, 0.48, 0.62, 0.8, 1.0];
+pub(super) const OPACITIES: [f64; THRESHOLDS.len() + 1] = [0.16, 0.26, 0.36, 0.48, 0.62, 0.8, 1.0];
 
 /// The smallest cell: several make one where they would be smaller. What is finer looks like noise.
 const CELL_MIN: f64 = 4.5;
 
 /// Places are those of seconds and microseconds.
-pub(super) fn draw(map: &HeatMap, ink: Ink, to_point: impl Fn(f64, f64) -> (f64, f64)) -> Vec<Shape> {
+pub(super) fn draw(map: &HeatMap, ink: ColourRole, to_point: impl Fn(f64, f64) -> (f64, f64)) -> Vec<Shape> {
     let rows = map.rows_us.len().saturating_sub(1);
     let seconds = |column: usize| (column as u64 * map.column_ms) as f64 / 1000.0;
     let latency = |row: usize| map.rows_us[row.min(rows)] as f64;
     let ((left, bottom), (right, top)) = (to_point(0.0, latency(0)), to_point(seconds(1), latency(rows)));
-    let (wide, high) = (together(right - left), together((bottom - top) / rows.max(1) as f64));
+    let (wide, high) = (merge_factor(right - left), merge_factor((bottom - top) / rows.max(1) as f64));
     let columns: Vec<Vec<usize>> = map.columns.chunks(wide).map(|columns| levels(columns, rows, high)).collect();
-    let mut areas = vec![Vec::new(); STRENGTHS.len()];
+    let mut areas = vec![Vec::new(); OPACITIES.len()];
     for row in 0..rows.div_ceil(high) {
         let mut begin = 0;
         // Neighbours of one colour are one area.
@@ -36,12 +36,12 @@ pub(super) fn draw(map: &HeatMap, ink: Ink, to_point: impl Fn(f64, f64) -> (f64,
             begin = end;
         }
     }
-    let strengths = STRENGTHS.into_iter().zip(areas).filter(|(_, areas)| !areas.is_empty());
+    let strengths = OPACITIES.into_iter().zip(areas).filter(|(_, areas)| !areas.is_empty());
     strengths.map(|(strength, areas)| Shape::Areas { areas, strength, ink }).collect()
 }
 
 /// How many cells of this size make one that can be seen.
-fn together(size: f64) -> usize {
+fn merge_factor(size: f64) -> usize {
     (CELL_MIN / size.max(0.001)).ceil() as usize
 }
 
@@ -54,7 +54,7 @@ fn levels(columns: &[Vec<u64>], rows: usize, high: usize) -> Vec<usize> {
     let all = counts.iter().sum::<u64>() as f64;
     let level = |count: u64| match count {
         0 => 0,
-        _ => 1 + PARTS.iter().filter(|part| count as f64 / all >= **part).count(),
+        _ => 1 + THRESHOLDS.iter().filter(|part| count as f64 / all >= **part).count(),
     };
     counts.into_iter().map(level).collect()
 }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     fn areas(map: &HeatMap, size: f64) -> Vec<(f64, Vec<[f64; 4]>)> {
-        let shapes = draw(map, Ink::Run(0), |seconds, us| (seconds * size, -us * size));
+        let shapes = draw(map, ColourRole::Run(0), |seconds, us| (seconds * size, -us * size));
         let areas = shapes.into_iter().map(|shape| match shape {
             Shape::Areas { areas, strength, .. } => (strength, areas),
             _ => panic!("{shape:?}"),
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(
             areas(&map, 10.0),
             [
-                (STRENGTHS[3], vec![[40.0, 50.0, 0.0, -10.0]]),
+                (OPACITIES[3], vec![[40.0, 50.0, 0.0, -10.0]]),
                 (1.0, vec![[0.0, 20.0, 0.0, -10.0], [0.0, 20.0, -10.0, -20.0], [30.0, 50.0, -10.0, -20.0]]),
             ]
         );

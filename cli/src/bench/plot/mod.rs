@@ -22,26 +22,26 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-pub(super) use self::chart::Run;
-use super::output::Output;
+pub(super) use self::chart::BenchRun;
+use super::output::OutputFile;
 use crate::outcome::{self, Failure};
 
 /// What is said of a load without answers.
-pub(super) const NOTHING: &str = "no request was answered: there is nothing to draw";
+pub(super) const NO_DATA: &str = "no request was answered: there is nothing to draw";
 
 /// The name of the flag and of the command.
 const PLOT: &str = "plot";
 
 /// What a picture can be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Format {
+enum ImageFormat {
     Svg,
     Png,
 }
 
 /// Pictures that can be written.
 #[derive(Debug)]
-pub(super) struct Plots(Vec<(Format, Output)>);
+pub(super) struct Plots(Vec<(ImageFormat, OutputFile)>);
 
 /// The flag `--plot`.
 pub(super) fn argument() -> Arg {
@@ -56,11 +56,11 @@ pub(super) fn argument() -> Arg {
 /// The files that the flag names; an error names the flag and its value.
 pub(super) fn paths(matches: &ArgMatches) -> Result<Vec<PathBuf>, String> {
     let paths: Vec<PathBuf> = matches.get_many(PLOT).into_iter().flatten().cloned().collect();
-    paths.iter().try_for_each(|path| Format::of(path).map(|_| ()))?;
+    paths.iter().try_for_each(|path| ImageFormat::of(path).map(|_| ()))?;
     Ok(paths)
 }
 
-impl Format {
+impl ImageFormat {
     fn of(path: &Path) -> Result<Self, String> {
         let ending = path.extension().map(|ending| ending.to_ascii_lowercase());
         match ending.as_ref().and_then(|ending| ending.to_str()) {
@@ -74,20 +74,20 @@ impl Format {
 impl Plots {
     /// Opens the files, so that a load does not end with a picture that nobody can write.
     pub(super) fn open(paths: &[PathBuf]) -> Result<Self, Failure> {
-        let open = |path: &PathBuf| Ok((Format::of(path)?, Output::open(path)?));
+        let open = |path: &PathBuf| Ok((ImageFormat::of(path)?, OutputFile::open(path)?));
         paths.iter().map(open).collect::<Result<_, String>>().map(Self).map_err(Failure::Usage)
     }
 
     /// Draws one or two runs that had answers.
-    pub(super) fn draw(self, runs: &[Run]) -> Result<(), Failure> {
+    pub(super) fn draw(self, runs: &[BenchRun]) -> Result<(), Failure> {
         if self.0.is_empty() {
             return Ok(());
         }
         let picture = chart::draw(runs);
         for (format, output) in self.0 {
             match format {
-                Format::Svg => output.write(svg::write(&picture).as_bytes())?,
-                Format::Png => output.write(&pixels::write(&picture)?)?,
+                ImageFormat::Svg => output.write(svg::write(&picture).as_bytes())?,
+                ImageFormat::Png => output.write(&pixels::write(&picture)?)?,
             }
         }
         Ok(())

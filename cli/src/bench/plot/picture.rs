@@ -4,7 +4,7 @@
 
 /// What a shape stands for, which decides its colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ink {
+pub(super) enum ColourRole {
     /// What is read first.
     Text,
     /// What explains it.
@@ -19,9 +19,9 @@ pub(super) enum Ink {
 pub(super) type Colour = [u8; 3];
 
 /// The ground of a picture, in light and in dark surroundings.
-pub(super) const PAPER: (Colour, Colour) = ([0xff, 0xff, 0xff], [0x14, 0x18, 0x1d]);
+pub(super) const BACKGROUND: (Colour, Colour) = ([0xff, 0xff, 0xff], [0x14, 0x18, 0x1d]);
 
-impl Ink {
+impl ColourRole {
     /// All that there are, with the names that styles know them by.
     pub(super) const ALL: [(Self, &str); 5] = [
         (Self::Text, "text"),
@@ -68,11 +68,11 @@ pub(super) struct Area {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Shape {
     /// On the line that letters stand on.
-    Text { x: f64, y: f64, anchor: Anchor, ink: Ink, text: String },
+    Text { x: f64, y: f64, anchor: Anchor, ink: ColourRole, text: String },
     /// Through these points.
-    Line { points: Vec<(f64, f64)>, width: f64, ink: Ink },
+    Line { points: Vec<(f64, f64)>, width: f64, ink: ColourRole },
     /// Filled; the strength is from 0 to 1.
-    Areas { areas: Vec<Area>, strength: f64, ink: Ink },
+    Areas { areas: Vec<Area>, strength: f64, ink: ColourRole },
 }
 
 /// See the top of the file.

@@ -3,7 +3,7 @@
 //! Must not know what a picture shows.
 
 use super::font::{BASELINE, Font, MARGIN, SCALE};
-use super::picture::{Anchor, Area, Colour, Ink, PAPER, Picture, Shape};
+use super::picture::{Anchor, Area, BACKGROUND, Colour, ColourRole, Picture, Shape};
 
 struct Canvas {
     width: usize,
@@ -13,7 +13,7 @@ struct Canvas {
 
 pub(super) fn write(picture: &Picture) -> Result<Vec<u8>, String> {
     let (width, height) = (picture.width as usize * SCALE, picture.height as usize * SCALE);
-    let mut canvas = Canvas { width, height, pixels: vec![PAPER.0; width * height] };
+    let mut canvas = Canvas { width, height, pixels: vec![BACKGROUND.0; width * height] };
     let font = Font::new();
     for shape in &picture.shapes {
         match shape {
@@ -27,7 +27,7 @@ pub(super) fn write(picture: &Picture) -> Result<Vec<u8>, String> {
 
 impl Canvas {
     /// Puts a colour over a pixel, if there is one.
-    fn blend(&mut self, x: usize, y: usize, ink: Ink, strength: f64) {
+    fn blend(&mut self, x: usize, y: usize, ink: ColourRole, strength: f64) {
         if x >= self.width || y >= self.height || strength <= 0.0 {
             return;
         }
@@ -37,7 +37,7 @@ impl Canvas {
         }
     }
 
-    fn fill(&mut self, area: Area, strength: f64, ink: Ink) {
+    fn fill(&mut self, area: Area, strength: f64, ink: ColourRole) {
         let Area { left, top, right, bottom } = area;
         for y in pixel(top)..pixel(bottom) {
             for x in pixel(left)..pixel(right) {
@@ -47,7 +47,7 @@ impl Canvas {
     }
 
     /// A pixel is as black as the line covers it: by its distance to the nearest part.
-    fn draw(&mut self, points: &[(f64, f64)], width: f64, ink: Ink) {
+    fn draw(&mut self, points: &[(f64, f64)], width: f64, ink: ColourRole) {
         let points: Vec<(f64, f64)> = points.iter().map(|(x, y)| (x * SCALE as f64, y * SCALE as f64)).collect();
         let reach = width * SCALE as f64 / 2.0 + 0.5;
         // By line and column, so that pixels where two parts meet are drawn once.
@@ -70,14 +70,14 @@ impl Canvas {
         }
     }
 
-    fn write(&mut self, font: &Font, [x, y]: [f64; 2], anchor: Anchor, ink: Ink, text: &str) {
+    fn write(&mut self, font: &Font, [x, y]: [f64; 2], anchor: Anchor, ink: ColourRole, text: &str) {
         let before = match anchor {
             Anchor::Start => 0.0,
             Anchor::Middle => font.width(text) / 2.0,
             Anchor::End => font.width(text),
         };
         let (mut pen, top) = (pixel(x - before), pixel(y).saturating_sub(BASELINE));
-        for letter in text.chars().map(|letter| font.letter(letter)) {
+        for letter in text.chars().map(|letter| font.glyph(letter)) {
             for (column, line, grey) in font.pixels(letter).filter(|(_, _, grey)| *grey > 0) {
                 self.blend((pen + column).saturating_sub(MARGIN), top + line, ink, f64::from(grey) / 255.0);
             }
@@ -127,19 +127,19 @@ mod tests {
         let frame = reader.next_frame(&mut pixels).expect("whole");
         assert_eq!((frame.width, frame.height), (2 * picture.width, 2 * picture.height));
         let count = |colour: Colour| pixels.chunks(3).filter(|pixel| *pixel == colour).count();
-        for ink in [Ink::Run(0), Ink::Run(1), Ink::Text, Ink::Muted] {
+        for ink in [ColourRole::Run(0), ColourRole::Run(1), ColourRole::Text, ColourRole::Muted] {
             assert!(count(ink.colours().0) > 100, "{ink:?}");
         }
-        assert!(count(PAPER.0) > pixels.len() / 3 / 2);
+        assert!(count(BACKGROUND.0) > pixels.len() / 3 / 2);
     }
 
     #[test]
     fn what_leaves_the_paper_is_not_drawn() {
-        let mut canvas = Canvas { width: 4, height: 4, pixels: vec![PAPER.0; 16] };
-        canvas.fill(Area { left: -5.0, top: 1.0, right: 50.0, bottom: 50.0 }, 1.0, Ink::Text);
-        canvas.draw(&[(-9.0, -9.0), (9.0, -9.0)], 1.0, Ink::Run(0));
-        canvas.write(&Font::new(), [-3.0, 1.0], Anchor::End, Ink::Muted, "a");
-        let black = canvas.pixels.iter().filter(|pixel| **pixel == Ink::Text.colours().0).count();
-        assert_eq!((black, canvas.pixels[0]), (8, PAPER.0));
+        let mut canvas = Canvas { width: 4, height: 4, pixels: vec![BACKGROUND.0; 16] };
+        canvas.fill(Area { left: -5.0, top: 1.0, right: 50.0, bottom: 50.0 }, 1.0, ColourRole::Text);
+        canvas.draw(&[(-9.0, -9.0), (9.0, -9.0)], 1.0, ColourRole::Run(0));
+        canvas.write(&Font::new(), [-3.0, 1.0], Anchor::End, ColourRole::Muted, "a");
+        let black = canvas.pixels.iter().filter(|pixel| **pixel == ColourRole::Text.colours().0).count();
+        assert_eq!((black, canvas.pixels[0]), (8, BACKGROUND.0));
     }
 }

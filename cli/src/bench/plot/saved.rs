@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::super::heat::{COLUMNS_MAX, HeatMap, ROWS};
 use super::super::report::BenchReport;
-use super::{NOTHING, Run};
+use super::{BenchRun, NO_DATA};
 
 /// The largest file: a day with a row for each second has a fifth of it.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -29,15 +29,15 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// The runs of these files, each named after its file.
-pub(super) fn read(paths: &[&Path]) -> Result<Vec<Run>, String> {
+pub(super) fn read(paths: &[&Path]) -> Result<Vec<BenchRun>, String> {
     let stem = |path: &Path| path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
     // Two files can have one name in two folders.
-    let are_alike =
+    let have_same_stem =
         paths.iter().enumerate().any(|(at, path)| paths[..at].iter().any(|other| stem(other) == stem(path)));
-    let name = |path: &Path| if are_alike { path.display().to_string() } else { stem(path) };
+    let name = |path: &Path| if have_same_stem { path.display().to_string() } else { stem(path) };
     let run = |path: &&Path| {
         let report = text(path).and_then(|text| parse(&text)).map_err(|why| format!("{}: {why}", path.display()))?;
-        Ok(Run { name: name(path), report })
+        Ok(BenchRun { name: name(path), report })
     };
     paths.iter().map(run).collect()
 }
@@ -63,12 +63,12 @@ fn parse(text: &[u8]) -> Result<BenchReport, String> {
     let report: BenchReport =
         serde_json::from_slice(text).map_err(|error| format!("not a result of memring bench --json: {error}"))?;
     if !report.has_answers() {
-        return Err(NOTHING.to_owned());
+        return Err(NO_DATA.to_owned());
     }
     let Some(map) = &report.heat_map else {
         return Err("an older memring wrote it, without what a picture needs: run the benchmark again".to_owned());
     };
-    if !is_in_range(&report) || !is_sound(map) || !is_curve(&report.percentiles) {
+    if !is_in_range(&report) || !is_valid_heat_map(map) || !is_valid_curve(&report.percentiles) {
         return Err("damaged: its figures cannot be drawn".to_owned());
     }
     Ok(report)
@@ -76,12 +76,13 @@ fn parse(text: &[u8]) -> Result<BenchReport, String> {
 
 /// Whether the figures are of a size that loads have.
 fn is_in_range(report: &BenchReport) -> bool {
-    let felt = report.felt();
-    let values = [report.seconds, report.operations_per_second, felt.p50, felt.p99, felt.p99_9, felt.max];
+    let observed = report.observed();
+    let values =
+        [report.seconds, report.operations_per_second, observed.p50, observed.p99, observed.p99_9, observed.max];
     report.seconds <= SECONDS_MAX && values.iter().all(|value| (0.0..=VALUE_MAX).contains(value))
 }
 
-fn is_sound(HeatMap { column_ms, rows_us, columns }: &HeatMap) -> bool {
+fn is_valid_heat_map(HeatMap { column_ms, rows_us, columns }: &HeatMap) -> bool {
     let Some(rows) = rows_us.len().checked_sub(1) else { return false };
     let is_small = rows <= ROWS && columns.len() <= COLUMNS_MAX as usize;
     // Sums of what is counted stay numbers.
@@ -89,7 +90,7 @@ fn is_sound(HeatMap { column_ms, rows_us, columns }: &HeatMap) -> bool {
     is_small && (1..=u64::from(u32::MAX)).contains(column_ms) && rows_us.is_sorted() && columns.iter().all(are_counts)
 }
 
-fn is_curve(points: &[(f64, f64)]) -> bool {
+fn is_valid_curve(points: &[(f64, f64)]) -> bool {
     let is_point = |(percent, us): &(f64, f64)| (0.0..=100.0).contains(percent) && *us >= 0.0;
     (1..=POINTS_MAX).contains(&points.len()) && points.iter().all(is_point)
 }
@@ -99,20 +100,20 @@ mod tests {
     use super::super::chart;
     use super::*;
 
-    fn text_of(run: &Run) -> String {
+    fn text_of(run: &BenchRun) -> String {
         run.report.json()
     }
 
     #[test]
     fn a_result_is_read_as_it_was_written_and_named_after_its_file() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (run, path) = (chart::tests::run("before"), folder.path().join("before.json"));
+        let dir = tempfile::tempdir().expect("a folder");
+        let (run, path) = (chart::tests::run("before"), dir.path().join("before.json"));
         for text in [text_of(&run), format!("\u{feff}{}\r\n", text_of(&run).trim_end())] {
             std::fs::write(&path, text).expect("written");
             assert_eq!(read(&[&path]), Ok(vec![run.clone()]));
         }
-        let other = folder.path().join("older/before.json");
-        std::fs::create_dir(folder.path().join("older")).expect("a folder");
+        let other = dir.path().join("older/before.json");
+        std::fs::create_dir(dir.path().join("older")).expect("a folder");
         std::fs::copy(&path, &other).expect("copied");
         let names = read(&[&path, &other]).expect("two runs").into_iter().map(|run| run.name);
         assert_eq!(names.collect::<Vec<_>>(), [path.display().to_string(), other.display().to_string()]);
@@ -132,7 +133,7 @@ mod tests {
             ),
             (utf_16, "saved as UTF-16: save it as UTF-8"),
             (b" \r\n".to_vec(), "the file is empty"),
-            (good.replace("\"operations\":90", "\"operations\":0").into(), NOTHING),
+            (good.replace("\"operations\":90", "\"operations\":0").into(), NO_DATA),
             (b"{}".to_vec(), "not a result of memring bench --json: missing field `asked` at line 1 column 2"),
             (good[..good.len() / 2].into(), "not a result of memring bench --json: EOF while parsing"),
         ] {

@@ -3,7 +3,7 @@
 //! Must not know how large a picture is.
 
 /// The marks of an axis: places from 0 to 1, and what stands there.
-pub(super) type Marks = Vec<(f64, String)>;
+pub(super) type Ticks = Vec<(f64, String)>;
 
 /// An axis over more powers of ten has no marks at 2 and 5, for which there would be no room. Logarithms are not exact.
 const FINE_DECADES_MAX: f64 = 3.01;
@@ -16,7 +16,7 @@ const STEPS_S: [f64; 20] = [
 
 /// Latencies, logarithmic.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Latency {
+pub(super) struct LatencyAxis {
     /// Decimal logarithms of microseconds.
     from: f64,
     to: f64,
@@ -24,17 +24,17 @@ pub(super) struct Latency {
 
 /// Percentiles: each step to the next nine has the same length.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Percentile {
+pub(super) struct PercentileAxis {
     nines: f64,
 }
 
 /// Time since the measurement began.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Time {
+pub(super) struct TimeAxis {
     seconds: f64,
 }
 
-impl Latency {
+impl LatencyAxis {
     /// From the last round figure below all of them to the first one above, in microseconds.
     pub(super) fn over(all: impl Iterator<Item = f64> + Clone) -> Self {
         let least = all.clone().fold(f64::INFINITY, f64::min).clamp(1.0, 1e9);
@@ -48,7 +48,7 @@ impl Latency {
         ((us.max(f64::MIN_POSITIVE).log10() - self.from) / (self.to - self.from)).clamp(0.0, 1.0)
     }
 
-    pub(super) fn marks(&self) -> Marks {
+    pub(super) fn ticks(&self) -> Ticks {
         let is_fine = self.to - self.from <= FINE_DECADES_MAX;
         let is_within = |us: &f64| (self.from - 1e-9..=self.to + 1e-9).contains(&us.log10());
         let is_tick = |us: &f64| is_fine || (us.log10() - us.log10().round()).abs() < 1e-9;
@@ -56,7 +56,7 @@ impl Latency {
     }
 }
 
-impl Percentile {
+impl PercentileAxis {
     /// For so many requests: the slowest of them lies at the end.
     pub(super) fn new(requests: u64) -> Self {
         Self { nines: (requests.max(10) as f64).log10() }
@@ -68,19 +68,19 @@ impl Percentile {
         (-left.log10() / self.nines).clamp(0.0, 1.0)
     }
 
-    pub(super) fn marks(&self) -> Marks {
+    pub(super) fn ticks(&self) -> Ticks {
         let half = (2f64.log10() / self.nines, "50 %".to_owned());
         let nines = (0..=(self.nines + 1e-9) as usize).map(|nines| {
             let percent = 100.0 - 10f64.powi(2 - nines as i32);
             (nines as f64 / self.nines, format!("{percent:.*} %", nines.saturating_sub(2)))
         });
-        let mut marks: Marks = nines.collect();
-        marks.insert(1, half);
-        marks
+        let mut ticks: Ticks = nines.collect();
+        ticks.insert(1, half);
+        ticks
     }
 }
 
-impl Time {
+impl TimeAxis {
     pub(super) fn new(seconds: f64) -> Self {
         Self { seconds: seconds.max(0.001) }
     }
@@ -90,7 +90,7 @@ impl Time {
     }
 
     /// At most so many, and the beginning.
-    pub(super) fn marks(&self, ticks_max: usize) -> Marks {
+    pub(super) fn ticks(&self, ticks_max: usize) -> Ticks {
         // Answers that came late make a load a little longer.
         let is_wide = |step: &f64| self.seconds / step <= ticks_max as f64 + 0.1;
         let step = STEPS_S.into_iter().find(is_wide).unwrap_or(STEPS_S[19]);
@@ -99,15 +99,15 @@ impl Time {
             step if step < 3600.0 => (60.0, "min"),
             _ => (3600.0, "h"),
         };
-        let mut marks = Marks::new();
-        while let at = marks.len() as f64 * step
+        let mut ticks = Ticks::new();
+        while let at = ticks.len() as f64 * step
             && at <= self.seconds * 1.000_001
         {
             // What is left of adding tenths is no digit.
             let count = (at / unit_s * 10.0).round() / 10.0;
-            marks.push((self.at(at), format!("{count} {unit}")));
+            ticks.push((self.at(at), format!("{count} {unit}")));
         }
-        marks
+        ticks
     }
 }
 
@@ -132,43 +132,43 @@ pub(super) fn latency(us: f64) -> String {
 mod tests {
     use super::*;
 
-    fn texts(marks: &Marks) -> Vec<&str> {
-        marks.iter().map(|(_, text)| text.as_str()).collect()
+    fn texts(ticks: &Ticks) -> Vec<&str> {
+        ticks.iter().map(|(_, text)| text.as_str()).collect()
     }
 
     #[test]
     fn latencies_lie_between_round_values() {
-        let scale = Latency::over([61.0, 1900.0].into_iter());
-        assert_eq!(texts(&scale.marks()), ["50 µs", "100 µs", "200 µs", "500 µs", "1 ms", "2 ms"]);
+        let scale = LatencyAxis::over([61.0, 1900.0].into_iter());
+        assert_eq!(texts(&scale.ticks()), ["50 µs", "100 µs", "200 µs", "500 µs", "1 ms", "2 ms"]);
         assert_eq!((scale.at(50.0), scale.at(2000.0), scale.at(0.0), scale.at(1e12)), (0.0, 1.0, 0.0, 1.0));
-        let wide = Latency::over([12.0, 6e7].into_iter());
-        assert_eq!(texts(&wide.marks()), ["10 µs", "100 µs", "1 ms", "10 ms", "100 ms", "1 s", "10 s", "100 s"]);
+        let wide = LatencyAxis::over([12.0, 6e7].into_iter());
+        assert_eq!(texts(&wide.ticks()), ["10 µs", "100 µs", "1 ms", "10 ms", "100 ms", "1 s", "10 s", "100 s"]);
         for odd in [&[][..], &[0.0], &[100.0], &[f64::MAX], &[f64::NAN]] {
-            assert!(Latency::over(odd.iter().copied()).marks().len() >= 2, "{odd:?}");
+            assert!(LatencyAxis::over(odd.iter().copied()).ticks().len() >= 2, "{odd:?}");
         }
     }
 
     #[test]
     fn each_nine_has_the_same_length() {
-        let scale = Percentile::new(100_000);
-        assert_eq!(texts(&scale.marks()), ["0 %", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"]);
+        let scale = PercentileAxis::new(100_000);
+        assert_eq!(texts(&scale.ticks()), ["0 %", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"]);
         let near = |percent, requests, expected: f64| (scale.at(percent, requests) - expected).abs() < 1e-9;
         assert!(near(90.0, 100_000, 0.2) && near(99.0, 100_000, 0.4) && near(100.0, 100_000, 1.0));
         assert!(near(100.0, 1000, 0.6), "the slowest of a thousand is their 99.9 %");
-        assert_eq!(texts(&Percentile::new(1).marks()), ["0 %", "50 %", "90 %"]);
+        assert_eq!(texts(&PercentileAxis::new(1).ticks()), ["0 %", "50 %", "90 %"]);
     }
 
     #[test]
     fn time_is_counted_as_people_do() {
         assert_eq!(
-            texts(&Time::new(10.0).marks(10)),
+            texts(&TimeAxis::new(10.0).ticks(10)),
             ["0 s", "1 s", "2 s", "3 s", "4 s", "5 s", "6 s", "7 s", "8 s", "9 s", "10 s"]
         );
-        assert_eq!(texts(&Time::new(0.35).marks(4)), ["0 s", "0.1 s", "0.2 s", "0.3 s"]);
-        assert_eq!(texts(&Time::new(300.0).marks(6)), ["0 min", "1 min", "2 min", "3 min", "4 min", "5 min"]);
-        assert_eq!(texts(&Time::new(86_400.0).marks(5)), ["0 h", "6 h", "12 h", "18 h", "24 h"]);
-        assert_eq!(texts(&Time::new(10.02).marks(5)), ["0 s", "2 s", "4 s", "6 s", "8 s", "10 s"]);
-        assert_eq!(texts(&Time::new(0.0).marks(5)), ["0 s"]);
+        assert_eq!(texts(&TimeAxis::new(0.35).ticks(4)), ["0 s", "0.1 s", "0.2 s", "0.3 s"]);
+        assert_eq!(texts(&TimeAxis::new(300.0).ticks(6)), ["0 min", "1 min", "2 min", "3 min", "4 min", "5 min"]);
+        assert_eq!(texts(&TimeAxis::new(86_400.0).ticks(5)), ["0 h", "6 h", "12 h", "18 h", "24 h"]);
+        assert_eq!(texts(&TimeAxis::new(10.02).ticks(5)), ["0 s", "2 s", "4 s", "6 s", "8 s", "10 s"]);
+        assert_eq!(texts(&TimeAxis::new(0.0).ticks(5)), ["0 s"]);
     }
 
     #[test]

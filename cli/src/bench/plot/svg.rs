@@ -4,7 +4,7 @@
 
 use std::fmt::{Result, Write as _};
 
-use super::picture::{Anchor, Area, Colour, Ink, PAPER, Picture, Shape};
+use super::picture::{Anchor, Area, BACKGROUND, Colour, ColourRole, Picture, Shape};
 
 /// Roboto first, as in PNG; the others are as wide.
 const FONTS: &str = "Roboto, 'Segoe UI', 'Helvetica Neue', Arial, sans-serif";
@@ -25,19 +25,22 @@ fn put(picture: &Picture, out: &mut String) -> Result {
          role=\"img\" font-family=\"{FONTS}\" font-size=\"17\">\n<title>{title}</title>"
     )?;
     // Attributes are for light surroundings, and for readers that know no styles.
-    write!(out, "<style>@media (prefers-color-scheme:dark){{.paper{{color:{}}}", hex(PAPER.1))?;
-    for (ink, name) in Ink::ALL {
+    write!(out, "<style>@media (prefers-color-scheme:dark){{.paper{{color:{}}}", hex(BACKGROUND.1))?;
+    for (ink, name) in ColourRole::ALL {
         write!(out, ".{name}{{color:{}}}", hex(ink.colours().1))?;
     }
     writeln!(out, "}}</style>")?;
-    let paper = hex(PAPER.0);
-    writeln!(out, "<rect class=\"paper\" color=\"{paper}\" fill=\"currentColor\" width=\"100%\" height=\"100%\"/>")?;
+    let background = hex(BACKGROUND.0);
+    writeln!(
+        out,
+        "<rect class=\"paper\" color=\"{background}\" fill=\"currentColor\" width=\"100%\" height=\"100%\"/>"
+    )?;
     shapes.iter().try_for_each(|shape| put_shape(shape, out))?;
     writeln!(out, "</svg>")
 }
 
 fn put_shape(shape: &Shape, out: &mut String) -> Result {
-    let coloured = |ink: Ink| format!("class=\"{}\" color=\"{}\"", ink.name(), hex(ink.colours().0));
+    let coloured = |ink: ColourRole| format!("class=\"{}\" color=\"{}\"", ink.name(), hex(ink.colours().0));
     match shape {
         Shape::Text { x, y, anchor, ink, text } => {
             let anchor = match anchor {
@@ -82,16 +85,16 @@ fn hex([red, green, blue]: Colour) -> String {
 /// Text as such, whatever it is: XML has no control characters and no U+FFFE, not even escaped.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
+    for c in text.chars() {
+        match c {
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '&' => out.push_str("&amp;"),
             '"' => out.push_str("&quot;"),
-            letter if letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}') => {
-                out.extend(letter.escape_default());
+            c if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') => {
+                out.extend(c.escape_default());
             }
-            letter => out.push(letter),
+            c => out.push(c),
         }
     }
     out

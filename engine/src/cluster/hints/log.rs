@@ -230,15 +230,15 @@ impl HintLog {
         let listed = self.sizes.remove(&id).unwrap_or_default();
         match summary {
             Ok(mut summary) => {
-                let trouble = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
+                let damage = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
                 self.damaged += u64::from(summary.is_corrupt);
                 // So that its removal subtracts what was counted.
                 summary.file_bytes = listed;
                 self.unassigned.insert(id, summary);
-                trouble
+                damage
             }
             Err(error) => {
-                let is_damaged = error != SegmentError::Cut;
+                let is_damaged = error != SegmentError::Truncated;
                 self.damaged += u64::from(is_damaged);
                 self.removals.push((id, listed));
                 is_damaged.then_some(error)
@@ -291,19 +291,19 @@ impl HintLog {
             rest = &rest[length..];
         }
         segment.outstanding += batch.hints.len() as u64;
-        let is_whole = segment.read_to == segment.records_end;
-        let is_corrupt = !is_whole && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
-        segment.is_read = is_whole || is_corrupt;
-        let mut trouble = None;
+        let is_complete = segment.read_to == segment.records_end;
+        let is_corrupt = !is_complete && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
+        segment.is_read = is_complete || is_corrupt;
+        let mut damage = None;
         if is_corrupt {
-            trouble = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
+            damage = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
             self.damaged += 1;
             self.lost.extend(segment.partitions.iter().map(|partition| (slot, partition)));
             self.lost_hints += segment.undelivered - segment.outstanding;
             segment.undelivered = segment.outstanding;
         }
         self.drop_delivered(slot, id);
-        (batch, trouble)
+        (batch, damage)
     }
 
     pub(super) fn on_removed(&mut self, id: SegmentId, is_removed: bool) {

@@ -66,7 +66,7 @@ struct StoredHint {
 
 /// The hints for one target.
 #[derive(Debug, Default)]
-struct Waiting {
+struct TargetHints {
     hints: BTreeMap<Key, StoredHint>,
     /// Their number for each partition.
     partitions: BTreeMap<Partition, usize>,
@@ -79,7 +79,7 @@ struct Waiting {
     spilled_to: Option<Key>,
 }
 
-impl Waiting {
+impl TargetHints {
     fn insert(&mut self, key: Key, stored: StoredHint) {
         match stored.read_from {
             Some(_) => (self.read_bytes, self.read) = (self.read_bytes + cost(&key), self.read + 1),
@@ -126,7 +126,7 @@ pub struct Hints {
     limit_bytes: usize,
     bytes: usize,
     dropped: u64,
-    by_target: BTreeMap<Slot, Waiting>,
+    by_target: BTreeMap<Slot, TargetHints>,
     /// When the oldest missed write of each target was made. It stays until the next hint after all are delivered.
     since: BTreeMap<Slot, UnixMillis>,
     log: Option<HintLog>,
@@ -271,9 +271,9 @@ impl Hints {
             HintDiskResult::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
             HintDiskResult::Appended(id, is_written) => log.on_appended(id, is_written),
             HintDiskResult::Read(id, bytes) => {
-                let (batch, trouble) = log.on_read(id, bytes.as_ref());
+                let (batch, damage) = log.on_read(id, bytes.as_ref());
                 self.load(id, batch);
-                return trouble.map(|error| (id, error));
+                return damage.map(|error| (id, error));
             }
             HintDiskResult::Removed(id, is_removed) => log.on_removed(id, is_removed),
         }

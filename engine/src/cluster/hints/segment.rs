@@ -80,9 +80,9 @@ impl SegmentHeader {
     }
 
     /// Reads the header at the front of `bytes`, and returns its length too.
-    pub fn read(bytes: &[u8]) -> Result<(Self, usize), SegmentError> {
+    pub fn parse(bytes: &[u8]) -> Result<(Self, usize), SegmentError> {
         let mut rest = bytes;
-        let magic = take(&mut rest, MAGIC.len()).ok_or(SegmentError::Cut)?;
+        let magic = take(&mut rest, MAGIC.len()).ok_or(SegmentError::Truncated)?;
         if magic != MAGIC {
             return Err(SegmentError::BadMagic);
         }
@@ -92,7 +92,7 @@ impl SegmentHeader {
         }
         let (ring, created) = (u64::from_le_bytes(array(&mut rest)?), u64::from_le_bytes(array(&mut rest)?));
         let [length] = array(&mut rest)?;
-        let name = take(&mut rest, usize::from(length)).ok_or(SegmentError::Cut)?;
+        let name = take(&mut rest, usize::from(length)).ok_or(SegmentError::Truncated)?;
         let checked = &bytes[..bytes.len() - rest.len()];
         if crc32fast::hash(checked) != u32::from_le_bytes(array(&mut rest)?) {
             return Err(SegmentError::CorruptHeader);
@@ -108,7 +108,7 @@ impl SegmentHeader {
 pub enum SegmentError {
     /// It ends within its header, because the process was killed.
     #[error("it ends within its header")]
-    Cut,
+    Truncated,
     /// It is not a segment.
     #[error("it is no segment of hints")]
     BadMagic,
@@ -198,7 +198,7 @@ pub struct SegmentSummary {
 
 /// Checks all bytes of a segment.
 pub fn scan(bytes: &[u8]) -> Result<SegmentSummary, SegmentError> {
-    let (header, records_start) = SegmentHeader::read(bytes)?;
+    let (header, records_start) = SegmentHeader::parse(bytes)?;
     let (mut at, mut hints, mut partitions) = (records_start, 0, PartitionSet::default());
     let is_corrupt = loop {
         match parse_record(&bytes[at..]) {
@@ -255,7 +255,7 @@ fn take<'a>(rest: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 }
 
 fn array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], SegmentError> {
-    take(rest, N).and_then(|bytes| bytes.try_into().ok()).ok_or(SegmentError::Cut)
+    take(rest, N).and_then(|bytes| bytes.try_into().ok()).ok_or(SegmentError::Truncated)
 }
 
 #[cfg(test)]
@@ -312,7 +312,7 @@ mod tests {
         for cut in 0..=bytes.len() {
             let Ok(found) = scan(&bytes[..cut]) else {
                 assert!(cut < records_start, "cut at {cut}");
-                assert_eq!(scan(&bytes[..cut]), Err(SegmentError::Cut));
+                assert_eq!(scan(&bytes[..cut]), Err(SegmentError::Truncated));
                 continue;
             };
             let (read, end) = records(&bytes[records_start..cut]);
@@ -390,7 +390,7 @@ mod tests {
                 (Key::copy_from(&key).expect("a legal key"), version)
             }).collect();
             let bytes = segment(&written);
-            let (read_header, records_start) = SegmentHeader::read(&bytes).expect("its header");
+            let (read_header, records_start) = SegmentHeader::parse(&bytes).expect("its header");
             prop_assert_eq!(read_header, header());
             prop_assert_eq!(records(&bytes[records_start..]), (written, ParsedRecord::End));
         }

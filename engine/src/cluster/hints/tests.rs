@@ -115,7 +115,7 @@ struct World {
     readable: BTreeSet<Slot>,
     now: UnixMillis,
     fails: bool,
-    trouble: Vec<(SegmentId, SegmentError)>,
+    damage: Vec<(SegmentId, SegmentError)>,
 }
 
 impl World {
@@ -129,7 +129,7 @@ impl World {
             readable: BTreeSet::new(),
             now: UnixMillis(1_800_000_000_000),
             fails: false,
-            trouble: Vec::new(),
+            damage: Vec::new(),
         }
     }
 
@@ -178,7 +178,7 @@ impl World {
             }
             for call in calls {
                 let answer = self.perform(call);
-                self.trouble.extend(self.hints.on_disk(answer));
+                self.damage.extend(self.hints.on_disk(answer));
                 let written: usize = self.files.values().map(Vec::len).sum();
                 assert!(written as u64 <= self.hints.disk_bytes() && self.hints.disk_bytes() <= self.disk_bytes);
             }
@@ -345,9 +345,7 @@ fn of_a_changed_segment_what_is_before_the_change_is_given_and_the_rest_named() 
         }
         let given = world.deliver(1).len();
         assert!((5..15).contains(&given), "{given}");
-        assert!(
-            matches!(world.trouble[..], [(bad, SegmentError::CorruptAt(at))] if bad == id && at as usize <= middle)
-        );
+        assert!(matches!(world.damage[..], [(bad, SegmentError::CorruptAt(at))] if bad == id && at as usize <= middle));
         assert_eq!((world.hints.bad_segments(), !world.hints.take_lost().is_empty()), (1, in_this_run));
         world.assert_empty();
     }
@@ -364,7 +362,7 @@ fn files_that_are_no_segments_are_named_once_and_removed() {
     world.files.insert(SegmentId(5), b"mrhin".to_vec());
     world.settle_disk();
     let named = [(SegmentId(3), SegmentError::Format(2)), (SegmentId(4), SegmentError::BadMagic)];
-    assert_eq!((world.trouble.as_slice(), world.hints.bad_segments()), (&named[..], 2));
+    assert_eq!((world.damage.as_slice(), world.hints.bad_segments()), (&named[..], 2));
     assert!(world.keep(1, 1, 5));
     world.settle_disk();
     assert_eq!(world.files.keys().copied().collect::<Vec<_>>(), [SegmentId(6)]);

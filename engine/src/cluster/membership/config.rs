@@ -98,7 +98,7 @@ impl MembershipConfig {
     }
 
     /// Whether the periods fit together. With others the machine would spin or never judge.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let waits = [
             self.probe_rtt,
             self.suspect_after,

@@ -82,7 +82,7 @@ impl Membership {
     }
 
     fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
-        let (Ok(summary), Ok(body)) = (GossipSummary::read(body), truncate(body)) else {
+        let (Ok(summary), Ok(body)) = (GossipSummary::parse(body), truncate(body)) else {
             return false;
         };
         if !self.claim.is_held() {

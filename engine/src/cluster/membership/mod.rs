@@ -133,7 +133,7 @@ impl Membership {
     ///
     /// When the periods of `config` contradict each other.
     pub fn new(mut id: NodeId, cluster: &str, config: MembershipConfig, seed: u64) -> Self {
-        assert!(config.is_sound(), "contradicting periods: {config:?}");
+        assert!(config.is_valid(), "contradicting periods: {config:?}");
         if let SocketAddr::V6(peer) = &mut id.peer {
             // These mean something only on this host. Peers would see another identity.
             peer.set_flowinfo(0);

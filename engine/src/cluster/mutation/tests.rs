@@ -10,11 +10,11 @@ fn item(value: &'static str) -> Item {
         flags: 7,
         cas: 42,
         expiry: Expiry::at(2_000_000_000),
-        marks: Marks::NONE,
+        marks: ItemMarks::NONE,
     }
 }
 
-fn marked(marks: Marks) -> Item {
+fn marked(marks: ItemMarks) -> Item {
     Item { marks, ..item("a") }
 }
 
@@ -87,9 +87,9 @@ fn storage_commands_look_at_presence_and_token() {
 
 #[test]
 fn an_append_keeps_flags_and_expiry_and_creates_only_on_request() {
-    let (_, change) = apply(&plain(StoreMode::Append, "z"), Some(&marked(Marks::STALE)));
+    let (_, change) = apply(&plain(StoreMode::Append, "z"), Some(&marked(ItemMarks::STALE)));
     let put = put_of(change);
-    assert_eq!((put.item.flags, put.item.expiry, put.item.marks), (7, item("").expiry, Marks::NONE));
+    assert_eq!((put.item.flags, put.item.expiry, put.item.marks), (7, item("").expiry, ItemMarks::NONE));
     assert!(put.stamped && !put.is_update);
     let create = Mutation::Store(StoreMutation { create: true, ..StoreMutation::plain(StoreMode::Prepend, new("z")) });
     check(&create, None, (stored(1), Some("z")));
@@ -105,16 +105,16 @@ fn an_older_token_is_taken_only_with_leave_and_makes_the_value_stale() {
             ..StoreMutation::plain(StoreMode::Set, new("b"))
         })
     };
-    let held = marked(Marks::WON.with(Marks::STALE));
+    let held = marked(ItemMarks::WON.with(ItemMarks::STALE));
     let (outcome, change) = apply(&older(41), Some(&held));
     let put = put_of(change);
     assert_eq!(outcome, MutationOutcome::Stored { token: 99, bytes: 1 });
     assert_eq!((put.item.expiry, put.item.cas, put.stamped), (held.expiry, 99, false));
-    assert_eq!(put.item.marks, Marks::WON.with(Marks::STALE));
+    assert_eq!(put.item.marks, ItemMarks::WON.with(ItemMarks::STALE));
     assert_eq!(apply(&older(43), Some(&held)).0, MutationOutcome::Exists);
     assert_eq!(apply(&older(0), Some(&held)).0, MutationOutcome::Exists);
     let put = put_of(apply(&older(42), Some(&held)).1);
-    assert_eq!((put.item.marks, put.item.expiry), (Marks::NONE, Expiry::NEVER), "the right token: a plain set");
+    assert_eq!((put.item.marks, put.item.expiry), (ItemMarks::NONE, Expiry::NEVER), "the right token: a plain set");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
     let put = put_of(change);
     assert_eq!((&put.item.value[..], put.item.expiry, put.item.cas), (&b"13"[..], Expiry::at(9), 5));
 
-    let number = Item { value: Bytes::from_static(b"9"), ..marked(Marks::STALE) };
+    let number = Item { value: Bytes::from_static(b"9"), ..marked(ItemMarks::STALE) };
     let mismatch = ArithmeticMutation { compare: Some(41), ..ArithmeticMutation::plain(ArithmeticStep::Up(1)) };
     assert_eq!(apply(&count(mismatch), Some(&number)), (MutationOutcome::Exists, KeyChange::Keep));
     let grown = put_of(
@@ -169,9 +169,9 @@ fn a_counter_is_created_checked_and_marked_as_its_flags_say() {
         )
         .1,
     );
-    assert_eq!((grown.is_update, grown.item.marks, grown.item.expiry), (false, Marks::NONE, Expiry::at(7)));
+    assert_eq!((grown.is_update, grown.item.marks, grown.item.expiry), (false, ItemMarks::NONE, Expiry::at(7)));
     let updated = put_of(apply(&count(ArithmeticMutation::plain(ArithmeticStep::Down(1))), Some(&number)).1);
-    assert_eq!((updated.is_update, updated.item.marks), (true, Marks::STALE));
+    assert_eq!((updated.is_update, updated.item.marks), (true, ItemMarks::STALE));
 }
 
 #[test]
@@ -187,10 +187,10 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
     let eternal = Item { expiry: Expiry::NEVER, ..item("a") };
     for (how, held, wins) in [
         (plain, item("a"), false),
-        (plain, marked(Marks::STALE), true),
-        (plain, marked(Marks::STALE.with(Marks::WON)), false),
+        (plain, marked(ItemMarks::STALE), true),
+        (plain, marked(ItemMarks::STALE.with(ItemMarks::WON)), false),
         (soon, item("a"), true),
-        (soon, marked(Marks::WON), false),
+        (soon, marked(ItemMarks::WON), false),
         (late, item("a"), false),
         (soon, eternal.clone(), false),
         (create, item("a"), false),
@@ -201,14 +201,14 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
         assert_eq!(won(&outcome), wins, "{how:?} on {held:?}");
         if wins {
             let after = put_of(change);
-            assert!(after.item.marks.has(Marks::WON) && after.is_update && !after.stamped);
+            assert!(after.item.marks.has(ItemMarks::WON) && after.is_update && !after.stamped);
             assert!(!won(&apply(&Mutation::MetaGet(how), Some(&after.item)).0), "the second does not win");
         }
     }
     let (outcome, change) = apply(&Mutation::MetaGet(create), None);
     let stub = put_of(change);
     assert!(won(&outcome) && stub.stamped && stub.item.value.is_empty());
-    assert_eq!((stub.item.marks, stub.item.expiry), (Marks::WON, Expiry::at(30)));
+    assert_eq!((stub.item.marks, stub.item.expiry), (ItemMarks::WON, Expiry::at(30)));
     assert_eq!(apply(&Mutation::MetaGet(plain), None), (MutationOutcome::Miss, KeyChange::Keep));
     assert_eq!(apply(&Mutation::MetaGet(plain), Some(&item("a"))).1, KeyChange::MarkRead);
     let unnoticed = GetMutation { is_peek: true, ..plain };
@@ -218,7 +218,7 @@ fn the_first_to_fetch_a_stale_soon_gone_or_absent_item_wins_and_nobody_after_it(
 #[test]
 fn a_gat_leaves_the_win_to_readers_that_can_be_notified() {
     let touch = Mutation::GetAndTouch(Expiry::at(1_999_999_999));
-    for marks in [Marks::NONE, Marks::STALE, Marks::STALE.with(Marks::WON)] {
+    for marks in [ItemMarks::NONE, ItemMarks::STALE, ItemMarks::STALE.with(ItemMarks::WON)] {
         let (outcome, change) = apply(&touch, Some(&marked(marks)));
         let after = put_of(change);
         assert_eq!((after.item.marks, after.item.expiry), (marks, Expiry::at(1_999_999_999)));
@@ -237,28 +237,28 @@ fn a_delete_can_leave_the_item_stale_or_empty() {
     assert_eq!(apply(&remove(None, None), None), (MutationOutcome::NotFound, KeyChange::Keep));
 
     let stale = Invalidate { stale: true, expiry: Some(Expiry::at(5)), ..Invalidate::default() };
-    let put = put_of(apply(&remove(None, Some(stale)), Some(&marked(Marks::WON))).1);
-    assert_eq!((put.item.marks, put.item.expiry, put.stamped), (Marks::STALE, Expiry::at(5), true));
+    let put = put_of(apply(&remove(None, Some(stale)), Some(&marked(ItemMarks::WON))).1);
+    assert_eq!((put.item.marks, put.item.expiry, put.stamped), (ItemMarks::STALE, Expiry::at(5), true));
     assert_eq!(&put.item.value[..], b"a");
 
     let empty = Invalidate { empty: Some(3), expiry: Some(Expiry::at(5)), ..Invalidate::default() };
-    let put = put_of(apply(&remove(None, Some(empty)), Some(&marked(Marks::STALE))).1);
+    let put = put_of(apply(&remove(None, Some(empty)), Some(&marked(ItemMarks::STALE))).1);
     assert_eq!((put.item.flags, put.item.cas, put.stamped), (3, 42, false), "the token stays");
-    assert!(put.item.value.is_empty() && put.item.marks == Marks::NONE && put.item.expiry == Expiry::at(5));
+    assert!(put.item.value.is_empty() && put.item.marks == ItemMarks::NONE && put.item.expiry == Expiry::at(5));
     let forever = put_of(apply(&remove(None, Some(Invalidate { expiry: None, ..empty })), Some(&item("a"))).1);
     assert_eq!(forever.item.expiry, Expiry::NEVER);
 
     let both = Invalidate { stale: true, empty: Some(0), token: Some(9), ..Invalidate::default() };
     let put = put_of(apply(&remove(None, Some(both)), Some(&item("a"))).1);
-    assert_eq!((put.item.cas, put.stamped, put.item.marks), (9, false, Marks::STALE));
+    assert_eq!((put.item.cas, put.stamped, put.item.marks), (9, false, ItemMarks::STALE));
 }
 
 #[test]
 fn touches_and_confirmations_keep_the_value() {
     let at = Expiry::at(1_900_000_000);
-    let (outcome, change) = apply(&Mutation::Touch(at), Some(&marked(Marks::WON)));
+    let (outcome, change) = apply(&Mutation::Touch(at), Some(&marked(ItemMarks::WON)));
     let put = put_of(change);
-    assert_eq!((outcome, put.item), (MutationOutcome::Touched, Item { expiry: at, ..marked(Marks::WON) }));
+    assert_eq!((outcome, put.item), (MutationOutcome::Touched, Item { expiry: at, ..marked(ItemMarks::WON) }));
     assert!(!put.stamped && put.is_update);
     assert_eq!(apply(&Mutation::Touch(at), None), (MutationOutcome::NotFound, KeyChange::Keep));
     let (outcome, change) = apply(&Mutation::Confirm, Some(&item("a")));

@@ -44,7 +44,7 @@ impl RecoverySource {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Progress {
+pub(super) struct PartitionRecovery {
     pub(super) needed: usize,
     /// How many sources must be witnesses of each entry.
     pub(super) witnesses: usize,
@@ -61,7 +61,7 @@ pub(super) struct Progress {
     pub(super) sources: SmallVec<[RecoverySource; 4]>,
 }
 
-impl Progress {
+impl PartitionRecovery {
     pub(super) fn tokens(&self) -> usize {
         self.sources.iter().map(|source| source.copy.tokens.len()).sum()
     }
@@ -87,7 +87,7 @@ impl Progress {
                 Transfer::Unavailable => !self.is_incoming,
                 Transfer::Upto(_) => false,
             };
-            has_answered || status_of(source.slot) == SourceStatus::Gone
+            has_answered || status_of(source.slot) == SourceStatus::Lost
         });
         // An entry that one source has evicted may need every other source as its witness.
         let awaits_witness = self.tokens() > 0 && self.awaits(SourceStatus::Reachable, status_of);
@@ -103,5 +103,5 @@ pub enum SourceStatus {
     /// It cannot be asked now, but is expected back.
     Down,
     /// It has failed for so long that nobody waits for it.
-    Gone,
+    Lost,
 }

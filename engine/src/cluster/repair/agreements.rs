@@ -21,7 +21,7 @@ impl Agreements {
         let before = self.partitions.remove(&partition).unwrap_or_default();
         let known = |slot: Slot| before.iter().find(|(of, _)| *of == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
         let others: SmallVec<[(Slot, Stamp); 2]> = others.map(|slot| (slot, known(slot))).collect();
-        let all = least(&others);
+        let all = minimum(&others);
         if !others.is_empty() {
             self.partitions.insert(partition, others);
         }
@@ -33,11 +33,11 @@ impl Agreements {
     pub fn set_agreed(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {
         let others = self.partitions.get_mut(&partition)?;
         others.iter_mut().find(|(slot, _)| *slot == other)?.1 = upto;
-        Some(least(others))
+        Some(minimum(others))
     }
 }
 
-fn least(others: &[(Slot, Stamp)]) -> Stamp {
+fn minimum(others: &[(Slot, Stamp)]) -> Stamp {
     others.iter().map(|(_, upto)| *upto).min().unwrap_or(Stamp::MAX)
 }
 

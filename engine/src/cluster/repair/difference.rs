@@ -2,7 +2,7 @@
 //!
 //! Must not know keys: a token stands for its key. If several keys share a token, all of them are sent.
 
-use memring_protocol::message::List;
+use memring_protocol::message::VersionList;
 use memring_protocol::version::{Stamp, Version};
 
 /// Token and version of an entry.
@@ -21,9 +21,9 @@ pub struct ListDiff {
 
 /// Compares another home's list with this home's entries in the same range, both in the order of tokens. This home may
 /// have evicted entries up to the stamp `evicted`.
-pub fn diff_lists(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
+pub fn diff_lists(list: &VersionList, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
     let mut found = ListDiff::default();
-    let horizon = Gone { local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted) };
+    let horizon = EvictionHorizons { local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted) };
     let (mut theirs, mut mine) = (&list.entries[..], mine);
     loop {
         let token = match (theirs.first(), mine.first()) {
@@ -40,13 +40,20 @@ pub fn diff_lists(list: &List, mine: &[ListedVersion], evicted: Stamp) -> ListDi
 
 /// For each home the stamp up to which a missing entry was once there.
 #[derive(Clone, Copy)]
-struct Gone {
+struct EvictionHorizons {
     local: Stamp,
     remote: Stamp,
 }
 
 impl ListDiff {
-    fn note(&mut self, upto: Stamp, horizon: Gone, token: u64, theirs: &[ListedVersion], mine: &[ListedVersion]) {
+    fn note(
+        &mut self,
+        upto: Stamp,
+        horizon: EvictionHorizons,
+        token: u64,
+        theirs: &[ListedVersion],
+        mine: &[ListedVersion],
+    ) {
         let (their_newest, my_newest) = (newest_not_in(theirs, mine), newest_not_in(mine, theirs));
         let newer = match (their_newest, my_newest) {
             (None, None) => return,
@@ -105,7 +112,7 @@ mod tests {
 
     /// Everything up to 10 is agreed upon; everything above 90 is too young; up to 15 this home has evicted.
     fn found(theirs: &[ListedVersion], mine: &[ListedVersion]) -> (Vec<u64>, Vec<u64>, u32) {
-        let list = List {
+        let list = VersionList {
             partition: Partition::new(1).unwrap(),
             buckets: u64::MAX,
             first: 0,

@@ -93,7 +93,11 @@ impl VoterRecovery {
     /// A decision has a majority M of the V voters, so at least M - 1 besides this one, and any V - M + 1 others meet
     /// them. Answers of lives that are over do not count. If everybody answers and too few remember, more failed at
     /// once than the ring can survive, and what remains is the truth.
-    pub(super) fn verdict(&self, others: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> Option<Acceptor> {
+    pub(super) fn recovered_state(
+        &self,
+        others: &[NodeName],
+        generations: &BTreeMap<NodeName, u64>,
+    ) -> Option<Acceptor> {
         let voters = others.len() + 1;
         let needed = voters - majority(voters) + 1;
         let answers: Vec<&VoterReply> = others

@@ -13,7 +13,7 @@ use super::acceptor::{Acceptor, VotingRight};
 use super::cancel;
 use super::change::{self, RingMove};
 use super::proposal::Proposal;
-use super::state::Ring;
+use super::state::RingState;
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
@@ -92,7 +92,7 @@ impl RingKeeper {
     }
 
     /// Whether this node tries to take its own leave back.
-    pub(super) fn cancels(&self, ring: &Ring) -> bool {
+    pub(super) fn cancels(&self, ring: &RingState) -> bool {
         ring.stays && !self.leaving && cancel::is_leaving(&ring.config, &self.own.name)
     }
 
@@ -174,7 +174,7 @@ impl RingKeeper {
     /// Goes on to phase 2, or to the decided config, if the votes are enough.
     fn advance(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
-        let carried = |ring: &Ring| {
+        let with_majority = |ring: &RingState| {
             let proposal = ring.proposal.as_ref()?;
             let promises = || ring.voters().iter().filter(|voter| proposal.has_voted(voter, &ring.generations)).count();
             if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
@@ -182,7 +182,7 @@ impl RingKeeper {
             }
             proposal.has_majority(&ring.voters(), &ring.generations).then(|| proposal.clone())
         };
-        while let Some(proposal) = self.ring.as_ref().and_then(carried) {
+        while let Some(proposal) = self.ring.as_ref().and_then(with_majority) {
             let Some(decided) = &proposal.value else {
                 self.begin_phase_two(now, proposal, out);
                 continue;
@@ -197,7 +197,7 @@ impl RingKeeper {
         let desired = self.desired_move(now);
         let warning = desired.as_ref().and_then(|desired| self.removal_warning(now, desired));
         let Some(ring) = &mut self.ring else { return };
-        let desired_config = || change::after(&ring.config, desired.as_ref()?, &ring.freed);
+        let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
         let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
             ring.proposal = None;
             return;
@@ -225,7 +225,7 @@ impl RingKeeper {
         out: &mut Vec<RingEffect>,
     ) {
         let is_current = self.check_epoch(from, ring_id, epoch, out);
-        let is_member = |ring: &Ring| ring.config.member_named(from).is_some();
+        let is_member = |ring: &RingState| ring.config.member_named(from).is_some();
         if !is_current || !self.ring.as_ref().is_some_and(is_member) {
             return;
         }
@@ -316,6 +316,6 @@ impl RingKeeper {
 }
 
 /// A step of the vote on the config after this ring's.
-pub(super) fn vote(ring: &Ring, to: &NodeName, step: VoteStep) -> RingEffect {
+pub(super) fn vote(ring: &RingState, to: &NodeName, step: VoteStep) -> RingEffect {
     send(to, cancel::message(&ring.config, false, step))
 }

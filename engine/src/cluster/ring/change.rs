@@ -29,7 +29,7 @@ pub(super) fn mover(config: &RingConfig) -> Option<&RingMember> {
 
 /// The config after a move; `None` if the move is not possible now. A newcomer gets the lowest free slot that is not in
 /// `freed`: stamps of that slot's last member may still be on their way.
-pub(super) fn after(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> Option<RingConfig> {
+pub(super) fn apply(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> Option<RingConfig> {
     let mut next = RingConfig { epoch: Epoch(config.epoch.0 + 1), ..config.clone() };
     let moving = mover(config);
     match (change, moving.map(|member| &member.standing)) {
@@ -87,7 +87,7 @@ pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
         }
         candidate == *next
     };
-    next.check().is_ok() && moves.iter().filter_map(|change| after(config, change, &[])).any(same_but_for_slot)
+    next.check().is_ok() && moves.iter().filter_map(|change| apply(config, change, &[])).any(same_but_for_slot)
 }
 
 fn free_slot(config: &RingConfig, freed: &[Slot]) -> Option<Slot> {

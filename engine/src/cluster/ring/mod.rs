@@ -43,9 +43,9 @@ use rand::{Rng, SeedableRng};
 
 use self::bootstrap::RingSearch;
 use self::replica_count::ReplicaCount;
-use self::state::Ring;
+use self::state::RingState;
 pub use self::successor::inherits_copies;
-pub use self::wait_reason::Waiting;
+pub use self::wait_reason::WaitReason;
 use crate::now::Mono;
 
 /// How often a member tells a few others its config.
@@ -138,7 +138,7 @@ pub struct RingKeeper {
     founding_held: bool,
     visible: BTreeMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
-    ring: Option<Ring>,
+    ring: Option<RingState>,
     /// The search for a place in a ring.
     search: Option<RingSearch>,
     /// Whether it has asked for its own removal.
@@ -263,7 +263,7 @@ impl RingKeeper {
     pub fn next_deadline(&self) -> Option<Mono> {
         let search = self.search.as_ref().map(|search| search.tick_at);
         let gossip = self.is_member().then_some(self.gossip_at);
-        let ring = self.ring.as_ref().and_then(Ring::next_deadline);
+        let ring = self.ring.as_ref().and_then(RingState::next_deadline);
         [search, gossip, ring].into_iter().flatten().min()
     }
 

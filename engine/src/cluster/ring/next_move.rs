@@ -10,7 +10,7 @@ use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingId, RingMem
 use memring_protocol::ring_message::RingMessage;
 
 use super::change::{self, RingMove};
-use super::state::{Ring, WATCH_GAP_MAX};
+use super::state::{RingState, WATCH_GAP_MAX};
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
@@ -67,7 +67,7 @@ impl RingKeeper {
     }
 
     /// Completes the move in progress or takes it back, if it is time for either.
-    fn end_of_move(&self, now: Mono, ring: &Ring, mover: &RingMember) -> Option<RingMove> {
+    fn end_of_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> Option<RingMove> {
         let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
         let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
         let is_needed = |name: &NodeName| needs_all || *name == mover.name;
@@ -140,7 +140,7 @@ impl RingKeeper {
 
     /// Sends this node's number of replicas to the first member, if the ring has another one.
     pub(super) fn report_replicas(&self, out: &mut Vec<RingEffect>) {
-        let Some(Ring { config, .. }) = &self.ring else { return };
+        let Some(RingState { config, .. }) = &self.ring else { return };
         let first = config.members.first().filter(|first| self.is_alive(&first.name));
         if let (Some(first), Some(replicas)) = (first, self.replica_count.wanted(config)) {
             out.push(send(&first.name, RingMessage::WantsReplicas { ring: config.ring_id, replicas }));

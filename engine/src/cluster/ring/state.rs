@@ -35,7 +35,7 @@ pub(super) const WATCH_GAP_MAX: Duration = Duration::from_secs(5);
 const COLLECTORS: usize = 2;
 
 /// What a node knows of its ring.
-pub(super) struct Ring {
+pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
     /// Slots that the last config had and this one has not.
     pub(super) freed: Vec<Slot>,
@@ -71,7 +71,7 @@ struct Announcement {
     resend_at: Mono,
 }
 
-impl Ring {
+impl RingState {
     pub(super) fn new(config: Arc<RingConfig>) -> Self {
         Self {
             config,
@@ -218,7 +218,7 @@ impl RingKeeper {
         if old.is_none() {
             self.warn_of_differences(&config, out);
         }
-        let mut ring = Ring::new(Arc::clone(&config));
+        let mut ring = RingState::new(Arc::clone(&config));
         let was_permanent_voter = match old {
             None => false,
             Some(old) => {

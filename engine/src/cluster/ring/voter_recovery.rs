@@ -80,7 +80,7 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
         let VotingRight::Recovering(recovery) = &ring.voting_right else { return };
-        if let Some(acceptor) = recovery.verdict(&others, &ring.generations) {
+        if let Some(acceptor) = recovery.recovered_state(&others, &ring.generations) {
             ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };
             ring.acceptor = acceptor;
             ring.recover_at = None;

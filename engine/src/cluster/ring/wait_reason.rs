@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 8;
 
 /// See the module. Its text is the whole sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Waiting {
+pub struct WaitReason {
     /// Whether it knows a ring that it asks to join.
     pub knows_ring: bool,
     /// The visible nodes, with this one.
@@ -27,7 +27,7 @@ pub struct Waiting {
     pub details: String,
 }
 
-impl fmt::Display for Waiting {
+impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.reason, self.details)
     }
@@ -35,7 +35,7 @@ impl fmt::Display for Waiting {
 
 impl RingKeeper {
     /// What this node waits for; `None` if it has a place in a ring, or wants none.
-    pub fn waiting(&self, now: Mono) -> Option<Waiting> {
+    pub fn waiting(&self, now: Mono) -> Option<WaitReason> {
         let search = self.search.as_ref()?;
         if let Some(ring) = &self.ring {
             let members = ring.config.members.iter().map(|member| &member.name);
@@ -49,7 +49,7 @@ impl RingKeeper {
             } else {
                 ("the ring has not admitted this node yet".to_owned(), "; it changes by one node at a time")
             };
-            return Some(Waiting { knows_ring: true, present: everybody, reason, details: details.to_owned() });
+            return Some(WaitReason { knows_ring: true, present: everybody, reason, details: details.to_owned() });
         }
         let mut names = self.other_joiners();
         names.push(self.own.name.clone());
@@ -72,7 +72,7 @@ impl RingKeeper {
             (false, None) => "a node with --join founds no ring alone (--expect 1 allows it)".to_owned(),
         };
         let named = if reason.starts_with("no ") { String::new() } else { format!(": {}", listed(&names)) };
-        Some(Waiting { knows_ring: false, present: names, reason, details: format!("{named}; {next}") })
+        Some(WaitReason { knows_ring: false, present: names, reason, details: format!("{named}; {next}") })
     }
 }
 

@@ -74,11 +74,11 @@ pub fn explain(
     let layout = topology.layout().ok_or_else(|| shared.no_ring_text())?;
     answers.push((shared.settings().name.to_string(), MemberAnswer::Report(shared.key_report(topology, now, key))));
     let members = layout.replicas(key.partition()).iter().filter_map(|slot| layout.config.member(*slot));
-    let replicas: Vec<Replica<'_>> = members
+    let replicas: Vec<ReplicaReport<'_>> = members
         .map(|member| {
             let name = member.name.as_str();
             let answer = answers.iter().find(|(other, _)| other == name).map(|(_, answer)| *answer);
-            Replica { name, answer: answer.unwrap_or(MemberAnswer::Silent), is_up: topology.is_up(member.slot) }
+            ReplicaReport { name, answer: answer.unwrap_or(MemberAnswer::Silent), is_up: topology.is_up(member.slot) }
         })
         .collect();
     let evidence = Evidence {
@@ -118,14 +118,14 @@ impl Explanation {
 
 /// One replica of the key, with its answer.
 #[derive(Clone, Copy, Debug)]
-struct Replica<'a> {
+struct ReplicaReport<'a> {
     name: &'a str,
     answer: MemberAnswer,
     /// Whether gossip expects it to answer.
     is_up: bool,
 }
 
-impl Replica<'_> {
+impl ReplicaReport<'_> {
     fn row(&self, now: UnixMillis) -> ReplicaRow {
         let row = ReplicaRow { node: self.name.to_owned(), note: self.note(now), ..ReplicaRow::default() };
         let MemberAnswer::Report(report) = self.answer else { return ReplicaRow { holds: "no_answer", ..row } };

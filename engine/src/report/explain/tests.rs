@@ -6,8 +6,8 @@ use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, U
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::MemberAnswer::{Report, Silent, Unsupported};
-use super::verdict::{Evidence, Verdict};
-use super::{MemberAnswer, Replica};
+use super::verdict::{Evidence, MissReason};
+use super::{MemberAnswer, ReplicaReport};
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
 
@@ -33,8 +33,8 @@ fn removed(copy: KeyCopy, kind: KeyEventKind, ago_ms: u64) -> MemberAnswer {
 }
 
 /// Three replicas n1 to n3 at quorum, and the failed write of a member n4 that is no replica.
-fn verdict(answers: [MemberAnswer; 3], failed_write: Option<KeyEvent>) -> Verdict {
-    let replica = |(name, answer)| Replica { name, answer, is_up: true };
+fn verdict(answers: [MemberAnswer; 3], failed_write: Option<KeyEvent>) -> MissReason {
+    let replica = |(name, answer)| ReplicaReport { name, answer, is_up: true };
     let replicas: Vec<_> = ["n1", "n2", "n3"].into_iter().zip(answers).map(replica).collect();
     let answers = [("n4".to_owned(), Report(KeyReport { failed_write, ..nothing() }))];
     Evidence { replicas: &replicas, answers: &answers, needed: 2, item_bytes_max: 1024, now: NOW }.verdict()

@@ -5,17 +5,17 @@
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
 
-use super::{MemberAnswer, Replica};
+use super::{MemberAnswer, ReplicaReport};
 
 /// A set that is too large deletes the old value. A tombstone that is at most this much younger than the refusal is its effect.
 const FAILED_WRITE_MS: u64 = 1000;
 
 /// The reason for a miss, `None` for a hit, and the sentence that says so.
-pub(super) type Verdict = (Option<&'static str>, String);
+pub(super) type MissReason = (Option<&'static str>, String);
 
 /// All that is known about a key.
 pub(super) struct Evidence<'a> {
-    pub(super) replicas: &'a [Replica<'a>],
+    pub(super) replicas: &'a [ReplicaReport<'a>],
     /// The answers of all members, whether they are replicas or not.
     pub(super) answers: &'a [(String, MemberAnswer)],
     /// How many replicas a read needs.
@@ -25,7 +25,7 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> MissReason {
         let known = self.unmet_read().or_else(|| self.hit()).or_else(|| self.latest_event());
         known.or_else(|| self.likely_loss()).unwrap_or_else(|| self.unknown())
     }
@@ -47,7 +47,7 @@ impl Evidence<'_> {
         self.reports().filter(|(_, report)| report.was_evicted).map(|(name, _)| name).collect()
     }
 
-    fn unmet_read(&self) -> Option<Verdict> {
+    fn unmet_read(&self) -> Option<MissReason> {
         let (available, all, needed) =
             (self.reports().count() + self.older_replicas().len(), self.replicas.len(), self.needed);
         let summary =
@@ -55,7 +55,7 @@ impl Evidence<'_> {
         (available < needed).then_some((Some("quorum_not_reached"), summary))
     }
 
-    fn hit(&self) -> Option<Verdict> {
+    fn hit(&self) -> Option<MissReason> {
         let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
         let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
         let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
@@ -71,7 +71,7 @@ impl Evidence<'_> {
         (holders > 0).then_some((None, summary))
     }
 
-    fn latest_event(&self) -> Option<Verdict> {
+    fn latest_event(&self) -> Option<MissReason> {
         // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has asked for. The
         // leader says so, unless it has forgotten.
         let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
@@ -112,7 +112,7 @@ impl Evidence<'_> {
         Some((Some(reason), summary))
     }
 
-    fn likely_loss(&self) -> Option<Verdict> {
+    fn likely_loss(&self) -> Option<MissReason> {
         let evicting = self.evicting_replicas();
         if !evicting.is_empty() {
             let summary = format!("The item was probably evicted to make room on {}.", evicting.join(", "));
@@ -127,7 +127,7 @@ impl Evidence<'_> {
         Some((Some(reason), format!("No replica has a trace of the key: if it was written, it was probably {cause}.")))
     }
 
-    fn unknown(&self) -> Verdict {
+    fn unknown(&self) -> MissReason {
         let older = self.older_replicas();
         let summary = if older.is_empty() {
             "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::{BufMut, BytesMut};
-use memring_protocol::entry::{Marks, UnixMillis};
+use memring_protocol::entry::{ItemMarks, UnixMillis};
 use memring_protocol::text::{ErrorReply, Response, put_key_as_sent};
 
 use super::ReportLines;
@@ -113,7 +113,7 @@ pub(super) fn dump(shared: &Shared, now: UnixMillis, class: Option<&[u8]>, limit
     let mut key = Vec::new();
     for item in listed {
         key.clear();
-        put_key_as_sent(&item.key, item.marks.has(Marks::BINARY_KEY), &mut key);
+        put_key_as_sent(&item.key, item.marks.has(ItemMarks::BINARY_KEY), &mut key);
         let end = item.expiry.on_wall(shared.wall_ahead()).unix_seconds().unwrap_or(0);
         let rest = format!(" [{} b; {end} s]\r\n", item.value_bytes);
         if out.len() + key.len() + rest.len() > DUMP_BYTES_MAX {

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::ReportLines;
 use crate::state::{NamespaceReport, Shared};
-use crate::store::Share;
+use crate::store::MemoryShare;
 
 /// How the names of counts begin that nodes tell each other.
 const NAME_PREFIX: &str = "namespace:";
@@ -39,8 +39,8 @@ fn prefix_of(namespace: &NamespaceReport) -> String {
 /// A share is there only where one is given.
 fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
     let (held, share) = (namespace.held, namespace.share);
-    let min = (share.min != Share::NONE.min).then_some(("memory_min", share.min as u64));
-    let max = (share.max != Share::NONE.max).then_some(("memory_max", share.max as u64));
+    let min = (share.min != MemoryShare::NONE.min).then_some(("memory_min", share.min as u64));
+    let max = (share.max != MemoryShare::NONE.max).then_some(("memory_max", share.max as u64));
     let counts = [
         ("get_hits", namespace.hits),
         ("get_misses", namespace.misses),

@@ -15,7 +15,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
-use memring_protocol::entry::{Expiry, Item, Marks};
+use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub};
@@ -45,7 +45,7 @@ pub(crate) struct FooterChain {
 
 /// What stands before the blocks that were read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Next {
+pub(crate) enum FooterRead {
     Block(SegmentLabel, Vec<Stub>),
     /// It takes so many of the segment's last bytes to tell.
     Needs(usize),
@@ -71,7 +71,7 @@ impl FooterChain {
     /// The bytes to put before the blocks so far.
     pub(crate) fn write(&mut self, label: SegmentLabel, stubs: &[Stub]) -> Vec<u8> {
         let mut bytes = vec![0; END_BYTES];
-        stubs.iter().for_each(|stub| put(stub, &mut bytes));
+        stubs.iter().for_each(|stub| encode_stub(stub, &mut bytes));
         let stubs_len = bytes.len() - END_BYTES;
         bytes.put_u64_le(label.segment);
         bytes.put_u64_le(label.closed_by);
@@ -83,26 +83,26 @@ impl FooterChain {
     }
 
     /// The next block in `last`, the last bytes of a segment of this disk.
-    pub(crate) fn read(&mut self, disk: u8, last: &[u8]) -> Next {
+    pub(crate) fn read(&mut self, disk: u8, last: &[u8]) -> FooterRead {
         let rest = &last[..last.len() - self.len];
-        let Some(end) = rest.last_chunk::<END_BYTES>() else { return Next::Needs(self.len + END_BYTES) };
+        let Some(end) = rest.last_chunk::<END_BYTES>() else { return FooterRead::Needs(self.len + END_BYTES) };
         if *end == [0; END_BYTES] {
-            return Next::End;
+            return FooterRead::End;
         }
         let (label, mut fields) = (decode_label(end), &end[END_BYTES - 8..]);
         let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
-        let Some(start) = rest.len().checked_sub(len) else { return Next::Needs(self.len + len) };
+        let Some(start) = rest.len().checked_sub(len) else { return FooterRead::Needs(self.len + len) };
         let extended = self.extended(&rest[start..rest.len() - 4]);
         if extended.crc != crc || label.segment >= DiskAddr::SEGMENTS_END {
-            return Next::Damaged;
+            return FooterRead::Damaged;
         }
         let (mut bytes, mut stubs) = (Bytes::copy_from_slice(&rest[start..rest.len() - END_BYTES]), Vec::new());
         while !bytes.is_empty() {
-            let Some(stub) = decode_stub(&mut bytes, disk, label.segment) else { return Next::Damaged };
+            let Some(stub) = decode_stub(&mut bytes, disk, label.segment) else { return FooterRead::Damaged };
             stubs.push(stub);
         }
         *self = extended;
-        Next::Block(label, stubs)
+        FooterRead::Block(label, stubs)
     }
 
     /// With one more block, given without its checksum.
@@ -113,7 +113,7 @@ impl FooterChain {
     }
 }
 
-fn put(Stub { key, version, item, at }: &Stub, into: &mut Vec<u8>) {
+fn encode_stub(Stub { key, version, item, at }: &Stub, into: &mut Vec<u8>) {
     into.put_slice(&[key.len() as u8, item.marks.bits()]);
     for field in [at.addr.offset(), at.value_len, item.flags] {
         into.put_u32_le(field);
@@ -128,7 +128,7 @@ fn decode_stub(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
     if bytes.len() < STUB_BYTES + usize::from(bytes[0]) {
         return None;
     }
-    let (key_len, marks) = (bytes.get_u8(), Marks::from_bits(bytes.get_u8())?);
+    let (key_len, marks) = (bytes.get_u8(), ItemMarks::from_bits(bytes.get_u8())?);
     let (offset, value_len, flags) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
     let version = Version { ballot: Ballot(bytes.get_u64_le()), stamp: Stamp(bytes.get_u64_le()) };
     let (cas, expiry) = (bytes.get_u64_le(), bytes.get_u64_le());

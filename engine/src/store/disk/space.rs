@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::{DiskAddr, Extent};
 use super::footer::END_BYTES;
-use crate::store::shares::Share;
+use crate::store::shares::MemoryShare;
 
 /// Bytes of a segment before its values.
 pub(crate) const HEADER_BYTES: usize = 4096;
@@ -150,7 +150,7 @@ impl DiskSpace {
 
     /// The segment that has to go now, if any; and decides where unread values stay out. `shares` are those of the pools, in
     /// bytes of this disk. A segment with fewer live bytes than `sparse_below` goes before all others.
-    pub(crate) fn next_victim(&mut self, shares: &[Share], sparse_below: usize, now_s: u32) -> Option<Victim> {
+    pub(crate) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
         let (pools, sparse) = self.usage(shares.len(), sparse_below, now_s);
         let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
         let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);

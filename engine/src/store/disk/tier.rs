@@ -81,11 +81,11 @@ pub(crate) enum WriteReason {
 pub struct DiskTier {
     pub(crate) number: u8,
     pub(crate) config: DiskConfig,
-    state: Mutex<State>,
+    state: Mutex<TierState>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-pub(crate) struct State {
+pub(crate) struct TierState {
     pub(crate) space: DiskSpace,
     pub(crate) stats: DiskStats,
     pending: BTreeMap<DiskAddr, Stub>,
@@ -109,13 +109,13 @@ impl DiskTier {
         stats.late_reads + stats.refused
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, TierState> {
         self.state.lock()
     }
 
     /// Whether it would take a value now: asked before the value is copied.
     pub(crate) fn admits(&self, stream: WriteStream, key_len: usize, value_len: usize) -> bool {
-        let State { space, stats, .. } = &mut *self.lock();
+        let TierState { space, stats, .. } = &mut *self.lock();
         if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
             return false;
         }
@@ -135,7 +135,7 @@ impl DiskTier {
         now_s: u32,
     ) -> Option<Extent> {
         let mut state = self.lock();
-        let State { space, stats, pending, .. } = &mut *state;
+        let TierState { space, stats, pending, .. } = &mut *state;
         let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
         let Some((segment, offset)) =
             space.allocate(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
@@ -190,7 +190,7 @@ impl DiskTier {
     }
 }
 
-impl State {
+impl TierState {
     /// Whether enough waits for a write.
     pub(crate) fn has_work(&self) -> bool {
         self.stats.waiting_bytes >= self.batch_bytes
@@ -220,7 +220,7 @@ impl Disks {
     pub(crate) fn new(configs: &[DiskConfig]) -> Self {
         assert!((1..=16).contains(&configs.len()), "a place has four bits for its disk");
         let tier = |(number, config): (u8, &DiskConfig)| {
-            let state = State {
+            let state = TierState {
                 space: DiskSpace::new(config.segment_bytes),
                 stats: DiskStats::default(),
                 pending: BTreeMap::new(),
@@ -232,7 +232,7 @@ impl Disks {
     }
 
     /// The disk that a value is on.
-    pub(crate) fn with(&self, at: Extent) -> &DiskTier {
+    pub(crate) fn tier_at(&self, at: Extent) -> &DiskTier {
         &self.tiers[at.addr.disk()]
     }
 

@@ -21,7 +21,7 @@ fn put(store: &Store, block: &Bytes, number: usize, bytes: usize) -> ApplyOutcom
     let now = at(number as u64);
     let version = version_at(now);
     let value = block.slice(..bytes);
-    let item = Item { value, flags: 0, cas: version.stamp.0, expiry: Expiry::NEVER, marks: Marks::NONE };
+    let item = Item { value, flags: 0, cas: version.stamp.0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let applied = store.apply(now, &key(&format!("large-{number}")), None, &Entry { version, body: Body::Item(item) });
     let stats = store.stats();
     assert!(stats.used_bytes <= stats.limit_maxbytes, "{stats:?}");
@@ -82,7 +82,7 @@ fn a_value_larger_than_a_share_is_kept_after_the_limit_was_lowered() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
     (0..40).for_each(|number| assert_eq!(put(&store, &block, number, size(number)), ApplyOutcome::Stored));
     assert!(store.set_limit(10 * MIB));
-    while !store.fit(at(40), 2) {}
+    while !store.shrink_to_limit(at(40), 2) {}
     for number in 41..80 {
         assert_eq!(put(&store, &block, number, 4 * MIB - 100), ApplyOutcome::Stored);
         assert!(store.get(at(number as u64), &key(&format!("large-{number}"))).is_some());

@@ -17,10 +17,10 @@ fn a_lower_limit_is_reached_step_by_step_and_kept_to() {
     let now = at(20_000);
     assert!(store.stats().used_bytes > 12 << 20);
     assert!(store.set_limit(4 << 20));
-    assert!(!store.fit(now, 10), "ten items are not enough");
+    assert!(!store.shrink_to_limit(now, 10), "ten items are not enough");
     // A write meanwhile finds room by itself.
     fill(&store, 20_000, 10);
-    let steps = std::iter::repeat_with(|| store.fit(now, 100)).take_while(|done| !done).count();
+    let steps = std::iter::repeat_with(|| store.shrink_to_limit(now, 100)).take_while(|done| !done).count();
     assert!(steps > 50, "{steps}");
     check_sound(&store, now);
     let small = store.stats();
@@ -29,7 +29,7 @@ fn a_lower_limit_is_reached_step_by_step_and_kept_to() {
     fill(&store, 30_000, 5000);
     check_sound(&store, at(40_000));
 
-    assert!(store.set_limit(32 << 20) && store.fit(now, 1));
+    assert!(store.set_limit(32 << 20) && store.shrink_to_limit(now, 1));
     fill(&store, 50_000, 25_000);
     check_sound(&store, at(80_000));
     assert!(store.stats().used_bytes > 24 << 20);
@@ -44,7 +44,7 @@ fn a_limit_below_what_cannot_go_is_refused_and_changes_nothing() {
     let full = Store::new(StoreConfig { evict: false, ..config_of(16 << 20) });
     fill(&full, 0, 9000);
     assert!(!full.set_limit(8 << 20), "nothing may be dropped");
-    assert!(full.set_limit(12 << 20) && full.fit(at(0), 1));
+    assert!(full.set_limit(12 << 20) && full.shrink_to_limit(at(0), 1));
     assert_eq!((full.stats().curr_items, full.stats().evictions), (9000, 0));
 }
 
@@ -56,7 +56,7 @@ fn a_store_that_may_drop_nothing_and_is_fuller_than_its_new_limit_says_that_it_i
     assert!(store.set_limit(4 << 20), "nothing is held");
     // Until the limit is carried out, writes keep to what is used.
     fill(&store, 10_000, 8000);
-    assert!(store.fit(at(20_000), usize::MAX), "nothing is left to drop");
+    assert!(store.shrink_to_limit(at(20_000), usize::MAX), "nothing is left to drop");
     let stats = store.stats();
     assert_eq!((stats.curr_items, stats.evictions), (8000, 0));
     assert!(stats.dead_bytes < 64 << 10, "{stats:?}");

@@ -16,7 +16,7 @@ mod threads;
 mod watermarks;
 
 use bytes::Bytes;
-use memring_protocol::entry::{Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 
@@ -42,7 +42,7 @@ fn version_at(now: UnixMillis) -> Version {
 
 fn item_of(version: Version, value: &[u8], expiry: Expiry) -> Entry {
     let item =
-        Item { value: Bytes::copy_from_slice(value), flags: 0, cas: version.stamp.0, expiry, marks: Marks::NONE };
+        Item { value: Bytes::copy_from_slice(value), flags: 0, cas: version.stamp.0, expiry, marks: ItemMarks::NONE };
     Entry { version, body: Body::Item(item) }
 }
 

@@ -3,12 +3,12 @@
 use memring_protocol::entry::UnixMillis;
 
 use super::{at, check_sound, config_of, item, key};
-use crate::store::{Share, Store, StoreConfig};
+use crate::store::{MemoryShare, Store, StoreConfig};
 
 const MIB: usize = 1 << 20;
 const NAMES: [&str; 3] = ["a:", "b:", "c:"];
 
-fn store_with(memory_bytes: usize, shares: &[Share]) -> Store {
+fn store_with(memory_bytes: usize, shares: &[MemoryShare]) -> Store {
     let prefixes: Vec<Vec<u8>> = NAMES.iter().map(|name| name.as_bytes().to_vec()).collect();
     let config = StoreConfig { item_bytes_max: 4 * MIB, threads: 4, ..config_of(memory_bytes) };
     let store = Store::with_namespaces(config, &prefixes);
@@ -16,8 +16,8 @@ fn store_with(memory_bytes: usize, shares: &[Share]) -> Store {
     store
 }
 
-fn at_least(min: usize) -> Share {
-    Share { min, ..Share::NONE }
+fn at_least(min: usize) -> MemoryShare {
+    MemoryShare { min, ..MemoryShare::NONE }
 }
 
 /// A read, and a write after a miss. Whether it was a hit.
@@ -86,7 +86,7 @@ fn memory_that_a_namespace_does_not_use_is_lent() {
 
 #[test]
 fn a_namespace_above_its_maximum_evicts_its_own_items() {
-    let store = store_with(16 * MIB, &[Share { min: 0, max: 4 * MIB }]);
+    let store = store_with(16 * MIB, &[MemoryShare { min: 0, max: 4 * MIB }]);
     for number in 0..40_000 {
         read_through(&store, at(0), &format!("a:{number}"), 1000);
     }
@@ -94,11 +94,11 @@ fn a_namespace_above_its_maximum_evicts_its_own_items() {
     assert!((3 * MIB..=4 * MIB + MIB / 8).contains(&current(1)), "{}", current(1));
     assert!(store.stats().used_bytes < 6 * MIB as u64, "nobody else wants the rest");
     // A lower one in a running store is gone towards as the namespace is written to, a higher one at once.
-    store.set_shares(&[Share { min: 0, max: MIB }]);
+    store.set_shares(&[MemoryShare { min: 0, max: MIB }]);
     (0..6_000).for_each(|number| _ = read_through(&store, at(0), &format!("a:+{number}"), 1000));
     assert!(current(1) <= MIB + MIB / 8, "{}", current(1));
     store.set_shares(&[]);
-    store.set_shares(&[Share::NONE]);
+    store.set_shares(&[MemoryShare::NONE]);
     (0..40_000).for_each(|number| _ = read_through(&store, at(0), &format!("a:-{number}"), 1000));
     assert!(current(1) > 14 * MIB, "{}", current(1));
     check_sound(&store, at(0));

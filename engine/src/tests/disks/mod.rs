@@ -20,7 +20,7 @@ use crate::disk::{self, DiskFile, DiskScan, DiskWriter};
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
 use crate::store::{DiskConfig, DiskStats, DiskTier, LoadOutcome};
-use crate::worker::Node;
+use crate::worker::Worker;
 
 /// Room for about 1,800 values, below a memory for 150.
 const CONFIG: DiskConfig = DiskConfig {
@@ -101,7 +101,7 @@ impl Run {
         let (tier, now) = (shared.use_disks(&[config]).remove(0), Now { mono: Mono(0), cluster: START });
         let mut writer = DiskWriter::new(Arc::clone(&shared), Arc::clone(&tier), file.clone());
         let found = writer.open(now, |_, _| true).expect("nobody calls it off");
-        let alone = SingleNode { node: Node::new(Arc::clone(&shared), 0), shared, now, requests: 0 };
+        let alone = SingleNode { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 };
         Self { alone, tier, file, writer, found }
     }
 

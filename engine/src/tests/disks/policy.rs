@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, VALUE_BYTES};
 use crate::state::{Namespace, Settings};
-use crate::store::Share;
+use crate::store::MemoryShare;
 use crate::tests::settings;
 
 #[test]
@@ -82,7 +82,7 @@ fn cleaning_writes_a_quarter_more_at_most_though_all_is_wanted() {
 
 #[test]
 fn shares_of_the_memory_are_shares_of_the_disk() {
-    let kept = |shares: [Share; 2]| {
+    let kept = |shares: [MemoryShare; 2]| {
         let namespaces = ["a", "b"].map(|prefix| Namespace { prefix: prefix.into(), ..Namespace::default() }).into();
         let mut run = Run::with(Settings { namespaces, ..settings() }, CONFIG, File::of(Vec::new(), CONFIG));
         run.alone.shared.store.set_shares(&shares);
@@ -90,9 +90,9 @@ fn shares_of_the_memory_are_shares_of_the_disk() {
         run.fill("b", 0..5000);
         (run.hits("a", 0..1200), run.hits("b", 0..5000))
     };
-    assert_eq!(kept([Share::NONE; 2]).0, 0);
-    assert!(matches!(kept([Share { min: 700 << 10, ..Share::NONE }, Share::NONE]), (1200, 500..)));
-    assert!(matches!(kept([Share::NONE, Share { min: 0, max: 128 << 10 }]), (1200, 150..300)));
+    assert_eq!(kept([MemoryShare::NONE; 2]).0, 0);
+    assert!(matches!(kept([MemoryShare { min: 700 << 10, ..MemoryShare::NONE }, MemoryShare::NONE]), (1200, 500..)));
+    assert!(matches!(kept([MemoryShare::NONE, MemoryShare { min: 0, max: 128 << 10 }]), (1200, 150..300)));
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
 fn a_worker_sends_no_item_without_its_value() {
     let mut run = filled();
     let wants = vec![FetchRange { partition: key_of("k1").partition(), digest: 0, cursor: 0 }];
-    let fetch = FetchRequest { epoch: run.alone.shared.topology().epoch(), wants };
+    let fetch = FetchRequest { epoch: run.alone.shared.topology().epoch(), ranges: wants };
     let effects = as_peer(&mut run, Request::Fetch(fetch));
     assert!(matches!(effects[..], [Effect::Answer(_, Message::Reply(_, Reply::Control(_)))]), "{effects:?}");
 }

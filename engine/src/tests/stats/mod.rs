@@ -15,9 +15,9 @@ use super::found;
 use crate::control::Control;
 use crate::effect::{Effect, Ticket};
 use crate::now::Now;
-use crate::state::topology::Peer;
+use crate::state::topology::TopologyPeer;
 use crate::state::{ProcessStats, Settings, Shared, Topology};
-use crate::worker::{Node, RejectReason};
+use crate::worker::{RejectReason, Worker};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -30,7 +30,7 @@ mod names;
 /// A node that is a ring of its own, in virtual time.
 struct Alone {
     shared: Arc<Shared>,
-    node: Node,
+    node: Worker,
     now: Now,
     sequence: u64,
     _control: Control,
@@ -46,7 +46,7 @@ impl Alone {
         let mut settings = Settings { memory_limit_bytes: 64 << 20, ..Settings::single_node(name) };
         change(&mut settings);
         let (shared, control, now) = found(settings, UnixMillis(STAMP_EPOCH_UNIX_MS + 1_000_000_000));
-        Self { node: Node::new(Arc::clone(&shared), 0), shared, now, sequence: 0, _control: control }
+        Self { node: Worker::new(Arc::clone(&shared), 0), shared, now, sequence: 0, _control: control }
     }
 
     fn sleep(&mut self, milliseconds: u64) {
@@ -287,7 +287,7 @@ fn a_node_that_is_no_member_is_one_node_more_in_the_sum() {
     let (slot, name) = (layout.config.members[0].slot, layout.config.members[0].name.clone());
     let address = alone.shared.settings().peer;
     let outsider = NodeName::new("n2").expect("a legal name");
-    let member = Peer { name, address, state: MemberState::Alive };
+    let member = TopologyPeer { name, address, state: MemberState::Alive };
     alone.shared.set_topology(Topology::default().with_layout(layout, &outsider).with_peers(&[(slot, member)]));
 
     let ParseStep::Command { command, .. } = LineScanner::default().parse(b"stats cluster\r\n", &LIMITS) else {

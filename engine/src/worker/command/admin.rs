@@ -38,7 +38,7 @@ impl Commands {
             Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::SumOp),
             Command::ConfigGetStatus => return self.start_sum(ctx, ticket, SumFormat::Status),
             Command::ConfigDrain => request_drain(ctx),
-            Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster(), arguments),
+            Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster_time(), arguments),
             Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(ctx, *megabytes),
             Command::Crawler(what) => self.crawl(ctx, *what),
             Command::ConfigGetCluster => return self.start_node_list(ctx, ticket),
@@ -85,7 +85,7 @@ impl Commands {
 
     /// Runs the next step of a chore, and ends the chore after its last.
     pub(crate) fn step_task(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let (store, now) = (&ctx.shared.store, ctx.cluster());
+        let (store, now) = (&ctx.shared.store, ctx.cluster_time());
         let done = match self.tasks.get_mut(id) {
             Some(StoreTask::Crawl(left)) => {
                 let step = CRAWL_STEP.min(*left);

@@ -48,7 +48,7 @@ pub(crate) struct SumOp {
 
 impl Commands {
     pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, format: SumFormat) {
-        let mine = stats::summable(ctx.shared, ctx.cluster());
+        let mine = stats::summable(ctx.shared, ctx.cluster_time());
         let me = ctx.topology.me();
         let members: Slots = ctx
             .topology

@@ -30,7 +30,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end:
         (Mutation::Store(store), _) => {
             ctx.emit_lookup(ticket, key, before);
             if let Some((status, size)) = stored_size(store, outcome) {
-                let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster());
+                let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster_time());
                 ctx.emit_store(ticket, key, (status, event_verb(&write.mutation, store.mode)), (size, ttl_s));
             }
         }
@@ -67,7 +67,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<WriteParent
     let empties = instead.empty.is_some();
     if empties {
         ctx.emit_lookup(ticket, key, before);
-        let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster());
+        let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster_time());
         ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Set), (0, ttl_s));
     }
     if !instead.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {

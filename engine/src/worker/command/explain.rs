@@ -78,7 +78,7 @@ impl ExplainOps {
     #[cold]
     pub(crate) fn finish(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(ExplainOp { ticket, key, answers, .. }) = self.ops.close(id, ctx) else { return };
-        let response = match explain(ctx.shared, ctx.topology, ctx.cluster(), &key, answers) {
+        let response = match explain(ctx.shared, ctx.topology, ctx.cluster_time(), &key, answers) {
             Ok(explanation) => Response::Stats(explanation.lines()),
             Err(why) => Response::ServerError(why),
         };

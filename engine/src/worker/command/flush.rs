@@ -69,7 +69,8 @@ impl Commands {
             ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
             return;
         };
-        if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster()).is_some() {
+        if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster_time()).is_some()
+        {
             // A second paced flush would have to do the rest of the first at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
             ctx.effects.push(Effect::Respond(ticket, refusal));
@@ -169,8 +170,8 @@ impl Commands {
         flush.acked = Slots::from_slice(&[me]);
         flush.waiting = others_up(ctx, layout, me);
         ctx.shared.clock.observe(highest);
-        let stamp = ctx.shared.clock.stamp(ctx.cluster(), me, highest);
-        let Some(request) = commit(ctx.shared, ctx.cluster(), schedule, stamp) else {
+        let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, highest);
+        let Some(request) = commit(ctx.shared, ctx.cluster_time(), schedule, stamp) else {
             let refusal = format!(
                 "too many prefix flushes are pending ({PREFIXES_MAX}): they end 10 to 20 minutes after every node has them; \
                  try again later, or flush a shorter prefix that covers some of them"

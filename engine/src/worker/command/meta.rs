@@ -4,7 +4,7 @@
 //! any nodes, exactly one is told to fetch a value again. Must not know connections, nor how lines are read or written
 //! (`meta_answers`).
 
-use memring_protocol::entry::{AccessInfo, Expiry, Item, Marks};
+use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue,
@@ -21,21 +21,21 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::Unmet;
 use crate::store::MissReason;
-use crate::worker::read::{KeyReads, Read, ReplyShape};
+use crate::worker::read::{KeyRead, KeyReads, ReplyShape};
 use crate::worker::runtime::context::Context;
-use crate::worker::write::{Target, WriteResult};
+use crate::worker::write::{WriteResult, WriteTarget};
 
 impl Commands {
     pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let call = MetaCall::new(ticket, MetaKind::Get, request, expiry);
-        let target = Target::at(request.key().to_key(), request.level());
+        let target = WriteTarget::at(request.key().to_key(), request.level());
         if request.has_any(b"NRT") {
             let touched = request.exptime().map(expiry);
             let fetch = GetMutation {
                 expiry: touched,
                 // A limit in the past matches no item.
-                recache: request.recache().map(expiry).filter(|recache| !recache.is_past(ctx.cluster())),
+                recache: request.recache().map(expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
                 recache_after_touch: request.recaches_after_touch(),
                 create: request.vivify().map(|exptime| created_expiry(request, expiry(exptime), touched)),
                 token: request.token(),
@@ -70,13 +70,13 @@ impl Commands {
     /// A read that changes nothing, unless it finds an item that is stale or has a lease.
     fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.missing = ctx.miss_reason(&key);
-        let (noticed, target) = (call.is_noticed(), Target::at(key, call.level));
+        let (noticed, target) = (call.is_noticed(), WriteTarget::at(key, call.level));
         match self.reads.read_at_once(ctx, &target, noticed) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => self.reads.start(
                 ctx,
                 ReplyShape::Meta(call),
-                KeyReads::from_buf([Read::of(target.key)]),
+                KeyReads::from_buf([KeyRead::of(target.key)]),
                 target.level,
                 noticed,
             ),
@@ -91,12 +91,12 @@ impl Commands {
         mut call: MetaCall,
         found: Result<Option<(Item, AccessInfo)>, ()>,
     ) {
-        let marked = |item: &Item| item.marks.has(Marks::STALE) || item.marks.has(Marks::WON);
+        let marked = |item: &Item| item.marks.has(ItemMarks::STALE) || item.marks.has(ItemMarks::WON);
         match found {
             Ok(Some((item, seen))) if call.takes_lease && marked(&item) => {
                 call.seen = Some(seen);
                 let fetch = GetMutation { is_peek: call.unnoticed, ..GetMutation::default() };
-                let target = Target::at(key, call.level);
+                let target = WriteTarget::at(key, call.level);
                 self.start_write(ctx, target, Mutation::MetaGet(fetch), Requester::Meta(call), None);
             }
             Ok(found) => {
@@ -120,9 +120,9 @@ impl Commands {
         mode: StoreMode,
         value: &[u8],
     ) {
-        let target = Target::at(request.key().to_key(), request.level());
+        let target = WriteTarget::at(request.key().to_key(), request.level());
         ctx.tally.count_store(target.key.len(), value.len());
-        let expiry = ctx.shared.exptimes(ctx.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let call = MetaCall::new(ticket, MetaKind::Set(value.len()), request, expiry);
         let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
         let exptime = if concatenates { request.vivify() } else { request.exptime() };
@@ -145,7 +145,7 @@ impl Commands {
     }
 
     pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let keeps_item = request.invalidates() || request.empties();
         let instead = keeps_item.then(|| Invalidate {
             stale: request.invalidates(),
@@ -155,7 +155,7 @@ impl Commands {
         });
         let remove = RemoveMutation { compare: request.compare(), invalidate: instead };
         let call = MetaCall::new(ticket, MetaKind::Delete(request.invalidates()), request, expiry);
-        let target = Target::at(request.key().to_key(), request.level());
+        let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
     }
 
@@ -166,7 +166,7 @@ impl Commands {
         request: &MetaRequest<'_>,
         direction: Direction,
     ) {
-        let expiry = ctx.shared.exptimes(ctx.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let touched = request.exptime().map(expiry);
         let created = |exptime| created_expiry(request, expiry(exptime), touched);
         let count = ArithmeticMutation {
@@ -180,7 +180,7 @@ impl Commands {
             create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
         };
         let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, expiry);
-        let target = Target::at(request.key().to_key(), request.level());
+        let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Arithmetic(count), Requester::Meta(call), None);
     }
 
@@ -207,7 +207,7 @@ impl Commands {
             MutationOutcome::Miss => self.answer_fetched(ctx, key, call, None),
             outcome => {
                 count_meta(ctx, mutation, call.kind, &outcome);
-                let response = respond(ctx.cluster(), key, call, mutation, &outcome);
+                let response = respond(ctx.cluster_time(), key, call, mutation, &outcome);
                 ctx.effects.push(Effect::Respond(call.ticket, response));
             }
         }
@@ -228,7 +228,7 @@ impl Commands {
 
     fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<ItemResult>) {
         let response = match (call.kind, fetched) {
-            (MetaKind::Debug, Some(fetched)) => debug_response(ctx.cluster(), key, &fetched),
+            (MetaKind::Debug, Some(fetched)) => debug_response(ctx.cluster_time(), key, &fetched),
             (MetaKind::Debug, None) => {
                 Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
@@ -241,7 +241,7 @@ impl Commands {
                 if call.touched.is_none() {
                     ctx.tally.count_in_namespace(key.as_bytes(), true);
                 }
-                hit_response(ctx.cluster(), key, call, fetched)
+                hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
                 ctx.tally.count_reads(false, 0, 1);

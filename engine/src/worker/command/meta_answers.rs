@@ -3,7 +3,7 @@
 //! Must not know how an item was found or changed (`meta`).
 
 use bytes::Bytes;
-use memring_protocol::entry::{Expiry, Marks, UnixMillis};
+use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
 use memring_protocol::key::{KEY_BYTES_MAX, Key};
 use memring_protocol::message::{ItemResult, Mutation, MutationOutcome};
 use memring_protocol::text::{ErrorReply, MetaCode, MetaReplyFields, Response, meta_line, put_key_as_sent};
@@ -21,7 +21,7 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
     let seen = call.seen.unwrap_or(seen);
     let fields = MetaReplyFields {
         key: key.as_bytes(),
-        binary_key: Some(item.marks.has(Marks::BINARY_KEY)),
+        binary_key: Some(item.marks.has(ItemMarks::BINARY_KEY)),
         size: Some(item.value.len()),
         ttl: Some(ttl(before, now)),
         ttl_touched: call.touched.map(|expiry| ttl(expiry, now)),
@@ -30,8 +30,8 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
         flags: Some(item.flags),
         idle: Some(seen.idle_s),
         fetched: Some(seen.fetched),
-        lost: item.marks.has(Marks::WON) && !won,
-        stale: item.marks.has(Marks::STALE),
+        lost: item.marks.has(ItemMarks::WON) && !won,
+        stale: item.marks.has(ItemMarks::STALE),
         won,
     };
     let sends_value = call.wants_value && call.known_token != Some(item.cas);
@@ -102,7 +102,7 @@ pub(super) fn respond(
 pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &ItemResult) -> Response {
     let ItemResult { item, access: seen, .. } = fetched;
     let mut shown = Vec::with_capacity(KEY_BYTES_MAX);
-    put_key_as_sent(key.as_bytes(), item.marks.has(Marks::BINARY_KEY), &mut shown);
+    put_key_as_sent(key.as_bytes(), item.marks.has(ItemMarks::BINARY_KEY), &mut shown);
     let size = crate::store::item_size(key.len(), item.value.len());
     let fields = format!(
         " exp={} la={} cas={} fetch={} cls={} size={size}\r\n",

@@ -31,13 +31,13 @@ use self::flush::{FlushOp, FlushSchedule};
 use self::node_list::NodeListOp;
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
-use super::read::{Read, Reads, ReplyShape, key_of};
+use super::read::{KeyRead, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
-use super::write::{Target, Write, WriteResult, Writes};
+use super::write::{Write, WriteResult, WriteTarget, Writes};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::now::Mono;
@@ -109,7 +109,7 @@ impl Commands {
     pub(crate) fn start_write(
         &mut self,
         ctx: &mut Context<'_>,
-        target: Target,
+        target: WriteTarget,
         mutation: Mutation,
         requester: Requester,
         deadline: Option<Mono>,
@@ -126,7 +126,7 @@ impl Commands {
         } else if let (Requester::Client(_) | Requester::Meta(_), Mutation::Store(_)) =
             (&write.parent.requester, &write.mutation)
         {
-            ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster());
+            ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster_time());
         }
         emit_write(ctx, &write, &end);
         let Write { key, mutation, parent, .. } = write;
@@ -154,7 +154,7 @@ impl Commands {
     }
 
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster());
+        let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let client = Requester::Client(ticket);
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
@@ -168,7 +168,7 @@ impl Commands {
                 let expiry = expiry(*exptime);
                 let (key, value) = ctx.owned_with_key(key, value);
                 let store = store_of(*verb, *flags, expiry, value);
-                self.start_write(ctx, Target::of(key), Mutation::Store(store), client, None);
+                self.start_write(ctx, WriteTarget::of(key), Mutation::Store(store), client, None);
             }
             Command::Arithmetic { direction, key, delta, .. } => {
                 let step = match direction {
@@ -176,17 +176,17 @@ impl Commands {
                     Direction::Decrease => ArithmeticStep::Down(*delta),
                 };
                 let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step));
-                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
             Command::Touch { key, exptime, .. } => {
                 ctx.counters.cmd_touch.increment();
                 let mutation = Mutation::Touch(expiry(*exptime));
-                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
             Command::Delete { key, .. } => {
                 ctx.shared.details.note_delete(key);
                 let mutation = Mutation::Remove(RemoveMutation::default());
-                self.start_write(ctx, Target::of(key_of(key)), mutation, client, None);
+                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
             Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => {
                 self.flush(ctx, ticket, command)
@@ -209,11 +209,11 @@ impl Commands {
         let schedule = match command {
             Command::FlushOver { seconds, .. } => FlushSchedule::Over(u64::from(*seconds) * 1000),
             Command::FlushPrefix { prefix, exptime, .. } => {
-                let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster()));
+                let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster_time()));
                 FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at)
             }
             Command::FlushAll { exptime: Some(exptime), .. } => {
-                ctx.shared.flush_moment(*exptime, ctx.cluster()).map_or(FlushSchedule::Now, FlushSchedule::At)
+                ctx.shared.flush_moment(*exptime, ctx.cluster_time()).map_or(FlushSchedule::Now, FlushSchedule::At)
             }
             _ => FlushSchedule::Now,
         };
@@ -273,11 +273,11 @@ impl Commands {
     ) {
         let keys: Vec<Key> = keys.iter().map(key_of).collect();
         ctx.counters.cmd_touch.add(keys.len() as u64);
-        let reads = keys.iter().cloned().map(Read::of).collect();
+        let reads = keys.iter().cloned().map(KeyRead::of).collect();
         let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, touching: true }, reads);
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Requester::Gather(KeyReadId { gather, index: index as u32 });
-            self.start_write(ctx, Target::of(key), Mutation::GetAndTouch(expiry), parent, None);
+            self.start_write(ctx, WriteTarget::of(key), Mutation::GetAndTouch(expiry), parent, None);
         }
     }
 
@@ -295,7 +295,7 @@ impl Commands {
             RejectReason::TooLarge => {
                 ctx.counters.store_too_large.increment();
                 ctx.shared.log_too_large();
-                ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster());
+                ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster_time());
             }
             RejectReason::NoMemory => ctx.counters.store_no_memory.increment(),
         }
@@ -303,7 +303,7 @@ impl Commands {
         ctx.shared.details.note_store(key.as_bytes());
         if removes {
             let mutation = Mutation::Remove(RemoveMutation::default());
-            self.start_write(ctx, Target::of(key), mutation, Requester::Refused(ticket, reason), None);
+            self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Refused(ticket, reason), None);
         } else {
             emit_rejected(ctx, ticket, key, reason, StoreCommand::Unknown);
             answer_rejected(ctx, ticket, reason);

@@ -35,7 +35,7 @@ pub(crate) struct NodeListOp {
     ticket: Ticket,
     list: String,
     /// The lowest version to give.
-    least: u32,
+    min_version: u32,
     others: Vec<ListVersion>,
     waiting: Slots,
 }
@@ -59,8 +59,9 @@ impl Commands {
         let slots = members.iter().map(|member| member.slot);
         let waiting: Slots =
             slots.filter(|slot| Some(*slot) != ctx.topology.me() && ctx.topology.is_up(*slot)).collect();
-        let least = seconds_of(newest_start.min(ctx.cluster().0));
-        let id = self.lists.insert(NodeListOp { ticket, list, least, others: Vec::new(), waiting: waiting.clone() });
+        let min_version = seconds_of(newest_start.min(ctx.cluster_time().0));
+        let id =
+            self.lists.insert(NodeListOp { ticket, list, min_version, others: Vec::new(), waiting: waiting.clone() });
         self.lists.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);
         for slot in waiting {
             if !ctx.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
@@ -88,9 +89,9 @@ impl Commands {
 
     /// Answers with the versions that have arrived.
     pub(crate) fn finish_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(NodeListOp { ticket, list, least, others, waiting }) = self.lists.close(id, ctx) else { return };
+        let Some(NodeListOp { ticket, list, min_version, others, waiting }) = self.lists.close(id, ctx) else { return };
         let mut last = ctx.shared.advertised_list.lock();
-        let advertised = next_version(digest_of(&list), least, last.list, &others);
+        let advertised = next_version(digest_of(&list), min_version, last.list, &others);
         // If an answer is missing, ask again next time.
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
         *last = AdvertisedList { list: advertised, queried_at };
@@ -100,11 +101,11 @@ impl Commands {
 }
 
 /// The highest version that any node has told, if it belongs to this list alone. Otherwise the next one.
-fn next_version(digest: u64, least: u32, own: ListVersion, others: &[ListVersion]) -> ListVersion {
+fn next_version(digest: u64, min_version: u32, own: ListVersion, others: &[ListVersion]) -> ListVersion {
     let all = || others.iter().copied().chain([own]);
     let highest = all().map(|advertised| advertised.version).max().unwrap_or_default();
     let is_of_this = highest > 0 && all().all(|advertised| advertised.version < highest || advertised.digest == digest);
-    ListVersion { version: if is_of_this { highest } else { (highest + 1).max(least) }, digest }
+    ListVersion { version: if is_of_this { highest } else { (highest + 1).max(min_version) }, digest }
 }
 
 /// Whole seconds since 2025, which fit until 2093. A ring that is founded anew has forgotten its versions. Its next

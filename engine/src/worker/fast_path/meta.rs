@@ -3,7 +3,7 @@
 //! Must not know when a read or a write may be answered alone: `alone` does.
 
 use bytes::{BufMut, BytesMut};
-use memring_protocol::entry::{Expiry, Marks};
+use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
@@ -36,14 +36,14 @@ impl FastPath<'_> {
         let put = |item: &ItemView<'_>| {
             let (value_len, marks) = (item.value_len(), item.marks());
             // The leader serves stale items and items with a lease.
-            let is_plain = !marks.has(Marks::STALE) && !marks.has(Marks::WON);
+            let is_plain = !marks.has(ItemMarks::STALE) && !marks.has(ItemMarks::WON);
             if value_len > COPIED_VALUE_BYTES_MAX || !is_plain {
                 return None;
             }
             let seen = item.seen();
             let fields = MetaReplyFields {
                 key: key.as_bytes(),
-                binary_key: Some(marks.has(Marks::BINARY_KEY)),
+                binary_key: Some(marks.has(ItemMarks::BINARY_KEY)),
                 size: Some(value_len),
                 ttl: Some(ttl(item.expiry(), now)),
                 token: Some(item.cas()),

@@ -9,7 +9,7 @@ mod binary;
 mod meta;
 
 use bytes::BytesMut;
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef, Marks, UnixMillis, ValueRef};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
@@ -66,7 +66,7 @@ struct PartialGet {
 }
 
 /// Key and value lengths that a get of several keys has found. They are counted once the get is answered.
-type Sizes = SmallVec<[(usize, usize); 128]>;
+type HitSizes = SmallVec<[(usize, usize); 128]>;
 
 /// A value to be set.
 struct BorrowedValue<'a> {
@@ -186,15 +186,15 @@ impl FastPath<'_> {
     /// The values of a get of several keys. False if this node cannot answer all of them alone.
     #[inline(never)]
     fn put_values(&self, get: &mut PartialGet, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
-        let (mut rest, mut found) = (keys.iter(), Sizes::new());
+        let (mut rest, mut found) = (keys.iter(), HitSizes::new());
         loop {
-            let together: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+            let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
                 KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
-            if together.is_empty() {
+            if batch.is_empty() {
                 break;
             }
-            self.shared.store.prefetch(&together);
-            for key in together {
+            self.shared.store.prefetch(&batch);
+            for key in batch {
                 match self.put_value(get, key, out) {
                     Some(value_len) => found.extend(value_len.map(|value_len| (key.len(), value_len))),
                     None => return false,
@@ -265,7 +265,8 @@ impl FastPath<'_> {
             let stamp = self.shared.clock.stamp(now, me, before.stamp);
             let version = Version { ballot: held.promised().max(before.ballot), stamp };
             let BorrowedValue { value, flags, expiry } = *new;
-            let item = ItemRef { value: ValueRef::Part(value), flags, cas: stamp.0, expiry, marks: Marks::NONE };
+            let item =
+                ItemRef { value: ValueRef::Borrowed(value), flags, cas: stamp.0, expiry, marks: ItemMarks::NONE };
             (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
         if !self.shared.is_current(topology) {

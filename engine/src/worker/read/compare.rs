@@ -14,7 +14,7 @@ use memring_protocol::text::{Keys, Response, WatchKinds};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::gather::{Read, preferred_leader};
+use super::gather::{KeyRead, preferred_leader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
@@ -144,7 +144,7 @@ impl<M> Reads<M> {
         let read = |row: &ComparedKey| {
             let bytes = keys.slice(at..at + usize::from(row.key_len));
             at += bytes.len();
-            Read::of(Key::new(bytes).expect("it was a key when it was asked for"))
+            KeyRead::of(Key::new(bytes).expect("it was a key when it was asked for"))
         };
         let reads = rows.iter().map(read).collect();
         let shape = ReplyShape::Values { ticket, with_cas, touching: false };
@@ -170,9 +170,9 @@ impl Reader<'_, '_> {
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
         let mut rest = keys.iter();
         loop {
-            let together: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+            let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
                 KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
-            if together.is_empty() {
+            if batch.is_empty() {
                 return true;
             }
             // In a large cluster most gets have a key with other homes. Find that out before any work.
@@ -180,11 +180,11 @@ impl Reader<'_, '_> {
             // While a member moves, each key must be read by itself.
             let is_here =
                 |partition| layout.replicas(partition).contains(&me) && layout.next_replicas(partition).is_none();
-            if !together.iter().all(|key| is_here(key.partition())) {
+            if !batch.iter().all(|key| is_here(key.partition())) {
                 return false;
             }
-            self.shared.store.prefetch(&together);
-            let mut keys = together.iter();
+            self.shared.store.prefetch(&batch);
+            let mut keys = batch.iter();
             if !keys.all(|key| self.read(*key, layout.replicas(key.partition()), me))
                 || self.blocks.len() > BLOCKS_BYTES_MAX
             {
@@ -213,7 +213,7 @@ impl Reader<'_, '_> {
     /// large to copy.
     fn put_block(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
         let Self { blocks, with_cas, .. } = self;
-        let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster(), key, true, |item| {
+        let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster_time(), key, true, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
                 return None;

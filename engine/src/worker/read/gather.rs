@@ -45,19 +45,19 @@ pub(crate) struct Gather<M> {
 }
 
 /// The keys of a gather. Most have one key, which needs no allocation.
-pub(crate) type KeyReads = SmallVec<[Read; 1]>;
+pub(crate) type KeyReads = SmallVec<[KeyRead; 1]>;
 
 /// One key of a gather.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct KeyRead {
     pub(super) key: Key,
     /// When to ask one more home.
     pub(super) hedge_at: Mono,
-    pub(super) state: Progress,
+    pub(super) state: KeyReadState,
 }
 
 #[derive(Debug)]
-pub(crate) enum Progress {
+pub(crate) enum KeyReadState {
     /// This node's own copy comes from disk.
     Loading,
     Querying(ReadOp),
@@ -70,7 +70,7 @@ pub(crate) enum Progress {
 }
 
 /// The next step for a key.
-pub(super) enum Next {
+pub(super) enum NextStep {
     Wait,
     Done,
     Confirm,
@@ -93,10 +93,10 @@ impl Reader<'_> {
     pub(super) fn begin(
         &mut self,
         read_id: KeyReadId,
-        read: &mut Read,
+        read: &mut KeyRead,
         level: Option<Level>,
         counters: &Counters,
-    ) -> Next {
+    ) -> NextStep {
         let Self { shared, topology, now, .. } = *self;
         let (layout, partition) = (topology.layout(), read.key.partition());
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
@@ -106,12 +106,12 @@ impl Reader<'_> {
         // One copy is enough, and it is here: the store counts this as a client's read.
         let found = if is_local { self.fetch(&read.key) } else { None };
         if found.is_some() || (is_local && replicas.len() == 1) {
-            read.state = Progress::Done(found);
-            return Next::Done;
+            read.state = KeyReadState::Done(found);
+            return NextStep::Done;
         }
         if replicas.is_empty() || needed > replicas.len() {
-            read.state = Progress::Done(None);
-            return Next::Unmet;
+            read.state = KeyReadState::Done(None);
+            return NextStep::Unmet;
         }
         shared.demand.note(partition);
         if topology.me().is_none_or(|me| !replicas.contains(&me)) {
@@ -123,8 +123,8 @@ impl Reader<'_> {
             // Another home may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.state = Progress::Querying(self.read_op(replicas, next, needed, writer));
-        self.go_on(read_id, read)
+        read.state = KeyReadState::Querying(self.read_op(replicas, next, needed, writer));
+        self.advance(read_id, read)
     }
 
     /// Reads this node's own copy.
@@ -136,16 +136,16 @@ impl Reader<'_> {
     }
 
     /// Takes the next steps of a key's read, until other homes must answer.
-    pub(super) fn go_on(&mut self, read_id: KeyReadId, read: &mut Read) -> Next {
+    pub(super) fn advance(&mut self, read_id: KeyReadId, read: &mut KeyRead) -> NextStep {
         loop {
-            let Progress::Querying(op) = &mut read.state else { return Next::Wait };
+            let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
             match op.next_step() {
                 None => {
                     if op.has_missed() {
                         // The item may not exist at all, so a client waits less for it than for a value.
                         read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
                     }
-                    return Next::Wait;
+                    return NextStep::Wait;
                 }
                 Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
                 Some(ReadStep::Answer(found)) => {
@@ -155,16 +155,16 @@ impl Reader<'_> {
                     };
                     let found = found.filter(|(entry, _)| !is_flushed(entry.version));
                     let live = found.and_then(|(entry, seen)| Some((entry.into_live_item(self.now.cluster)?, seen)));
-                    read.state = Progress::Done(live);
-                    return Next::Done;
+                    read.state = KeyReadState::Done(live);
+                    return NextStep::Done;
                 }
                 Some(ReadStep::Confirm) => {
-                    read.state = Progress::Confirming(op.seen_before());
-                    return Next::Confirm;
+                    read.state = KeyReadState::Confirming(op.seen_before());
+                    return NextStep::Confirm;
                 }
                 Some(ReadStep::Unmet) => {
-                    read.state = Progress::Done(None);
-                    return Next::Unmet;
+                    read.state = KeyReadState::Done(None);
+                    return NextStep::Unmet;
                 }
             }
         }
@@ -192,12 +192,12 @@ impl Reader<'_> {
     pub(super) fn hedge(
         &mut self,
         read_id: KeyReadId,
-        read: &mut Read,
+        read: &mut KeyRead,
         hedging: &mut Hedging,
         counters: &Counters,
-    ) -> Next {
+    ) -> NextStep {
         read.hedge_at = NEVER;
-        let Progress::Querying(op) = &mut read.state else { return Next::Wait };
+        let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
         if op.has_missed() {
             op.stop_waiting();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
@@ -209,7 +209,7 @@ impl Reader<'_> {
                 self.query(read_id, &read.key, op, slot, want);
             }
         }
-        self.go_on(read_id, read)
+        self.advance(read_id, read)
     }
 
     /// The read of a key from its homes. `writer`, the home that takes the writes, comes right after this node if its
@@ -264,15 +264,15 @@ pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: 
     (shared.is_usable(topology, leader) && !shared.is_slow(topology, leader)).then_some(leader)
 }
 
-impl Read {
+impl KeyRead {
     /// A key before any question.
     pub(crate) fn of(key: Key) -> Self {
-        Self { key, hedge_at: NEVER, state: Progress::Written }
+        Self { key, hedge_at: NEVER, state: KeyReadState::Written }
     }
 
     pub(super) fn found(&self) -> Option<&(Item, AccessInfo)> {
         match &self.state {
-            Progress::Done(found) => found.as_ref(),
+            KeyReadState::Done(found) => found.as_ref(),
             _ => None,
         }
     }

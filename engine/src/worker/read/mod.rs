@@ -8,8 +8,8 @@ mod batches;
 mod compare;
 mod gather;
 mod hedging;
-mod late;
 mod values;
+mod waits;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGet;
-use self::gather::{Gather, Next, Progress, Reader};
-pub(crate) use self::gather::{KeyReads, Read, ReadHit};
+use self::gather::{Gather, KeyReadState, NextStep, Reader};
+pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 pub(crate) use self::values::key_of;
 use self::values::{reads_of, values_response};
@@ -34,7 +34,7 @@ use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::KeyReadId;
 use super::runtime::reply_buffers::ReplyBuffers;
 use super::runtime::timers::Timer;
-use super::write::Target;
+use super::write::WriteTarget;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::replica::{ReadOptions, prefetch};
@@ -60,7 +60,7 @@ pub(crate) enum ReplyShape<M> {
 #[derive(Debug)]
 pub(crate) struct DisputedRead {
     pub(crate) read_id: KeyReadId,
-    pub(crate) target: Target,
+    pub(crate) target: WriteTarget,
     pub(crate) deadline: Mono,
 }
 
@@ -163,16 +163,16 @@ impl<M> Reads<M> {
                 && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
                 && ctx.loads.start(away, &read.key, Waiter::Read(read_id), ctx.effects)
             {
-                (read.state, load_budget) = (Progress::Loading, load_budget.saturating_sub(away.value_len()));
+                (read.state, load_budget) = (KeyReadState::Loading, load_budget.saturating_sub(away.value_len()));
                 continue;
             }
             match reader.begin(read_id, read, level, counters) {
-                Next::Wait => {}
+                NextStep::Wait => {}
                 // While a key moves away from its only home, that home has answered. Its leader knows whether it still
                 // is one.
-                Next::Confirm => disputed.push(read_id),
-                Next::Done => gather.waiting -= 1,
-                Next::Unmet => {
+                NextStep::Confirm => disputed.push(read_id),
+                NextStep::Done => gather.waiting -= 1,
+                NextStep::Unmet => {
                     gather.waiting -= 1;
                     gather.unmet = true;
                     counters.reads_unmet.increment();
@@ -186,7 +186,7 @@ impl<M> Reads<M> {
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
         for read_id in disputed {
-            self.after_steps(ctx, read_id, Next::Confirm);
+            self.after_steps(ctx, read_id, NextStep::Confirm);
         }
     }
 
@@ -212,9 +212,9 @@ impl<M> Reads<M> {
     }
 
     /// Reads this node's own copy if one copy is enough, and the copy is complete and has the item. `None`: ask others.
-    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &Target, noticed: bool) -> ReadHit {
+    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, noticed: bool) -> ReadHit {
         let is_local = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
-        if is_local { ctx.shared.store.fetch(ctx.cluster(), &target.key, noticed) } else { None }
+        if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, noticed) } else { None }
     }
 
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, read_ids: &[KeyReadId], from: Slot, reply: Reply) {
@@ -245,7 +245,7 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let noticed = gather.noticed;
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        let Progress::Querying(op) = &mut read.state else { return };
+        let KeyReadState::Querying(op) = &mut read.state else { return };
         if result == ReadResult::Later {
             // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
@@ -255,30 +255,30 @@ impl<M> Reads<M> {
         }
         op.on_result(from, result);
         let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
-        let next = reader.go_on(read_id, read);
+        let next = reader.advance(read_id, read);
         let wake_at = read.hedge_at;
         self.wait_or_end(ctx, read_id, next, wake_at);
     }
 
     #[inline(always)]
-    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next, wake_at: Mono) {
-        if matches!(next, Next::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > wake_at) {
+    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep, wake_at: Mono) {
+        if matches!(next, NextStep::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > wake_at) {
             self.gathers.set_timer(wake_at, read_id.gather, ctx);
         }
         self.after_steps(ctx, read_id, next);
     }
 
-    fn after_steps(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: Next) {
+    fn after_steps(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep) {
         match next {
-            Next::Wait => {}
-            Next::Done => self.end_read(ctx, read_id.gather, false),
-            Next::Unmet => self.end_read(ctx, read_id.gather, true),
-            Next::Confirm => {
+            NextStep::Wait => {}
+            NextStep::Done => self.end_read(ctx, read_id.gather, false),
+            NextStep::Unmet => self.end_read(ctx, read_id.gather, true),
+            NextStep::Confirm => {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
                 let (target, deadline) =
-                    (Target { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
+                    (WriteTarget { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
                 ctx.counters.read_repairs.increment();
                 self.disputed.push_back(DisputedRead { read_id, target, deadline });
             }
@@ -289,7 +289,7 @@ impl<M> Reads<M> {
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
         let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
-            Some(Progress::Confirming(before)) => *before,
+            Some(KeyReadState::Confirming(before)) => *before,
             _ => return,
         };
         let result = match outcome {
@@ -312,11 +312,11 @@ impl<M> Reads<M> {
     pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ()>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        if matches!(read.state, Progress::Done(_)) {
+        if matches!(read.state, KeyReadState::Done(_)) {
             return;
         }
         let is_unmet = result.is_err();
-        read.state = Progress::Done(result.unwrap_or_default());
+        read.state = KeyReadState::Done(result.unwrap_or_default());
         self.end_read(ctx, read_id.gather, is_unmet);
     }
 
@@ -353,8 +353,8 @@ impl<M> Reads<M> {
                 ctx.effects.push(Effect::Respond(ticket, response));
             }
             ReplyShape::Meta(call) => {
-                if let Some(Read { key, state, .. }) = reads.pop() {
-                    let found = if let Progress::Done(found) = state { found } else { None };
+                if let Some(KeyRead { key, state, .. }) = reads.pop() {
+                    let found = if let KeyReadState::Done(found) = state { found } else { None };
                     self.ended.push_back((key, call, if unmet { Err(()) } else { Ok(found) }));
                 }
             }

@@ -5,15 +5,15 @@ use memring_protocol::entry::Item;
 use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
-use super::gather::{KeyReads, Progress, Read};
+use super::gather::{KeyRead, KeyReadState, KeyReads};
 use crate::worker::runtime::context::Context;
 
 pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
     ctx.shared.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
-    for Read { key, state, .. } in reads {
-        let found = if let Progress::Done(found) = state { found } else { None };
+    for KeyRead { key, state, .. } in reads {
+        let found = if let KeyReadState::Done(found) = state { found } else { None };
         if !touching {
             ctx.tally.count_in_namespace(key.as_bytes(), found.is_some());
         }
@@ -33,7 +33,7 @@ pub(super) fn reads_of(keys: &Keys<'_>) -> KeyReads {
     if keys.count() == 1
         && let Some(key) = keys.iter().next()
     {
-        return KeyReads::from_buf([Read::of(Key::share_copy_of(key).expect(legal))]);
+        return KeyReads::from_buf([KeyRead::of(Key::share_copy_of(key).expect(legal))]);
     }
     let mut reads = KeyReads::with_capacity(keys.count());
     let mut all = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
@@ -43,7 +43,7 @@ pub(super) fn reads_of(keys: &Keys<'_>) -> KeyReads {
     for key in keys.iter() {
         let bytes = all.slice(at..at + key.len());
         at += key.len();
-        reads.push(Read::of(Key::new(bytes).expect(legal)));
+        reads.push(KeyRead::of(Key::new(bytes).expect(legal)));
     }
     reads
 }

@@ -17,13 +17,13 @@ use super::purpose::{Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
 use crate::effect::Effect;
 use crate::now::Mono;
-use crate::state::peers::{CALL_TIMEOUT, Replies};
+use crate::state::peers::{CALL_TIMEOUT, ReplyStats};
 
 /// A call that has waited this long is checked: its peer may be silent by now.
 const CHECK_AFTER: Duration = Duration::from_millis(100);
 
 /// How often it is checked from then on.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Each thread has its own range of ids, so that no answer reaches the wrong thread.
 const THREAD_SHIFT: u32 = 48;
@@ -67,11 +67,11 @@ pub(crate) struct Calls {
     /// When the waiting calls were last checked.
     checked_at: Mono,
     /// What the control thread learns about peers' answers.
-    replies: Arc<Replies>,
+    replies: Arc<ReplyStats>,
 }
 
 impl Calls {
-    pub(crate) fn new(thread: u16, replies: Arc<Replies>) -> Self {
+    pub(crate) fn new(thread: u16, replies: Arc<ReplyStats>) -> Self {
         let thread = u64::from(thread) << THREAD_SHIFT;
         let (open, deadlines) = (Slab::new(GENERATIONS), VecDeque::new());
         Self { thread, open, deadlines, checked_at: Mono(0), replies }
@@ -189,7 +189,7 @@ impl Calls {
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let (deadline, _) = self.deadlines.front()?;
         let check_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - CHECK_AFTER).as_micros() as u64));
-        Some(check_at.max(self.checked_at.after(LOOK_EVERY)))
+        Some(check_at.max(self.checked_at.after(CHECK_INTERVAL)))
     }
 }
 
@@ -305,8 +305,8 @@ mod tests {
         assert_eq!(wake_at, Mono(1_000).after(CHECK_AFTER));
         assert_eq!(calls.overdue(Mono(2_000)).len(), 0);
         assert_eq!(calls.overdue(wake_at)[..], [of(1)]);
-        assert_eq!(calls.next_deadline(), Some(wake_at.after(LOOK_EVERY)));
-        assert_eq!(calls.overdue(wake_at.after(LOOK_EVERY))[..], [of(1), of(2)], "each once");
+        assert_eq!(calls.next_deadline(), Some(wake_at.after(CHECK_INTERVAL)));
+        assert_eq!(calls.overdue(wake_at.after(CHECK_INTERVAL))[..], [of(1), of(2)], "each once");
         let given_up: Vec<Purpose> = calls.take_reroutable(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
         assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);

@@ -65,7 +65,7 @@ impl Context<'_> {
         (Key::new(key).expect(legal), value)
     }
 
-    pub(crate) fn cluster(&self) -> UnixMillis {
+    pub(crate) fn cluster_time(&self) -> UnixMillis {
         self.now.cluster
     }
 }

@@ -47,14 +47,14 @@ const SWEPT_ABOVE: usize = 32;
 
 /// One timer. It counts as long as its holder has noted exactly this moment.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct TimerEntry {
     at: Mono,
     timer: Timer,
 }
 
 #[derive(Debug)]
 struct Bucket {
-    entries: Vec<Entry>,
+    entries: Vec<TimerEntry>,
     /// At least as many as are not cancelled.
     live: usize,
     /// No entry is due before this.
@@ -97,9 +97,9 @@ pub(crate) struct Timers {
     /// For each level a bit for each bucket that is not empty.
     occupied: [u64; LEVELS + 1],
     /// Due timers that the caller has not taken yet.
-    due: VecDeque<Entry>,
+    due: VecDeque<TimerEntry>,
     /// Always empty: the memory of the last bucket.
-    passed: Vec<Entry>,
+    scratch: Vec<TimerEntry>,
     is_crowded: bool,
 }
 
@@ -111,7 +111,7 @@ impl Timers {
             buckets,
             occupied: [0; LEVELS + 1],
             due: VecDeque::new(),
-            passed: Vec::new(),
+            scratch: Vec::new(),
             is_crowded: false,
         }
     }
@@ -122,7 +122,7 @@ impl Timers {
         let (level, index) = self.bucket_of(at);
         let bucket = &mut self.buckets[level * BUCKETS + index];
         self.is_crowded |= bucket.entries.len() == bucket.entries.capacity() && bucket.is_mostly_cancelled();
-        bucket.entries.push(Entry { at, timer });
+        bucket.entries.push(TimerEntry { at, timer });
         bucket.live += 1;
         bucket.earliest = bucket.earliest.min(at);
         self.occupied[level] |= 1 << index;
@@ -167,7 +167,7 @@ impl Timers {
         if self.due.is_empty() && now > self.past {
             self.pass(now, &is_live);
         }
-        while let Some(Entry { at, timer }) = self.due.pop_front() {
+        while let Some(TimerEntry { at, timer }) = self.due.pop_front() {
             if is_live(at, timer) {
                 return Some((at, timer));
             }
@@ -225,18 +225,18 @@ impl Timers {
             }
             bucket.sweep(is_live);
             // The bucket gets the memory of the last one.
-            std::mem::swap(&mut self.passed, &mut bucket.entries);
+            std::mem::swap(&mut self.scratch, &mut bucket.entries);
             bucket.clear();
             self.occupied[level] &= !(1 << index);
             // Everything before this bucket is done, and on the lowest level everything up to now.
             let reached = if level == 0 { ends.min(now) } else { begins };
             self.past = self.past.max(reached);
-            let mut passed = std::mem::take(&mut self.passed);
+            let mut scratch = std::mem::take(&mut self.scratch);
             // Usually they are sorted: timers with the same patience were set in this order.
-            if !passed.is_sorted_by_key(|entry| entry.at) {
-                passed.sort_by_key(|entry| entry.at);
+            if !scratch.is_sorted_by_key(|entry| entry.at) {
+                scratch.sort_by_key(|entry| entry.at);
             }
-            for entry in passed.drain(..) {
+            for entry in scratch.drain(..) {
                 if entry.at <= now {
                     self.due.push_back(entry);
                 } else {
@@ -244,8 +244,8 @@ impl Timers {
                 }
             }
             // Gives back the memory of a burst.
-            if passed.capacity() <= 16 * SWEPT_ABOVE {
-                self.passed = passed;
+            if scratch.capacity() <= 16 * SWEPT_ABOVE {
+                self.scratch = scratch;
             }
         }
         self.past = self.past.max(now);

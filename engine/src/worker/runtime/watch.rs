@@ -45,7 +45,7 @@ impl Context<'_> {
         if !self.shared.watched().has(WatchKinds::FETCHERS) {
             return MissReason::Absent;
         }
-        self.shared.store.listing(self.cluster(), key).err().unwrap_or_default()
+        self.shared.store.listing(self.cluster_time(), key).err().unwrap_or_default()
     }
 
     /// What this node holds of a key before a client's write.
@@ -59,7 +59,7 @@ impl Context<'_> {
         if self.topology.me().is_none_or(|me| !replicas.contains(&me)) {
             return PriorState::Unknown;
         }
-        match self.shared.store.listing(self.cluster(), key) {
+        match self.shared.store.listing(self.cluster_time(), key) {
             Ok(listing) => PriorState::Held(Box::new(listing)),
             Err(why) => PriorState::Missing(why),
         }
@@ -71,7 +71,7 @@ impl Context<'_> {
             return;
         }
         let evictions = self.shared.store.take_evictions();
-        let now = self.cluster();
+        let now = self.cluster_time();
         self.effects.extend(evictions.items.into_iter().map(|item| {
             Effect::Event(Event::Evicted {
                 fetched: item.fetched,

@@ -52,8 +52,12 @@ impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
-        let own =
-            self.own_copy(ctx, key, store.version(ctx.cluster(), key, false), store.eviction_mark(key.partition()));
+        let own = self.own_copy(
+            ctx,
+            key,
+            store.version(ctx.cluster_time(), key, false),
+            store.eviction_mark(key.partition()),
+        );
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
@@ -84,7 +88,7 @@ enum Certainty {
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> ApplyResult {
-    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
+    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster_time());
     let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
         if held.promised() != term.ballot {
@@ -207,14 +211,14 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ball
         return;
     };
     let version =
-        Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster(), me, Stamp::ZERO) };
+        Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster_time(), me, Stamp::ZERO) };
     lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &order.request.key, version));
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
 /// the entry that the others must hold, if anything changed.
 pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
-    let (shared, now, me) = (ctx.shared, ctx.cluster(), own_slot(ctx));
+    let (shared, now, me) = (ctx.shared, ctx.cluster_time(), own_slot(ctx));
     let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
@@ -251,7 +255,7 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
             KeyUpdate::Same(_) => (store::EntryChange::Keep, ()),
         }
     };
-    let (updated, ()) = ctx.shared.store.update(ctx.cluster(), key, decide);
+    let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
     matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Reply, Request};
 use memring_protocol::version::{Slot, Version};
 
-use super::order::{Order, Orders, WritePhase};
+use super::order::{Leader, Order, WritePhase};
 use crate::state::roles::Term;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
@@ -18,22 +18,22 @@ use crate::worker::runtime::purpose::Purpose;
 /// When an order is tried again whose value was in memory still, or found too many waiting.
 const RETRY_AFTER: Duration = Duration::from_millis(1);
 
-impl Orders {
+impl Leader {
     #[cold]
     pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         if let Some((from, version)) = touch(ctx, order, term) {
             return self.replicate_touch(ctx, id, from, version);
         }
         let is_loading = ctx.load(&order.request.key, Waiter::Order(id));
-        order.phase = if is_loading { WritePhase::Load } else { WritePhase::AwaitTerm };
+        order.phase = if is_loading { WritePhase::AwaitDisk } else { WritePhase::AwaitTerm };
         let at = if is_loading { order.deadline } else { ctx.mono().after(RETRY_AFTER) };
-        self.orders.set_timer(at, id, ctx);
+        self.writes.set_timer(at, id, ctx);
     }
 
     /// The value is here, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(Order { phase: stage @ WritePhase::Load, .. }) = self.orders.get_mut(id) {
+        if let Some(Order { phase: stage @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
             *stage = WritePhase::AwaitTerm;
             self.advance(ctx, id);
         }
@@ -42,7 +42,7 @@ impl Orders {
     /// What a home says to a touch without the value; `None` when the answer is lost.
     #[cold]
     pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
-        let Some(order) = self.orders.get(id) else { return };
+        let Some(order) = self.writes.get(id) else { return };
         match reply {
             None => self.on_replicate_lost(ctx, id, from),
             Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
@@ -56,9 +56,11 @@ impl Orders {
 
     /// Sends a home the whole entry that a touch has made, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
-        let Some(Order { request, phase: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
-        let Some(made) = spread.version() else { return };
-        let held = ctx.shared.store.peek(ctx.cluster(), &request.key);
+        let Some(Order { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
+            return;
+        };
+        let Some(made) = replication.version() else { return };
+        let held = ctx.shared.store.peek(ctx.cluster_time(), &request.key);
         let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
         let replicate = Replicate {
             epoch: ctx.topology.epoch(),
@@ -75,7 +77,7 @@ impl Orders {
 
 /// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
 fn touch(ctx: &Context<'_>, order: &Order, term: Term) -> Option<(Version, Version)> {
-    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster());
+    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster_time());
     let Mutation::Touch(expiry) = request.mutation else { return None };
     let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
     if order.lookup.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {

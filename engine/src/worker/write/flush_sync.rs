@@ -11,7 +11,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{FetchRequest, Refusal, Reply, Request};
 use memring_protocol::version::Slot;
 
-use super::order::{Orders, WritePhase};
+use super::order::{Leader, WritePhase};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -27,20 +27,20 @@ pub(super) struct FlushSyncQueue {
     queried: Vec<(Slot, Mono)>,
 }
 
-impl Orders {
+impl Leader {
     /// Lets an order wait for contact with its partition's homes, or refuses it if too few can answer.
     pub(super) fn await_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
         self.query_flush_state(ctx, partition);
         if !self.can_sync_flushes(ctx, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let wake_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
         if !matches!(order.phase, WritePhase::AwaitFlushState) {
             order.phase = WritePhase::AwaitFlushState;
             self.flush_sync.waiting.push(id);
         }
-        self.orders.set_timer(wake_at, id, ctx);
+        self.writes.set_timer(wake_at, id, ctx);
     }
 
     /// Asks the homes of a partition that this node is not in touch with.
@@ -52,7 +52,7 @@ impl Orders {
             if is_known || self.flush_sync.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
                 continue;
             }
-            let empty_fetch = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), wants: Vec::new() });
+            let empty_fetch = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), ranges: Vec::new() });
             if ctx.call(*replica, Purpose::FlushSync(now), empty_fetch) {
                 self.flush_sync.queried.push((*replica, now));
             }
@@ -84,7 +84,7 @@ impl Orders {
     /// homes can still answer.
     pub(super) fn resume_flush_synced(&mut self, ctx: &mut Context<'_>) {
         for id in std::mem::take(&mut self.flush_sync.waiting) {
-            let Some(order) = self.orders.get_mut(id) else { continue };
+            let Some(order) = self.writes.get_mut(id) else { continue };
             let partition = order.request.key.partition();
             if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
                 order.phase = WritePhase::AwaitTerm;

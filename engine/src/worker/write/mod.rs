@@ -15,7 +15,7 @@ mod operation;
 pub(crate) mod order;
 mod own_copy;
 pub(crate) mod replay;
-mod spread;
+mod replication;
 mod takeover;
 mod target;
 
@@ -26,9 +26,9 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, Request, WriteReply, WriteRequest};
 use memring_protocol::version::{Ballot, Slot};
 
-pub(crate) use self::operation::{Target, Write, WriteResult};
+pub(crate) use self::operation::{Write, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
-use self::order::{Orders, WRITE_TIMEOUT, WriteOrigin};
+use self::order::{Leader, WRITE_TIMEOUT, WriteOrigin};
 use self::own_copy::OwnCopyFetch;
 use self::takeover::round_at;
 use super::runtime::context::Context;
@@ -60,7 +60,7 @@ const ROUNDS_AHEAD: u64 = 500;
 pub(crate) struct Writes<P> {
     pub(super) writes: Ops<Write<P>>,
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
-    pub(crate) orders: Orders,
+    pub(crate) leader: Leader,
     /// Writes that have ended, for those who wait for them.
     pub(crate) ended: VecDeque<(Write<P>, WriteResult)>,
 }
@@ -68,12 +68,12 @@ pub(crate) struct Writes<P> {
 impl<P> Writes<P> {
     pub(crate) fn new() -> Self {
         let (writes, fetches) = (Ops::new(Timer::Write), Ops::new(Timer::Fetch));
-        Self { writes, fetches, orders: Orders::new(), ended: VecDeque::new() }
+        Self { writes, fetches, leader: Leader::new(), ended: VecDeque::new() }
     }
 
     /// How many operations are under way.
     pub(crate) fn len(&self) -> usize {
-        self.writes.len() + self.fetches.len() + self.orders.orders.len()
+        self.writes.len() + self.fetches.len() + self.leader.writes.len()
     }
 
     /// Whether an operation has a timer for exactly this moment.
@@ -81,7 +81,7 @@ impl<P> Writes<P> {
         let wake_at = match timer {
             Timer::Write(id) => self.writes.wake_at(id),
             Timer::Fetch(id) => self.fetches.wake_at(id),
-            Timer::Order(id) => self.orders.orders.wake_at(id),
+            Timer::Order(id) => self.leader.writes.wake_at(id),
             _ => None,
         };
         wake_at == Some(at)
@@ -92,7 +92,7 @@ impl<P> Writes<P> {
         match timer {
             Timer::Write(id) => self.writes.on_timer_fired(id),
             Timer::Fetch(id) => self.fetches.on_timer_fired(id),
-            Timer::Order(id) => self.orders.orders.on_timer_fired(id),
+            Timer::Order(id) => self.leader.writes.on_timer_fired(id),
             _ => {}
         }
     }
@@ -101,12 +101,12 @@ impl<P> Writes<P> {
     pub(crate) fn start(
         &mut self,
         ctx: &mut Context<'_>,
-        target: Target,
+        target: WriteTarget,
         mutation: Mutation,
         parent: P,
         deadline: Option<Mono>,
     ) {
-        let Target { key, level, is_background } = target;
+        let WriteTarget { key, level, is_background } = target;
         let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
@@ -162,7 +162,7 @@ impl<P> Writes<P> {
         write.sent_to = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
         // Rounds follow the clock, so this covers all present terms. If it does not, the leader says so.
-        let round = round_at(ctx.cluster()).max(write.above.round()) + ROUNDS_AHEAD;
+        let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
         write.upto = write.upto.max(Ballot::end_of(round));
         let attempt = WriteAttempt { write: id, number: write.attempt };
         let takeover = takeover || write.takeover;
@@ -180,7 +180,7 @@ impl<P> Writes<P> {
         };
         self.writes.set_timer(ctx.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, ctx);
         if Some(slot) == ctx.topology.me() {
-            self.orders.start(ctx, WriteOrigin::Local(attempt), request);
+            self.leader.start(ctx, WriteOrigin::Local(attempt), request);
         } else if !ctx.call(slot, Purpose::Write(attempt), Request::Write(request)) {
             self.on_lost(ctx, attempt, slot, false);
         }
@@ -326,7 +326,7 @@ impl<P> Writes<P> {
 
     /// Takes one answer of this node's own orders to a write that this thread coordinates. False if there is none.
     pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
-        let Some((attempt, reply)) = self.orders.local_replies.pop_front() else { return false };
+        let Some((attempt, reply)) = self.leader.local_replies.pop_front() else { return false };
         // By the slot that the node had then: it may have left the ring since.
         if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.sent_to) {
             self.on_reply(ctx, attempt, me, reply);

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use memring_protocol::entry::Marks;
+use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
@@ -19,14 +19,14 @@ const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 
 /// A key, and the level that the request itself asks for.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub(crate) struct WriteTarget {
     pub(crate) key: Key,
     pub(crate) level: Option<Level>,
     /// See [`WriteRequest::is_background`].
     pub(crate) is_background: bool,
 }
 
-impl Target {
+impl WriteTarget {
     /// A key at the level of its namespace or node.
     pub(crate) fn of(key: Key) -> Self {
         Self::at(key, None)
@@ -115,7 +115,7 @@ pub(super) fn after_doubt<P>(write: &Write<P>, outcome: MutationOutcome) -> Writ
         ) => WriteResult::Unmet(0, write.copies),
         // The earlier attempt may have won the lease. The client must not be told to wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
-            if fetched.item.marks.has(Marks::WON) && !fetched.won =>
+            if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {
             WriteResult::Unmet(0, write.copies)
         }

@@ -17,11 +17,11 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
 use super::apply::{ApplyResult, LeaderLookup, apply_ordered, apply_unordered, confirm_again_later};
 use super::flush_sync::FlushSyncQueue;
-use super::spread::Spread;
+use super::replication::Replication;
 use super::takeover::Takeover;
 use crate::cluster::lookup::QuorumLookup;
 use crate::cluster::mutation::is_unordered_at_one;
-use crate::cluster::quorum::Verdict;
+use crate::cluster::quorum::QuorumState;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
@@ -69,11 +69,11 @@ pub(crate) enum WritePhase {
     /// Waiting until this node leads the partition.
     AwaitTerm,
     /// Its value is being read from disk.
-    Load,
+    AwaitDisk,
     /// Looking at the key on the other replicas: this term has not seen it yet, or this node may have evicted it.
     Lookup(Box<LeaderLookup>),
     /// Waiting for acknowledgements.
-    Spread(Spread),
+    Replicate(Replication),
 }
 
 /// A write being ordered.
@@ -93,18 +93,18 @@ pub(crate) struct Order {
 
 /// The writes that a thread orders, and the takeovers that they wait for.
 #[derive(Debug)]
-pub(crate) struct Orders {
-    pub(super) orders: Ops<Order>,
+pub(crate) struct Leader {
+    pub(super) writes: Ops<Order>,
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
     pub(super) local_replies: VecDeque<(WriteAttempt, WriteReply)>,
 }
 
-impl Orders {
+impl Leader {
     pub(super) fn new() -> Self {
         Self {
-            orders: Ops::new(Timer::Order),
+            writes: Ops::new(Timer::Order),
             takeovers: BTreeMap::new(),
             flush_sync: FlushSyncQueue::default(),
             local_replies: VecDeque::new(),
@@ -113,7 +113,7 @@ impl Orders {
 
     /// Who asked for an order.
     pub(crate) fn origin(&self, id: OpId) -> Option<WriteOrigin> {
-        self.orders.get(id).map(|order| order.origin)
+        self.writes.get(id).map(|order| order.origin)
     }
 
     /// Orders a write, or names the node that can.
@@ -130,7 +130,7 @@ impl Orders {
             Some(refusal)
         } else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
             Some(Refusal::Recovering)
-        } else if matches!(origin, WriteOrigin::Remote(..)) && self.orders.len() >= WRITES_MAX {
+        } else if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {
             Some(Refusal::Busy)
         } else {
             None
@@ -147,21 +147,21 @@ impl Orders {
         let unordered = is_unordered(&request);
         let (phase, notified_at) = (WritePhase::AwaitTerm, ctx.mono());
         let order = Order { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
-        let id = self.orders.insert(order);
+        let id = self.writes.insert(order);
         if unordered {
             self.write_unordered(ctx, id)
         } else {
             self.advance(ctx, id)
         }
         // Most orders are spread by now, and have a timer for that.
-        if self.orders.has_no_timer(id) {
-            self.orders.set_timer(deadline, id, ctx);
+        if self.writes.has_no_timer(id) {
+            self.writes.set_timer(deadline, id, ctx);
         }
     }
 
     /// Goes on with an order that waits for the lead, or has looked.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.orders.get(id) else { return };
+        let Some(order) = self.writes.get(id) else { return };
         let partition = order.request.key.partition();
         // The copy must be complete, and this node must know the latest flushes.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
@@ -172,7 +172,7 @@ impl Orders {
         }
         for _ in 0..2 {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
-            let Some(order) = self.orders.get(id) else { return };
+            let Some(order) = self.writes.get(id) else { return };
             if term.ballot <= order.request.above {
                 break;
             }
@@ -202,14 +202,14 @@ impl Orders {
     }
 
     fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
-        if let Some(order) = self.orders.close(id, ctx) {
+        if let Some(order) = self.writes.close(id, ctx) {
             self.answer(ctx, order.origin, reply);
         }
     }
 
     /// This node does not lead the partition: name the one that does, or take over.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let partition = order.request.key.partition();
         order.phase = WritePhase::AwaitTerm;
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
@@ -220,7 +220,7 @@ impl Orders {
         match other {
             Some(slot) if !order.request.takeover => {
                 let origin = order.origin;
-                self.orders.discard(id, ctx);
+                self.writes.discard(id, ctx);
                 self.answer(ctx, origin, WriteReply::Redirect(slot));
             }
             _ => {
@@ -229,9 +229,9 @@ impl Orders {
                 let deadline = order.deadline;
                 let (above, upto) = (order.request.above, order.request.upto);
                 // Set first: a takeover that fails at once sets an earlier timer.
-                self.orders.set_timer(deadline, id, ctx);
+                self.writes.set_timer(deadline, id, ctx);
                 if !self.take_over(ctx, partition, id, above, upto) {
-                    self.orders.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
+                    self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
                 }
             }
         }
@@ -239,7 +239,7 @@ impl Orders {
 
     /// A set or delete at level one.
     fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.orders.get(id) else { return };
+        let Some(order) = self.writes.get(id) else { return };
         let (outcome, entry) = apply_unordered(ctx, &order.request);
         let (origin, partition) = (order.origin, order.request.key.partition());
         // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
@@ -253,14 +253,14 @@ impl Orders {
         }
         match entry {
             Some(entry) => self.replicate_unordered(ctx, id, outcome, entry, answers_now),
-            None => self.orders.discard(id, ctx),
+            None => self.writes.discard(id, ctx),
         }
     }
 
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
     fn start_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
         let key = order.request.key.clone();
         let changes_ended = ctx.shared.roles.changes_ended(key.partition());
@@ -293,8 +293,8 @@ impl Orders {
         from: Slot,
         reply: Option<Reply>,
     ) {
-        let now = ctx.cluster();
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let now = ctx.cluster_time();
+        let Some(order) = self.writes.get_mut(id) else { return };
         let partition = order.request.key.partition();
         let look = match &mut order.phase {
             WritePhase::Lookup(lookup) if lookup.ballot == ballot => &mut lookup.look,
@@ -327,45 +327,45 @@ impl Orders {
     }
 
     fn check_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let WritePhase::Lookup(lookup) = &order.phase else { return };
         match lookup.look.verdict() {
-            Verdict::Pending => {}
-            Verdict::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
+            QuorumState::Pending => {}
+            QuorumState::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
                 let at = ctx.mono().after(LOOKUP_GRACE).min(order.deadline);
-                self.orders.set_timer(at, id, ctx);
+                self.writes.set_timer(at, id, ctx);
             }
-            Verdict::Reached => {
+            QuorumState::Reached => {
                 if let WritePhase::Lookup(lookup) = std::mem::replace(&mut order.phase, WritePhase::AwaitTerm) {
                     order.lookup = Some(lookup);
                 }
                 self.advance(ctx, id);
             }
-            Verdict::Impossible => {
+            QuorumState::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
                 order.phase = WritePhase::AwaitTerm;
                 let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(order.deadline);
-                self.orders.set_timer(retry_at, id, ctx);
+                self.writes.set_timer(retry_at, id, ctx);
             }
         }
     }
 
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let overdue = ctx.mono() >= order.deadline;
         let (origin, partition) = (order.origin, order.request.key.partition());
         match &mut order.phase {
-            WritePhase::AwaitFlushState | WritePhase::AwaitTerm | WritePhase::Load | WritePhase::Lookup(_)
+            WritePhase::AwaitFlushState | WritePhase::AwaitTerm | WritePhase::AwaitDisk | WritePhase::Lookup(_)
                 if overdue =>
             {
-                self.orders.discard(id, ctx);
+                self.writes.discard(id, ctx);
                 self.answer(ctx, origin, WriteReply::Refused(Refusal::Busy));
             }
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
-            WritePhase::Load => {}
+            WritePhase::AwaitDisk => {}
             WritePhase::Lookup(_) => self.check_lookup(ctx, id, true),
-            WritePhase::Spread(_) => self.on_replication_timer(ctx, id, overdue),
+            WritePhase::Replicate(_) => self.on_replication_timer(ctx, id, overdue),
         }
     }
 
@@ -380,7 +380,7 @@ impl Orders {
 
     /// A part of a large value has moved, so the order waits longer. Returns who asked, and whether to tell them now.
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
-        let order = self.orders.get_mut(id)?;
+        let order = self.writes.get_mut(id)?;
         let now = ctx.mono();
         order.progress_at = Some(now);
         order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
@@ -390,7 +390,7 @@ impl Orders {
         }
         let (origin, deadline) = (order.origin, order.deadline);
         if matches!(order.phase, WritePhase::Lookup(_)) {
-            self.orders.set_timer(deadline, id, ctx);
+            self.writes.set_timer(deadline, id, ctx);
         }
         Some((origin, must_notify))
     }

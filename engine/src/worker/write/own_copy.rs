@@ -58,7 +58,7 @@ impl<P> Writes<P> {
             // This is the entry that is on its way here, only sooner.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
-            ctx.shared.store.apply(ctx.cluster(), &fetch.write.key, fence, entry);
+            ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
         }
         self.end_fetch(ctx, id);
     }
@@ -87,12 +87,12 @@ impl<P> Writes<P> {
         if let (MutationOutcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
             (outcome, &write.mutation)
             && is_unordered(write)
-            && is_plausible_stamp(ctx.cluster(), Stamp(*token))
+            && is_plausible_stamp(ctx.cluster_time(), Stamp(*token))
         {
             return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
         }
         let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
-        let held = match ctx.shared.store.lookup_with_version(ctx.cluster(), &write.key, false, look).1 {
+        let held = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, look).1 {
             ItemLookup::Found(held) => held,
             ItemLookup::Absent => return true,
             // Its value is on disk, and may be the one before.

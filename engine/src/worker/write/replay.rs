@@ -69,17 +69,17 @@ pub(crate) struct ReplayWindow {
     bytes: usize,
     after: Option<Key>,
     keys: BTreeSet<Key>,
-    pace: Pace,
+    pace: ByteBudget,
 }
 
 /// A token bucket of bytes. It is negative while the last entry is not paid for.
 #[derive(Clone, Copy, Debug, Default)]
-struct Pace {
+struct ByteBudget {
     bytes: i64,
     filled_at: Option<Mono>,
 }
 
-impl Pace {
+impl ByteBudget {
     /// Fills the bucket up to `now`, at this rate.
     fn fill(&mut self, now: Mono, bytes_per_second: u64) {
         let worth = |time: Duration| (u128::from(bytes_per_second) * time.as_micros() / 1_000_000) as i64;
@@ -146,7 +146,7 @@ impl Replays {
             window.after = Some(key.clone());
             if window.keys.insert(key.clone()) {
                 let missed = MissedWrite { kind, target, key, version, inherited };
-                let away = ctx.shared.store.version_on_disk(ctx.cluster(), &missed.key);
+                let away = ctx.shared.store.version_on_disk(ctx.cluster_time(), &missed.key);
                 match away.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
                     None => self.replay(ctx, missed, None),
@@ -177,7 +177,7 @@ impl Replays {
             // This node's own copy is incomplete: the hint waits until it says more.
             return self.end(ctx, &missed, false);
         }
-        let held = match ctx.shared.store.read_in_memory(ctx.cluster(), &missed.key, false) {
+        let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, false) {
             ItemLookup::Found((entry, _)) => Some(entry),
             ItemLookup::Absent => None,
             ItemLookup::Declined if from_disk.is_some() => from_disk.cloned(),
@@ -248,7 +248,7 @@ impl Replays {
     /// The key was confirmed, or could not be. If this node still holds the old version, the confirmation has missed
     /// the entry, and it is tried again.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
-        let held = ctx.shared.store.version(ctx.cluster(), &missed.key, false);
+        let held = ctx.shared.store.version(ctx.cluster_time(), &missed.key, false);
         self.end(ctx, missed, is_done && held != Some(missed.version));
     }
 
@@ -284,7 +284,7 @@ impl Replays {
             }
             Acknowledgement::Fenced(ballot) => {
                 ctx.shared.store.raise_promised(partition, ballot);
-                match ctx.shared.store.peek(ctx.cluster(), &missed.key) {
+                match ctx.shared.store.peek(ctx.cluster_time(), &missed.key) {
                     Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),
                     _ => self.confirm(missed),
                 }
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn a_byte_budget_follows_its_rate_however_often_it_is_filled() {
         for (every_us, rate) in [(100, 50_000_000_u64), (1_000, 64 << 20), (50_000, 1 << 20), (7, 10_000)] {
-            let (mut pace, mut sent) = (Pace::default(), 0_u64);
+            let (mut pace, mut sent) = (ByteBudget::default(), 0_u64);
             let mut now = Mono(0);
             while now < Mono(5_000_000) {
                 pace.fill(now, rate);

@@ -15,8 +15,8 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Reply, Request, WriteReply};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
-use super::order::Orders;
-use crate::cluster::quorum::{Quorum, Verdict};
+use super::order::Leader;
+use crate::cluster::quorum::{Quorum, QuorumState};
 use crate::state::roles::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -41,7 +41,7 @@ pub(crate) struct Takeover {
     waiting: Vec<OpId>,
 }
 
-impl Orders {
+impl Leader {
     /// Asks for a new term, or adds an order to those that wait for one. False if another thread of this process takes
     /// the partition over, or has just done so. The term is above `above` and, if possible, not above `upto`.
     pub(crate) fn take_over(
@@ -63,7 +63,7 @@ impl Orders {
             return false;
         }
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
-        let round = round_at(ctx.cluster()).min(upto.round());
+        let round = round_at(ctx.cluster_time()).min(upto.round());
         let (ballot, digest) = loop {
             let ballot = ctx.shared.store.promised(partition).max(above).above(round, me);
             if let Ok(digest) = ctx.shared.store.promise(partition, ballot) {
@@ -122,17 +122,19 @@ impl Orders {
 
     fn check_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.get(&partition) else { return };
-        let verdict = takeover.quorum.verdict();
+        let verdict = takeover.quorum.state();
         let outbid = ctx.shared.store.promised(partition) != takeover.ballot;
         match verdict {
-            Verdict::Pending if !outbid => {}
-            Verdict::Reached if !outbid => {
+            QuorumState::Pending if !outbid => {}
+            QuorumState::Reached if !outbid => {
                 let term = Term { ballot: takeover.ballot, digests_match: takeover.digests_match };
                 ctx.shared.roles.set_term(partition, term);
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
-            Verdict::Impossible if !outbid && lacks_majority(ctx, partition) => self.abandon_takeover(ctx, partition),
+            QuorumState::Impossible if !outbid && lacks_majority(ctx, partition) => {
+                self.abandon_takeover(ctx, partition)
+            }
             _ => self.end_takeover(ctx, partition, backoff(ctx)),
         }
     }
@@ -142,7 +144,7 @@ impl Orders {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
         for waiting in takeover.waiting {
-            if let Some(order) = self.orders.close(waiting, ctx) {
+            if let Some(order) = self.writes.close(waiting, ctx) {
                 let needed = takeover.quorum.needed().min(usize::from(u8::MAX)) as u8;
                 self.answer(ctx, order.origin, WriteReply::InDoubt { acknowledged: 0, needed });
             }
@@ -157,7 +159,7 @@ impl Orders {
             if wait.is_zero() {
                 self.advance(ctx, waiting);
             } else {
-                self.orders.set_timer(ctx.mono().after(wait), waiting, ctx);
+                self.writes.set_timer(ctx.mono().after(wait), waiting, ctx);
             }
         }
     }
@@ -172,8 +174,8 @@ impl Orders {
 /// Differs from node to node, so that two nodes do not outbid each other for ever.
 fn backoff(ctx: &Context<'_>) -> Duration {
     let name = ctx.shared.settings().name.as_str();
-    let spread = memring_protocol::key::Token::of(name.as_bytes()).0 % 20;
-    Duration::from_millis(5 + spread + u64::from(ctx.worker) % 3)
+    let jitter = memring_protocol::key::Token::of(name.as_bytes()).0 % 20;
+    Duration::from_millis(5 + jitter + u64::from(ctx.worker) % 3)
 }
 
 /// Whether gossip counts too many homes as failed for a majority.
@@ -183,5 +185,5 @@ fn lacks_majority(ctx: &Context<'_>, partition: Partition) -> bool {
     for slot in quorum.replicas() {
         if ctx.topology.is_up(slot) { quorum.yes(slot, true) } else { quorum.no(slot) }
     }
-    quorum.verdict() == Verdict::Impossible
+    quorum.state() == QuorumState::Impossible
 }

@@ -20,7 +20,7 @@ impl Replies {
     }
 
     /// Whether they are one run.
-    pub(in crate::connection) fn is_plain(&self) -> bool {
+    pub(in crate::connection) fn is_contiguous(&self) -> bool {
         self.pieces.is_empty()
     }
 

@@ -7,9 +7,9 @@ const PLAIN: Action = Action::Read(Reader::Plain);
 const CREATES: Action = Action::Read(Reader::Creates);
 const STALE: Action = Action::Invalidate { expires: false };
 
-type Line = (Action, u64, u64, LeaseOutcome);
+type TestOp = (Action, u64, u64, LeaseOutcome);
 
-fn check(lines: &[Line], legal: bool) {
+fn check(lines: &[TestOp], legal: bool) {
     let history: Vec<Operation> = lines
         .iter()
         .map(|(action, begun_us, ended_us, outcome)| {
@@ -20,26 +20,26 @@ fn check(lines: &[Line], legal: bool) {
     assert_eq!(check_leases(&history, 1, Memory::Free).0.is_empty(), legal, "{history:?}");
 }
 
-fn store(number: u64, token: u64, begun_us: u64, ended_us: u64) -> Line {
+fn store(number: u64, token: u64, begun_us: u64, ended_us: u64) -> TestOp {
     let action = Action::Store { number, classic: false, expires: false };
     (action, begun_us, ended_us, LeaseOutcome::Done(Some(token)))
 }
 
-fn invalidate(begun_us: u64, ended_us: u64) -> Line {
+fn invalidate(begun_us: u64, ended_us: u64) -> TestOp {
     (STALE, begun_us, ended_us, LeaseOutcome::Done(None))
 }
 
 /// A read that shows this number, this token, and these of `W`, `X`, `Z`.
-fn read(action: Action, number: u64, token: u64, marks: &str, begun_us: u64, ended_us: u64) -> Line {
+fn read(action: Action, number: u64, token: u64, marks: &str, begun_us: u64, ended_us: u64) -> TestOp {
     let (won, stale, lost) = (marks.contains('W'), marks.contains('X'), marks.contains('Z'));
     (action, begun_us, ended_us, LeaseOutcome::Saw(Saw { number, token, won, stale, lost }))
 }
 
-fn stale_item() -> Vec<Line> {
+fn stale_item() -> Vec<TestOp> {
     vec![store(1, 10, 0, 5), invalidate(10, 15)]
 }
 
-fn after_stale(lines: &[Line], legal: bool) {
+fn after_stale(lines: &[TestOp], legal: bool) {
     check(&[stale_item(), lines.to_vec()].concat(), legal);
 }
 

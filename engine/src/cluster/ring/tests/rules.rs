@@ -72,24 +72,28 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     let mut recovery = VoterRecovery::default();
     recovery.record(name("n2"), remembers(3));
     recovery.record(name("n3"), remembers(7));
-    assert_eq!(recovery.verdict(&others, &generations), None, "two of five others may all have missed a decision");
+    assert_eq!(
+        recovery.recovered_state(&others, &generations),
+        None,
+        "two of five others may all have missed a decision"
+    );
     recovery.record(name("n4"), VoterReply { generation: 1, acceptor: None });
-    assert_eq!(recovery.verdict(&others, &generations), None, "n4 has forgotten itself");
+    assert_eq!(recovery.recovered_state(&others, &generations), None, "n4 has forgotten itself");
     let mut all = recovery.clone();
     all.record(name("n5"), VoterReply { generation: 1, acceptor: None });
-    let rest = all.verdict(&others, &generations).expect("nobody else can be asked: what is left is the truth");
+    let rest = all.recovered_state(&others, &generations).expect("nobody else can be asked: what is left is the truth");
     assert_eq!(rest.promised, ballot(7));
     recovery.record(name("n5"), remembers(5));
-    assert_eq!(recovery.verdict(&others, &generations).map(|acceptor| acceptor.promised), Some(ballot(7)));
+    assert_eq!(recovery.recovered_state(&others, &generations).map(|acceptor| acceptor.promised), Some(ballot(7)));
     generations.insert(name("n3"), 2);
-    assert_eq!(recovery.verdict(&others, &generations), None, "the n3 that answered has forgotten since");
+    assert_eq!(recovery.recovered_state(&others, &generations), None, "the n3 that answered has forgotten since");
 }
 
 /// If something was accepted, it may be decided, and an earlier life may have voted on what follows it.
 #[test]
 fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
     let (first, mut generations) = three();
-    let second = change::after(&first, &RingMove::Leave(name("n2")), &[]).expect("possible");
+    let second = change::apply(&first, &RingMove::Leave(name("n2")), &[]).expect("possible");
     let mut again = joiner("n3", &["n1", "n2"]);
     let mut fresh = joiner("n3", &["n1", "n2"]);
     for (keeper, accepted) in [(&mut again, Some((ballot(1), second.clone()))), (&mut fresh, None)] {
@@ -177,29 +181,29 @@ fn a_founder_votes_at_once_only_in_the_generation_that_consented() {
 fn a_config_makes_exactly_one_move() {
     let (first, _) = three();
     let join = |node: &str| RingMove::Join(name(node), share(100));
-    let coming = change::after(&first, &join("n0"), &[]).expect("possible");
+    let coming = change::apply(&first, &join("n0"), &[]).expect("possible");
     assert_eq!(coming.members[0].slot, Slot::new(3).expect("small"));
-    let rested = change::after(&first, &join("n0"), &[Slot::new(3).expect("small")]).expect("possible");
+    let rested = change::apply(&first, &join("n0"), &[Slot::new(3).expect("small")]).expect("possible");
     assert_eq!(rested.members[0].slot.number(), 4);
     assert!(change::is_step(&first, &coming) && change::is_step(&first, &rested));
-    assert_eq!(change::after(&coming, &join("n9"), &[]), None, "one move at a time");
-    assert_eq!(change::after(&coming, &RingMove::Leave(name("n1")), &[]), None);
-    assert_eq!(change::after(&first, &RingMove::Complete, &[]), None);
-    let done = change::after(&coming, &RingMove::Complete, &[]).expect("possible");
-    let undone = change::after(&coming, &RingMove::Abort, &[]).expect("possible");
+    assert_eq!(change::apply(&coming, &join("n9"), &[]), None, "one move at a time");
+    assert_eq!(change::apply(&coming, &RingMove::Leave(name("n1")), &[]), None);
+    assert_eq!(change::apply(&first, &RingMove::Complete, &[]), None);
+    let done = change::apply(&coming, &RingMove::Complete, &[]).expect("possible");
+    let undone = change::apply(&coming, &RingMove::Abort, &[]).expect("possible");
     assert!(change::is_step(&coming, &done) && change::is_step(&coming, &undone));
     assert_eq!(undone.members, first.members);
     assert!(!change::is_step(&first, &done), "an epoch was left out");
 
-    let changing = change::after(&first, &RingMove::Change(name("n2"), share(40)), &[]).expect("possible");
-    let changed = change::after(&changing, &RingMove::Complete, &[]).expect("possible");
-    let kept = change::after(&changing, &RingMove::Abort, &[]).expect("possible");
+    let changing = change::apply(&first, &RingMove::Change(name("n2"), share(40)), &[]).expect("possible");
+    let changed = change::apply(&changing, &RingMove::Complete, &[]).expect("possible");
+    let kept = change::apply(&changing, &RingMove::Abort, &[]).expect("possible");
     assert!(change::is_step(&first, &changing));
     assert!(change::is_step(&changing, &changed) && change::is_step(&changing, &kept));
     assert_eq!((kept.members, changed.members[1].share.weight), (first.members.clone(), 40));
-    assert_eq!(change::after(&changing, &RingMove::Change(name("n1"), share(40)), &[]), None, "one move at a time");
-    assert_eq!(change::after(&first, &RingMove::Change(name("n2"), share(0)), &[]), None, "no such weight");
-    assert_eq!(change::after(&first, &RingMove::Change(name("n9"), share(40)), &[]), None, "not a member");
+    assert_eq!(change::apply(&changing, &RingMove::Change(name("n1"), share(40)), &[]), None, "one move at a time");
+    assert_eq!(change::apply(&first, &RingMove::Change(name("n2"), share(0)), &[]), None, "no such weight");
+    assert_eq!(change::apply(&first, &RingMove::Change(name("n9"), share(40)), &[]), None, "not a member");
     let mut at_once = first.clone();
     (at_once.epoch, at_once.members[1].share) = (Epoch(2), share(40));
     assert!(!change::is_step(&first, &at_once), "nothing would have been copied");

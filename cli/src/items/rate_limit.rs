@@ -10,16 +10,16 @@ use tokio::time::{Instant, sleep_until};
 const ITEM_BYTES: u64 = 8 * 1024;
 
 /// Time that may be made up for: timers are late by a millisecond or two.
-const LATE_MAX: Duration = Duration::from_millis(50);
+const CATCH_UP_MAX: Duration = Duration::from_millis(50);
 
 /// See the top of the file.
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     /// Items a second; none for as fast as possible.
     rate: Option<f64>,
     next: Instant,
 }
 
-impl Pace {
+impl RateLimiter {
     /// So many items a second from now on; 0 for as fast as possible.
     pub(crate) fn new(rate: u32) -> Self {
         Self { rate: (rate > 0).then_some(f64::from(rate)), next: Instant::now() }
@@ -29,15 +29,15 @@ impl Pace {
     pub(crate) async fn wait(&mut self, items: usize, bytes: u64) {
         if let Some(rate) = self.rate {
             sleep_until(self.next).await;
-            self.next = after(self.next, Instant::now(), items, bytes, rate);
+            self.next = next_due(self.next, Instant::now(), items, bytes, rate);
         }
     }
 }
 
 /// When the batch after this one is due.
-fn after(due: Instant, now: Instant, items: usize, bytes: u64, rate: f64) -> Instant {
+fn next_due(due: Instant, now: Instant, items: usize, bytes: u64, rate: f64) -> Instant {
     let cost = (items as u64).max(bytes / ITEM_BYTES) as f64;
-    due.max(now - LATE_MAX) + Duration::from_secs_f64(cost / rate)
+    due.max(now - CATCH_UP_MAX) + Duration::from_secs_f64(cost / rate)
 }
 
 #[cfg(test)]
@@ -50,7 +50,7 @@ mod tests {
         for (late_ms, items, bytes, next_ms) in
             [(0, 20, 100, 20), (3, 20, 100, 20), (0, 20, 8 * 1024 * 100, 100), (250, 20, 100, 220)]
         {
-            assert_eq!(after(due, due + ms(late_ms), items, bytes, 1000.0), due + ms(next_ms), "{late_ms} ms late");
+            assert_eq!(next_due(due, due + ms(late_ms), items, bytes, 1000.0), due + ms(next_ms), "{late_ms} ms late");
         }
     }
 }

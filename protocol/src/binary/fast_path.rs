@@ -51,25 +51,25 @@ pub enum FastRequest<'a> {
 
 /// The request that is all there is in `buffer`, if it is one of them.
 #[inline]
-pub fn plain(buffer: &[u8]) -> Option<FastRequest<'_>> {
+pub fn parse_fast(buffer: &[u8]) -> Option<FastRequest<'_>> {
     parse_get(buffer).map(FastRequest::Get).or_else(|| parse_set(buffer).map(FastRequest::Set))
 }
 
 /// The bytes of a request that is all there is in `buffer`, behind its header.
 #[inline]
 fn only_body(buffer: &[u8]) -> Option<(RequestHeader, &[u8])> {
-    let HeaderStep::Header(header) = RequestHeader::read(buffer) else { return None };
+    let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
     let body = &buffer[BINARY_HEADER_BYTES..];
-    let is_plain = body.len() == header.body_len && (1..=KEY_BYTES_MAX).contains(&header.key_len);
-    is_plain.then_some((header, body))
+    let is_single = body.len() == header.body_len && (1..=KEY_BYTES_MAX).contains(&header.key_len);
+    is_single.then_some((header, body))
 }
 
 #[inline]
 fn parse_get(buffer: &[u8]) -> Option<FastGet<'_>> {
     let (header, key) = only_body(buffer)?;
     let is_get = matches!(header.opcode, GET | GETQ | GETK | GETKQ);
-    let is_whole = header.extras_len == 0 && header.key_len == key.len();
-    (is_get && is_whole).then_some(FastGet { key, opcode: header.opcode, opaque: header.opaque })
+    let is_key_only = header.extras_len == 0 && header.key_len == key.len();
+    (is_get && is_key_only).then_some(FastGet { key, opcode: header.opcode, opaque: header.opaque })
 }
 
 #[inline]

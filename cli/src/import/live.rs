@@ -12,26 +12,26 @@ use tokio::time::Instant;
 
 use super::{prefix_of, rate_of, report};
 use crate::items::cache::Cache;
-use crate::items::checkpoint::{Checkpoint, ImportJob, Mark};
-use crate::items::copy::Peer;
+use crate::items::checkpoint::{Checkpoint, ImportJob, Watermark};
+use crate::items::copy::BatchClient;
 use crate::items::duplicates::Duplicates;
-use crate::items::evictions::Evictions;
-use crate::items::pace::Pace;
-use crate::items::progress::Progress;
-use crate::items::retry::{Retry, Trouble};
+use crate::items::evictions::EvictionMonitor;
+use crate::items::progress::CopyProgress;
+use crate::items::rate_limit::RateLimiter;
+use crate::items::retry::{CopyError, Retry};
 use crate::items::source::SourceReader;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
-use crate::{json, say};
+use crate::{json, print};
 
 /// How often it is written down how far the copy has come.
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 
 /// The list of all keys, and that of what was stored while they were copied.
-const LISTS: u32 = 2;
+const PASSES: u32 = 2;
 
 /// A second of a server, with what its clock may be late.
-const SECOND: Duration = Duration::from_millis(1100);
+const CLOCK_TICK: Duration = Duration::from_millis(1100);
 
 pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCode, Failure> {
     let from = Cache::source(from).await?;
@@ -45,29 +45,29 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
     let job = ImportJob { from: from.name(), to: to.name(), prefix: prefix_of(matches).to_owned() };
     let mut checkpoint = Checkpoint::open(path, job)?;
     if checkpoint.is_resumed() && !as_json {
-        say(&format!("continuing the import that {} describes\n", path.display()));
+        print(&format!("continuing the import that {} describes\n", path.display()));
     }
-    let mut progress = Progress::new(as_json);
-    let mut evictions = Evictions::watch(&to).await;
-    let ended = tokio::select! {
-        ended = copy(&from, &to, rate, &mut checkpoint, &mut progress, &mut evictions) => Some(ended),
+    let mut progress = CopyProgress::new(as_json);
+    let mut evictions = EvictionMonitor::watch(&to).await;
+    let result = tokio::select! {
+        result = copy(&from, &to, rate, &mut checkpoint, &mut progress, &mut evictions) => Some(result),
         _ = tokio::signal::ctrl_c() => None,
     };
     progress.end();
-    let go_on = "run the same command again to continue";
-    match ended {
+    let hint = "run the same command again to continue";
+    match result {
         Some(Ok(())) => {
-            let reached = checkpoint.remove();
+            let state = checkpoint.remove();
             evictions.finish().await;
-            Ok(report(&reached.tally, as_json, reached.is_whole))
+            Ok(report(&state.counts, as_json, state.is_complete))
         }
         Some(Err(why)) => {
             checkpoint.save()?;
-            Err(Failure::Failed(format!("{why}; {go_on}")))
+            Err(Failure::Failed(format!("{why}; {hint}")))
         }
         None => {
             checkpoint.save()?;
-            outcome::complain(&format!("stopped: {}; {go_on}", checkpoint.reached.tally.line()));
+            outcome::print_error(&format!("stopped: {}; {hint}", checkpoint.state.counts.line()));
             Ok(ExitCode::from(INTERRUPTED))
         }
     }
@@ -79,76 +79,76 @@ async fn copy(
     to: &Cache,
     rate: u32,
     checkpoint: &mut Checkpoint,
-    progress: &mut Progress,
-    evictions: &mut Evictions<'_>,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
 ) -> Result<(), String> {
-    while checkpoint.reached.lists_done < LISTS {
+    while checkpoint.state.lists_done < PASSES {
         let mut retry = Retry::default();
-        while checkpoint.reached.listed.is_none() {
+        while checkpoint.state.listed.is_none() {
             progress.begin(0);
-            if let Err(trouble) = list(from, checkpoint, progress).await {
-                retry.wait(trouble).await?;
+            if let Err(error) = list(from, checkpoint, progress).await {
+                retry.wait(error).await?;
             }
         }
-        progress.begin(checkpoint.reached.done);
-        copy_listed(from, to, Pace::new(rate), checkpoint, progress, evictions).await?;
-        checkpoint.reached.lists_done += 1;
-        checkpoint.reached.listed = None;
+        progress.begin(checkpoint.state.done);
+        copy_listed(from, to, RateLimiter::new(rate), checkpoint, progress, evictions).await?;
+        checkpoint.state.lists_done += 1;
+        checkpoint.state.listed = None;
     }
     Ok(())
 }
 
 /// Writes the list of the keys that are to be copied.
-async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut Progress) -> Result<(), Trouble> {
-    let (prefix, before) = (checkpoint.reached.prefix().to_owned(), checkpoint.reached.marks.clone());
+async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut CopyProgress) -> Result<(), CopyError> {
+    let (prefix, before) = (checkpoint.state.prefix().to_owned(), checkpoint.state.marks.clone());
     // What was stored until now is then from an earlier second.
-    tokio::time::sleep(SECOND).await;
+    tokio::time::sleep(CLOCK_TICK).await;
     let mut marks = Vec::new();
     for origin in 0..from.origin_count() {
-        marks.push(Mark { second: from.time(origin).await?, cas: 0 });
+        marks.push(Watermark { second: from.time(origin).await?, cas: 0 });
     }
     let mut keys = checkpoint.write_list()?;
     let mut listing = from.list().await;
     while let Some(entry) = listing.next().await? {
-        marks[entry.origin].see(&entry.listed);
+        marks[entry.origin].observe(&entry.listed);
         let is_new = before.get(entry.origin).is_none_or(|mark| mark.is_before(&entry.listed));
         if is_new && entry.listed.key.starts_with(prefix.as_bytes()) {
             keys.add(&entry)?;
             progress.show(keys.count, None);
         }
     }
-    checkpoint.reached.is_whole &= listing.is_whole();
+    checkpoint.state.is_complete &= listing.is_complete();
     Ok(checkpoint.finish_list(keys, marks)?)
 }
 
 async fn copy_listed(
     from: &Cache,
     to: &Cache,
-    mut pace: Pace,
+    mut limiter: RateLimiter,
     checkpoint: &mut Checkpoint,
-    progress: &mut Progress,
-    evictions: &mut Evictions<'_>,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
 ) -> Result<(), String> {
-    let duplicates = match checkpoint.reached.lists_done {
-        0 => Duplicates::find(from, checkpoint.read_whole_list()?, checkpoint.reached.listed.unwrap_or_default())?,
+    let duplicates = match checkpoint.state.lists_done {
+        0 => Duplicates::find(from, checkpoint.read_full_list()?, checkpoint.state.listed.unwrap_or_default())?,
         // A later list has only new items. Other servers may hold older ones with the same keys.
         _ => Duplicates::Any,
     };
     let (mut list, mut saved) = (checkpoint.read_list()?, Instant::now());
-    let (mut source, mut target) = (SourceReader::new(from, duplicates), Peer::new(to, 0));
+    let (mut source, mut target) = (SourceReader::new(from, duplicates), BatchClient::new(to, 0));
     while let Some((keys, bytes)) = list.batch()? {
-        pace.wait(keys.len(), bytes).await;
-        let mut tally = checkpoint.reached.tally.clone();
-        let items = source.read(&keys, &mut tally).await?;
-        target.add(items, &mut tally).await?;
-        checkpoint.reached.add(&keys);
-        checkpoint.reached.tally = tally;
+        limiter.wait(keys.len(), bytes).await;
+        let mut counts = checkpoint.state.counts.clone();
+        let items = source.read(&keys, &mut counts).await?;
+        target.add(items, &mut counts).await?;
+        checkpoint.state.add(&keys);
+        checkpoint.state.counts = counts;
         if saved.elapsed() >= SAVE_EVERY {
             checkpoint.save()?;
             saved = Instant::now();
         }
         evictions.check(progress).await;
-        progress.show(checkpoint.reached.done, checkpoint.reached.listed);
+        progress.show(checkpoint.state.done, checkpoint.state.listed);
     }
     Ok(())
 }

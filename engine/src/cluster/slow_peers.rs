@@ -34,23 +34,23 @@ struct PeerLatency {
 
 /// All peers' paces.
 #[derive(Clone, Debug)]
-pub struct Pace<K> {
+pub struct SlowPeerDetector<K> {
     peers: BTreeMap<K, PeerLatency>,
 }
 
-impl<K: Ord + Copy> Default for Pace<K> {
+impl<K: Ord + Copy> Default for SlowPeerDetector<K> {
     fn default() -> Self {
         Self { peers: BTreeMap::new() }
     }
 }
 
-impl<K: Ord + Copy> Pace<K> {
+impl<K: Ord + Copy> SlowPeerDetector<K> {
     /// A peer's average time in the window that ends. Call it before [`Pace::judge`].
     pub fn record(&mut self, peer: K, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX / 2);
         let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, against: 0 };
-        let pace = self.peers.entry(peer).or_insert(fresh);
-        pace.smoothed_us = pace.smoothed_us / 2 + took_us / 2;
+        let latency = self.peers.entry(peer).or_insert(fresh);
+        latency.smoothed_us = latency.smoothed_us / 2 + took_us / 2;
     }
 
     /// Keeps only what is known of these peers.
@@ -60,30 +60,30 @@ impl<K: Ord + Copy> Pace<K> {
 
     /// Compares all peers, once a window. [`Pace::slow`] gives the result.
     pub fn evaluate(&mut self) {
-        let mut sorted: Vec<u64> = self.peers.values().map(|pace| pace.smoothed_us).collect();
+        let mut sorted: Vec<u64> = self.peers.values().map(|latency| latency.smoothed_us).collect();
         sorted.sort_unstable();
-        for pace in self.peers.values_mut() {
-            let Some(median_us) = median_without(&sorted, pace.smoothed_us) else {
+        for latency in self.peers.values_mut() {
+            let Some(median_us) = median_without(&sorted, latency.smoothed_us) else {
                 // There is no other peer to compare with.
-                pace.is_slow = false;
+                latency.is_slow = false;
                 continue;
             };
             let limit_us = (SLOW_FACTOR * median_us).max(SLOW_MIN.as_micros() as u64);
-            let limit_us = if pace.is_slow { limit_us / HYSTERESIS_DIVISOR } else { limit_us };
-            if (pace.smoothed_us >= limit_us) == pace.is_slow {
-                pace.against = 0;
+            let limit_us = if latency.is_slow { limit_us / HYSTERESIS_DIVISOR } else { limit_us };
+            if (latency.smoothed_us >= limit_us) == latency.is_slow {
+                latency.against = 0;
                 continue;
             }
-            pace.against += 1;
-            if pace.against >= WINDOWS {
-                (pace.is_slow, pace.against) = (!pace.is_slow, 0);
+            latency.against += 1;
+            if latency.against >= WINDOWS {
+                (latency.is_slow, latency.against) = (!latency.is_slow, 0);
             }
         }
     }
 
     /// The slow peers.
     pub fn slow(&self) -> impl Iterator<Item = K> {
-        self.peers.iter().filter(|(_, pace)| pace.is_slow).map(|(peer, _)| *peer)
+        self.peers.iter().filter(|(_, latency)| latency.is_slow).map(|(peer, _)| *peer)
     }
 }
 
@@ -99,35 +99,35 @@ fn median_without(sorted: &[u64], own: u64) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn windows(pace: &mut Pace<u8>, times: &[(u8, u64)], count: usize) -> Vec<u8> {
+    fn windows(latency: &mut SlowPeerDetector<u8>, times: &[(u8, u64)], count: usize) -> Vec<u8> {
         for _ in 0..count {
-            times.iter().for_each(|(peer, us)| pace.record(*peer, Duration::from_micros(*us)));
-            pace.evaluate();
+            times.iter().for_each(|(peer, us)| latency.record(*peer, Duration::from_micros(*us)));
+            latency.evaluate();
         }
-        pace.slow().collect()
+        latency.slow().collect()
     }
 
     #[test]
     fn who_takes_ten_times_as_long_is_slow_and_is_not_when_it_is_well_again() {
-        let mut pace = Pace::default();
-        assert_eq!(windows(&mut pace, &[(1, 1_000), (2, 1_100), (3, 10_500)], 1), [], "one window is not enough");
-        assert_eq!(windows(&mut pace, &[(1, 1_000), (2, 1_100), (3, 10_500)], 1), [3]);
+        let mut latency = SlowPeerDetector::default();
+        assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 10_500)], 1), [], "one window is not enough");
+        assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 10_500)], 1), [3]);
         // Less slow than it had to be to become so, and still slow.
-        assert_eq!(windows(&mut pace, &[(1, 1_000), (2, 1_100), (3, 4_000)], 20), [3]);
-        assert_eq!(windows(&mut pace, &[(1, 1_000), (2, 1_100), (3, 1_000)], 6), []);
+        assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 4_000)], 20), [3]);
+        assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 1_000)], 6), []);
     }
 
     #[test]
     fn what_nobody_minds_and_what_all_have_in_common_is_not_slow() {
-        let mut pace = Pace::default();
-        assert_eq!(windows(&mut pace, &[(1, 100), (2, 120), (3, 4_000)], 20), [], "four milliseconds");
-        let mut pace = Pace::default();
-        assert_eq!(windows(&mut pace, &[(1, 50_000), (2, 80_000), (3, 60_000)], 20), [], "a network far away");
-        let mut pace = Pace::default();
-        assert_eq!(windows(&mut pace, &[(1, 50_000)], 20), [], "nobody to compare it with");
-        assert_eq!(windows(&mut pace, &[(1, 50_000), (2, 100)], 3), [1], "of two the other is the measure");
-        pace.retain(|peer| *peer == 1);
-        assert_eq!(windows(&mut pace, &[(1, 50_000)], 1), []);
+        let mut latency = SlowPeerDetector::default();
+        assert_eq!(windows(&mut latency, &[(1, 100), (2, 120), (3, 4_000)], 20), [], "four milliseconds");
+        let mut latency = SlowPeerDetector::default();
+        assert_eq!(windows(&mut latency, &[(1, 50_000), (2, 80_000), (3, 60_000)], 20), [], "a network far away");
+        let mut latency = SlowPeerDetector::default();
+        assert_eq!(windows(&mut latency, &[(1, 50_000)], 20), [], "nobody to compare it with");
+        assert_eq!(windows(&mut latency, &[(1, 50_000), (2, 100)], 3), [1], "of two the other is the measure");
+        latency.retain(|peer| *peer == 1);
+        assert_eq!(windows(&mut latency, &[(1, 50_000)], 1), []);
     }
 
     #[test]

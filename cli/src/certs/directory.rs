@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use memring_tls::{Authority, CertificateInfo, CertifiedKeyPem, Validity};
 
 /// How long a CA lasts.
-const CA_LASTS: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The mode of private keys, and of what everybody may read.
 const PRIVATE: u32 = 0o600;
@@ -20,7 +20,7 @@ const PUBLIC: u32 = 0o644;
 pub(super) const CA: &str = "ca";
 
 /// See the top of the file.
-pub(super) struct Folder(PathBuf);
+pub(super) struct CertDir(PathBuf);
 
 /// A certificate with its key, which `certs` made.
 pub(super) struct IssuedCert {
@@ -29,7 +29,7 @@ pub(super) struct IssuedCert {
     pub(super) info: CertificateInfo,
 }
 
-impl Folder {
+impl CertDir {
     pub(super) fn new(path: &Path) -> Self {
         Self(path.to_owned())
     }
@@ -55,7 +55,7 @@ impl Folder {
                 let text = memring_tls::read_text(&key).map_err(|error| error.to_string())?;
                 let text = String::from_utf8_lossy(&text);
                 let unusable = |why: &dyn ToString| format!("{}: {}", key.display(), why.to_string());
-                let authority = Authority::from_key(&text, validity(CA_LASTS)).map_err(|error| unusable(&error))?;
+                let authority = Authority::from_key(&text, validity(CA_LIFETIME)).map_err(|error| unusable(&error))?;
                 match authority.is_in(&cert).map_err(|error| error.to_string())? {
                     true => Ok((authority, false)),
                     false => Err(unusable(&format!("not the key of {}, or not made by memring certs", cert.display()))),
@@ -65,7 +65,7 @@ impl Folder {
             (false, true) => Err(format!("{}: there is a key without its {}", key.display(), cert.display())),
             (false, false) => {
                 fs::create_dir_all(&self.0).map_err(|error| format!("{}: {error}", self.0.display()))?;
-                let (authority, signed) = Authority::new(validity(CA_LASTS)).map_err(|error| error.to_string())?;
+                let (authority, signed) = Authority::new(validity(CA_LIFETIME)).map_err(|error| error.to_string())?;
                 self.write(CA, &signed)?;
                 Ok((authority, true))
             }
@@ -127,7 +127,7 @@ impl Folder {
             let _ = fs::remove_file(&new);
             let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
             if let Ok(before) = fs::metadata(&path) {
-                keep_readers(&file, &before)?;
+                copy_permissions(&file, &before)?;
             }
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
@@ -140,7 +140,7 @@ impl Folder {
     }
 }
 
-fn keep_readers(file: &File, before: &fs::Metadata) -> io::Result<()> {
+fn copy_permissions(file: &File, before: &fs::Metadata) -> io::Result<()> {
     let now = file.metadata()?;
     if (now.uid(), now.gid()) != (before.uid(), before.gid()) {
         fchown(file, Some(before.uid()), Some(before.gid()))?;
@@ -155,7 +155,7 @@ fn validity(lifetime: Duration) -> Validity {
 }
 
 /// The day of a time in Unix seconds, as people write it.
-pub(super) fn day(seconds: i64) -> String {
+pub(super) fn format_date(seconds: i64) -> String {
     // Years begin in March, so that the odd day is the last of one; 400 of them have 146,097 days.
     let days = seconds.div_euclid(24 * 60 * 60) + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -181,14 +181,14 @@ mod tests {
             (4_107_542_400, "2100-03-01"),
             (-86_400, "1969-12-31"),
         ] {
-            assert_eq!(day(seconds), shown);
+            assert_eq!(format_date(seconds), shown);
         }
     }
 
     #[test]
     fn a_file_is_replaced_whole_and_keeps_its_readers() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let own = Folder::new(folder.path());
+        let dir = tempfile::tempdir().expect("a folder");
+        let own = CertDir::new(dir.path());
         let mode = |name: &str| fs::metadata(own.path(name)).expect("it is there").mode() & 0o777;
         own.replace("a", "1", PRIVATE).expect("written");
         assert_eq!(mode("a"), PRIVATE);

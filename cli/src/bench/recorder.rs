@@ -4,10 +4,10 @@
 
 use hdrhistogram::Histogram;
 
-use super::heat::Heat;
-use super::replies::{ReplyOutcome, Waiting};
+use super::heat::HeatRecorder;
+use super::replies::{InFlightRequest, ReplyOutcome};
 use super::schedule::Timeline;
-use super::workload::Request;
+use super::workload::RequestKind;
 
 /// Latencies are in nanoseconds, told apart from 64 ns on, with three digits …
 const LATENCY_MIN_NS: u64 = 100;
@@ -18,11 +18,11 @@ const LATENCY_MAX_NS: u64 = 60_000_000_000;
 const LATENCY_DIGITS: u8 = 3;
 
 /// The longest words of a server that are kept.
-const WORDS_BYTES_MAX: usize = 200;
+const MESSAGE_BYTES_MAX: usize = 200;
 
 /// Why a request was not answered as it should.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ErrorKind {
+pub(super) enum FailureKind {
     /// A broken connection could not be made again: one for each try.
     Connect,
     /// It was due when no connection was there.
@@ -39,7 +39,7 @@ pub(super) enum ErrorKind {
     Protocol,
 }
 
-impl ErrorKind {
+impl FailureKind {
     pub(super) const ALL: [Self; 7] =
         [Self::Connect, Self::Unsent, Self::Lost, Self::Timeout, Self::Refused, Self::Failed, Self::Protocol];
 
@@ -65,11 +65,11 @@ pub(super) struct RequestCounts {
     /// Keys of these gets that had a value, and that had none.
     pub(super) hits: u64,
     pub(super) misses: u64,
-    pub(super) errors: [u64; ErrorKind::ALL.len()],
+    pub(super) errors: [u64; FailureKind::ALL.len()],
     pub(super) bytes_sent: u64,
     pub(super) bytes_received: u64,
     /// What a server said when it first refused or failed.
-    pub(super) words: Option<String>,
+    pub(super) first_error: Option<String>,
 }
 
 impl RequestCounts {
@@ -89,7 +89,7 @@ impl RequestCounts {
         self.errors.iter_mut().zip(other.errors).for_each(|(sum, count)| *sum += count);
         self.bytes_sent += other.bytes_sent;
         self.bytes_received += other.bytes_received;
-        self.words = self.words.take().or_else(|| other.words.clone());
+        self.first_error = self.first_error.take().or_else(|| other.first_error.clone());
     }
 }
 
@@ -106,10 +106,10 @@ impl Latencies {
         Self { gets: none.clone(), sets: none }
     }
 
-    fn record(&mut self, request: Request, nanos: u64) {
+    fn record(&mut self, request: RequestKind, nanos: u64) {
         match request {
-            Request::Get { .. } => self.gets.saturating_record(nanos),
-            Request::Set => self.sets.saturating_record(nanos),
+            RequestKind::Get { .. } => self.gets.saturating_record(nanos),
+            RequestKind::Set => self.sets.saturating_record(nanos),
         }
     }
 
@@ -128,28 +128,28 @@ impl Latencies {
 
 /// What happened in a stretch of time.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Interval {
-    pub(super) tally: RequestCounts,
+pub(super) struct IntervalStats {
+    pub(super) counts: RequestCounts,
     /// From when a request was sent to its answer.
     pub(super) from_sent: Latencies,
     /// From when it was due, where that is another time.
     pub(super) from_due: Option<Latencies>,
     /// What a client feels, over time.
-    pub(super) heat: Heat,
+    pub(super) heat: HeatRecorder,
 }
 
-impl Interval {
+impl IntervalStats {
     pub(super) fn new(has_due_times: bool) -> Self {
         Self {
-            tally: RequestCounts::default(),
+            counts: RequestCounts::default(),
             from_sent: Latencies::new(),
             from_due: has_due_times.then(Latencies::new),
-            heat: Heat::default(),
+            heat: HeatRecorder::default(),
         }
     }
 
     pub(super) fn add(&mut self, other: &Self) {
-        self.tally.add(&other.tally);
+        self.counts.add(&other.counts);
         self.from_sent.add(&other.from_sent);
         if let (Some(sum), Some(other)) = (&mut self.from_due, &other.from_due) {
             sum.add(other);
@@ -158,77 +158,77 @@ impl Interval {
     }
 
     /// What a client feels: from when a request was due, if it was due at a time.
-    pub(super) fn felt(&self) -> &Latencies {
+    pub(super) fn observed(&self) -> &Latencies {
         self.from_due.as_ref().unwrap_or(&self.from_sent)
     }
 }
 
 /// One thread's record.
 #[derive(Debug)]
-pub(super) struct Recorder {
+pub(super) struct LoadRecorder {
     timeline: Timeline,
-    interval: Interval,
+    interval: IntervalStats,
     second: u32,
     /// When the last answer that counts came.
     pub(super) last_answer: u64,
 }
 
-impl Recorder {
+impl LoadRecorder {
     pub(super) fn new(timeline: Timeline, has_due_times: bool) -> Self {
-        Self { timeline, interval: Interval::new(has_due_times), second: 0, last_answer: 0 }
+        Self { timeline, interval: IntervalStats::new(has_due_times), second: 0, last_answer: 0 }
     }
 
     /// An answer has come.
-    pub(super) fn record_reply(&mut self, sent: Waiting, outcome: ReplyOutcome<'_>, now: u64) {
-        if !self.timeline.counts(sent.due) {
+    pub(super) fn record_reply(&mut self, sent: InFlightRequest, outcome: ReplyOutcome<'_>, now: u64) {
+        if !self.timeline.is_measured(sent.due) {
             return;
         }
         self.last_answer = now;
-        let tally = &mut self.interval.tally;
+        let counts = &mut self.interval.counts;
         match (outcome, sent.request) {
-            (ReplyOutcome::Values { hits }, Request::Get { keys }) => {
-                tally.gets += 1;
-                tally.hits += u64::from(hits);
-                tally.misses += u64::from(keys.saturating_sub(hits));
+            (ReplyOutcome::Values { hits }, RequestKind::Get { keys }) => {
+                counts.gets += 1;
+                counts.hits += u64::from(hits);
+                counts.misses += u64::from(keys.saturating_sub(hits));
             }
-            (ReplyOutcome::Stored, Request::Set) => tally.sets += 1,
-            (ReplyOutcome::Refused(words), _) => return self.record_error(ErrorKind::Refused, words),
-            (ReplyOutcome::Failed(words), _) => return self.record_error(ErrorKind::Failed, words),
-            (ReplyOutcome::Values { .. }, Request::Set) | (ReplyOutcome::Stored, Request::Get { .. }) => {
-                return self.failed(ErrorKind::Protocol, sent.due);
+            (ReplyOutcome::Stored, RequestKind::Set) => counts.sets += 1,
+            (ReplyOutcome::Refused(message), _) => return self.record_error(FailureKind::Refused, message),
+            (ReplyOutcome::Failed(message), _) => return self.record_error(FailureKind::Failed, message),
+            (ReplyOutcome::Values { .. }, RequestKind::Set) | (ReplyOutcome::Stored, RequestKind::Get { .. }) => {
+                return self.record_failure(FailureKind::Protocol, sent.due);
             }
         }
-        let mut felt = now.saturating_sub(sent.sent);
-        self.interval.from_sent.record(sent.request, felt);
+        let mut observed = now.saturating_sub(sent.sent);
+        self.interval.from_sent.record(sent.request, observed);
         if let Some(from_due) = &mut self.interval.from_due {
-            felt = now.saturating_sub(sent.due);
-            from_due.record(sent.request, felt);
+            observed = now.saturating_sub(sent.due);
+            from_due.record(sent.request, observed);
         }
-        self.interval.heat.record(self.timeline.slice(now), felt);
+        self.interval.heat.record(self.timeline.slice(now), observed);
     }
 
-    fn record_error(&mut self, kind: ErrorKind, words: &[u8]) {
-        self.interval.tally.errors[kind as usize] += 1;
-        let words = &words[..words.len().min(WORDS_BYTES_MAX)];
-        self.interval.tally.words.get_or_insert_with(|| words.escape_ascii().to_string());
+    fn record_error(&mut self, kind: FailureKind, message: &[u8]) {
+        self.interval.counts.errors[kind as usize] += 1;
+        let message = &message[..message.len().min(MESSAGE_BYTES_MAX)];
+        self.interval.counts.first_error.get_or_insert_with(|| message.escape_ascii().to_string());
     }
 
     /// What was due at this time got no answer.
-    pub(super) fn failed(&mut self, kind: ErrorKind, due: u64) {
-        if self.timeline.counts(due) {
-            self.interval.tally.errors[kind as usize] += 1;
+    pub(super) fn record_failure(&mut self, kind: FailureKind, due: u64) {
+        if self.timeline.is_measured(due) {
+            self.interval.counts.errors[kind as usize] += 1;
         }
     }
 
     pub(super) fn record_bytes(&mut self, sent: usize, received: usize, now: u64) {
-        if self.timeline.counts(now) {
-            self.interval.tally.bytes_sent += sent as u64;
-            self.interval.tally.bytes_received += received as u64;
+        if self.timeline.is_measured(now) {
+            self.interval.counts.bytes_sent += sent as u64;
+            self.interval.counts.bytes_received += received as u64;
         }
     }
 
     /// The next second that is complete, oldest first, if one is.
-    pub(super) fn next_complete(&mut self, now: u64) -> Option<(u32, Interval)> {
+    pub(super) fn next_complete(&mut self, now: u64) -> Option<(u32, IntervalStats)> {
         (self.timeline.second(now) > self.second).then(|| {
             let complete = self.take();
             self.second += 1;
@@ -237,13 +237,13 @@ impl Recorder {
     }
 
     /// Nothing counts from now on but what is on its way.
-    pub(super) fn ends_at(&mut self, now: u64) {
+    pub(super) fn stop_at(&mut self, now: u64) {
         self.timeline.ends_at = Some(self.timeline.ends_at.map_or(now, |end| end.min(now)));
     }
 
     /// What is left at the end.
-    pub(super) fn take(&mut self) -> (u32, Interval) {
-        let next = Interval::new(self.interval.from_due.is_some());
+    pub(super) fn take(&mut self) -> (u32, IntervalStats) {
+        let next = IntervalStats::new(self.interval.from_due.is_some());
         (self.second, std::mem::replace(&mut self.interval, next))
     }
 }
@@ -256,74 +256,74 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn get(keys: u16, due: u64, sent: u64) -> Waiting {
-        Waiting { request: Request::Get { keys }, due, sent }
+    fn get(keys: u16, due: u64, sent: u64) -> InFlightRequest {
+        InFlightRequest { request: RequestKind::Get { keys }, due, sent }
     }
 
-    fn set(due: u64) -> Waiting {
-        Waiting { request: Request::Set, due, sent: due }
+    fn set(due: u64) -> InFlightRequest {
+        InFlightRequest { request: RequestKind::Set, due, sent: due }
     }
 
     #[test]
     fn answers_are_counted_and_timed_from_both_times() {
-        let mut recorder = Recorder::new(Timeline::new(Duration::from_secs(1), None), true);
+        let mut recorder = LoadRecorder::new(Timeline::new(Duration::from_secs(1), None), true);
         recorder.record_reply(get(1, SECOND - 1, SECOND), ReplyOutcome::Values { hits: 1 }, SECOND + 5);
         recorder.record_reply(get(3, SECOND, SECOND + 40_000), ReplyOutcome::Values { hits: 2 }, SECOND + 100_000);
         recorder.record_reply(set(SECOND), ReplyOutcome::Stored, SECOND + 20_000);
         recorder.record_reply(set(SECOND), ReplyOutcome::Failed(b"quorum\xff"), SECOND + 20_000);
         recorder.record_reply(set(SECOND), ReplyOutcome::Refused(b"later"), SECOND + 20_000);
         recorder.record_reply(set(SECOND), ReplyOutcome::Values { hits: 0 }, SECOND + 20_000);
-        recorder.failed(ErrorKind::Lost, SECOND - 1);
-        recorder.failed(ErrorKind::Timeout, SECOND);
+        recorder.record_failure(FailureKind::Lost, SECOND - 1);
+        recorder.record_failure(FailureKind::Timeout, SECOND);
         let (_, interval) = recorder.take();
-        let tally = &interval.tally;
-        assert_eq!((tally.gets, tally.sets, tally.hits, tally.misses), (1, 1, 2, 1));
-        assert_eq!((tally.operations(), tally.errors(), tally.errors), (2, 4, [0, 0, 0, 1, 1, 1, 1]));
-        assert_eq!(tally.words.as_deref(), Some("quorum\\xff"));
+        let counts = &interval.counts;
+        assert_eq!((counts.gets, counts.sets, counts.hits, counts.misses), (1, 1, 2, 1));
+        assert_eq!((counts.operations(), counts.errors(), counts.errors), (2, 4, [0, 0, 0, 1, 1, 1, 1]));
+        assert_eq!(counts.first_error.as_deref(), Some("quorum\\xff"));
         let max = |latencies: &Latencies| (latencies.gets.max() / 1000, latencies.sets.max() / 1000);
         assert_eq!(max(&interval.from_sent), (60, 20));
         assert_eq!(interval.from_due.as_ref().map(max), Some((100, 20)));
-        assert_eq!(interval.felt().all().len(), 2);
+        assert_eq!(interval.observed().all().len(), 2);
     }
 
     #[test]
     fn every_second_is_handed_over_once_and_in_order() {
-        let mut recorder = Recorder::new(Timeline::new(Duration::ZERO, None), false);
+        let mut recorder = LoadRecorder::new(Timeline::new(Duration::ZERO, None), false);
         recorder.record_reply(set(0), ReplyOutcome::Stored, 10);
         assert!(recorder.next_complete(SECOND - 1).is_none());
         let complete: Vec<(u32, u64)> = std::iter::from_fn(|| recorder.next_complete(3 * SECOND))
-            .map(|(second, interval)| (second, interval.tally.sets))
+            .map(|(second, interval)| (second, interval.counts.sets))
             .collect();
         assert_eq!(complete, [(0, 1), (1, 0), (2, 0)]);
         recorder.record_reply(set(3 * SECOND), ReplyOutcome::Stored, 3 * SECOND + 1);
-        recorder.ends_at(3 * SECOND + 2);
+        recorder.stop_at(3 * SECOND + 2);
         // What comes late belongs to the last second.
         assert!(recorder.next_complete(9 * SECOND).is_none());
         let (second, interval) = recorder.take();
-        assert_eq!((second, interval.tally.sets, recorder.last_answer), (3, 1, 3 * SECOND + 1));
+        assert_eq!((second, interval.counts.sets, recorder.last_answer), (3, 1, 3 * SECOND + 1));
     }
 
     #[test]
     fn intervals_add_up() {
         let timeline = Timeline::new(Duration::ZERO, None);
-        let (mut one, mut other) = (Recorder::new(timeline, true), Recorder::new(timeline, true));
+        let (mut one, mut other) = (LoadRecorder::new(timeline, true), LoadRecorder::new(timeline, true));
         one.record_reply(get(1, 0, 0), ReplyOutcome::Values { hits: 0 }, 1_000_000);
         other.record_reply(get(1, 0, 0), ReplyOutcome::Values { hits: 1 }, 3_000_000);
         other.record_reply(set(0), ReplyOutcome::Failed(b"no"), 1);
         other.record_bytes(7, 8, 1);
-        let mut sum = Interval::new(true);
+        let mut sum = IntervalStats::new(true);
         sum.add(&one.take().1);
         sum.add(&other.take().1);
-        let RequestCounts { gets, hits, misses, bytes_sent, bytes_received, words, .. } = &sum.tally;
+        let RequestCounts { gets, hits, misses, bytes_sent, bytes_received, first_error: message, .. } = &sum.counts;
         assert_eq!((*gets, *hits, *misses, *bytes_sent, *bytes_received), (2, 1, 1, 7, 8));
-        assert_eq!((words.as_deref(), sum.tally.errors()), (Some("no"), 1));
-        assert_eq!((sum.felt().gets.len(), sum.felt().gets.max() / 100_000), (2, 30));
+        assert_eq!((message.as_deref(), sum.counts.errors()), (Some("no"), 1));
+        assert_eq!((sum.observed().gets.len(), sum.observed().gets.max() / 100_000), (2, 30));
     }
 
     #[test]
     fn what_takes_longer_than_a_minute_counts_as_a_minute() {
         let mut latencies = Latencies::new();
-        latencies.record(Request::Set, u64::MAX);
+        latencies.record(RequestKind::Set, u64::MAX);
         assert!(latencies.sets.max() >= LATENCY_MAX_NS);
     }
 }

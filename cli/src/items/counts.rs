@@ -67,12 +67,12 @@ mod tests {
 
     #[test]
     fn everything_is_counted_and_reasons_are_few() {
-        let mut tally = CopyCounts { copied: 1, already_there: 2, gone: 3, ..CopyCounts::default() };
-        (0..20).for_each(|reason| tally.refuse(&format!("no {reason}")));
-        tally.refuse("no 1");
-        assert_eq!(tally.line(), "1 copied, 2 already there, 3 gone meanwhile, 21 refused");
-        assert_eq!((tally.refused.len(), tally.refused["other reasons"]), (REASONS_MAX + 1, 10));
-        tally.refuse("object too large for cache");
-        assert!(tally.reasons().any(|line| line == "2 refused: no 1"));
+        let mut counts = CopyCounts { copied: 1, already_there: 2, gone: 3, ..CopyCounts::default() };
+        (0..20).for_each(|reason| counts.refuse(&format!("no {reason}")));
+        counts.refuse("no 1");
+        assert_eq!(counts.line(), "1 copied, 2 already there, 3 gone meanwhile, 21 refused");
+        assert_eq!((counts.refused.len(), counts.refused["other reasons"]), (REASONS_MAX + 1, 10));
+        counts.refuse("object too large for cache");
+        assert!(counts.reasons().any(|line| line == "2 refused: no 1"));
     }
 }

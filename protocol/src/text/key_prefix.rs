@@ -20,17 +20,17 @@ impl<'a> ParseStep<'a> {
     /// The same as if the client had written `prefix` before each key. The keys are put into `longer`, which is empty. One that
     /// gets too long is told as every such one.
     #[must_use]
-    pub fn within(self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Self {
+    pub fn with_prefix(self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Self {
         let error = ErrorReply::BadLineFormat;
         match self {
             Self::Command { consumed, command } => {
                 let quiet = command.is_quiet();
-                match command.within(prefix, buffer) {
+                match command.with_prefix(prefix, buffer) {
                     Some(command) => Self::Command { consumed, command },
                     None => Self::Reject { consumed, swallow: 0, error, quiet },
                 }
             }
-            Self::TooLarge { consumed, swallow, key, removes, quiet } => match key.within(prefix, buffer) {
+            Self::TooLarge { consumed, swallow, key, removes, quiet } => match key.with_prefix(prefix, buffer) {
                 Some(key) => Self::TooLarge { consumed, swallow, key, removes, quiet },
                 None => Self::Reject { consumed, swallow, error, quiet },
             },
@@ -55,9 +55,9 @@ impl<'a> ParseStep<'a> {
 
 impl<'a> Command<'a> {
     /// See [`Step::within`]; `None` if a key gets too long.
-    fn within(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
+    fn with_prefix(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         match &mut self {
-            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.within(prefix, buffer)?,
+            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.with_prefix(prefix, buffer)?,
             Self::Store { key, .. }
             | Self::Arithmetic { key, .. }
             | Self::Touch { key, .. }
@@ -67,9 +67,9 @@ impl<'a> Command<'a> {
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
             | Self::MetaArithmetic { request, .. } => {
-                *request = request.with_key(request.key().within(prefix, buffer)?)
+                *request = request.with_key(request.key().with_prefix(prefix, buffer)?)
             }
-            Self::MetaDebug { key } | Self::Explain { key } => *key = key.within(prefix, buffer)?,
+            Self::MetaDebug { key } | Self::Explain { key } => *key = key.with_prefix(prefix, buffer)?,
             Self::FlushAll { .. }
             | Self::FlushOver { .. }
             | Self::Version
@@ -92,7 +92,7 @@ impl<'a> Command<'a> {
 }
 
 impl<'a> Keys<'a> {
-    fn within(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
+    fn with_prefix(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut first_len = None;
         for key in self.iter() {
             if !fits(prefix, key) {
@@ -112,7 +112,7 @@ impl<'a> Keys<'a> {
 
 impl<'a> MetaKey<'a> {
     /// See [`Step::within`]; `None` if the key gets too long.
-    pub fn within(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
+    pub fn with_prefix(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut scratch = [0; KEY_BYTES_MAX];
         let key = prefixed(prefix, self.bytes(&mut scratch), buffer)?;
         if self.is_base64() {
@@ -209,7 +209,7 @@ fn key_without(key: &[u8], in_base64: bool, prefix: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Expiry, Item, Marks};
+    use crate::entry::{Expiry, Item, ItemMarks};
     use crate::text::{TextLimits, parse};
 
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 8 << 20 };
@@ -237,7 +237,8 @@ mod tests {
             ("version\r\n", "version\r\n"),
         ] {
             let mut buffer = Vec::new();
-            let ParseStep::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut buffer) else {
+            let ParseStep::Command { command, .. } = parse(sent.as_bytes(), &LIMITS).with_prefix(b"p:", &mut buffer)
+            else {
                 panic!("{sent:?}")
             };
             let ParseStep::Command { command: expected, .. } = parse(meant.as_bytes(), &LIMITS) else {
@@ -247,7 +248,7 @@ mod tests {
             assert_eq!(format!("{command:?}"), format!("{expected:?}"), "{sent:?}");
         }
         let mut buffer = Vec::new();
-        let large = parse(b"set a 0 0 2000\r\n", &LIMITS).within(b"p:", &mut buffer);
+        let large = parse(b"set a 0 0 2000\r\n", &LIMITS).with_prefix(b"p:", &mut buffer);
         assert!(matches!(large, ParseStep::TooLarge { key, .. } if key.plain_bytes() == Some(b"p:a")));
     }
 
@@ -264,7 +265,7 @@ mod tests {
         ] {
             for (key, is_refused) in [(&fits, false), (&too_long, true)] {
                 let (sent, mut buffer) = (format!("{start}{key}{end}"), Vec::new());
-                let step = parse(sent.as_bytes(), &LIMITS).within(b"p:", &mut buffer);
+                let step = parse(sent.as_bytes(), &LIMITS).with_prefix(b"p:", &mut buffer);
                 let refused = matches!(
                     step, ParseStep::Reject { error: ErrorReply::BadLineFormat, quiet: is_quiet, .. } if is_quiet == quiet
                 );
@@ -276,7 +277,7 @@ mod tests {
     #[test]
     fn each_key_of_an_answer_loses_the_prefix() {
         let meta = |line: &str| Response::Meta(MetaLine::from_slice(line.as_bytes()), None);
-        let item = Item { value: "v".into(), flags: 1, cas: 2, expiry: Expiry::NEVER, marks: Marks::NONE };
+        let item = Item { value: "v".into(), flags: 1, cas: 2, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         for (response, expected) in [
             (Response::Values { with_cas: true, values: vec![("p:a".into(), item)] }, "VALUE a 1 1 2\r\nv\r\nEND\r\n"),
             (

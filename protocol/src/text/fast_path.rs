@@ -127,8 +127,8 @@ fn split_key(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     /// Each byte the first above the space.
     const ABOVE: u64 = u64::from_le_bytes([b' ' + 1; 8]);
     const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
-    let within = &rest[..rest.len().min(KEY_BYTES_MAX + 1)];
-    let (chunks, tail) = within.as_chunks::<8>();
+    let window = &rest[..rest.len().min(KEY_BYTES_MAX + 1)];
+    let (chunks, tail) = window.as_chunks::<8>();
     let mut len = 0;
     for chunk in chunks {
         let word = u64::from_le_bytes(*chunk);

@@ -3,7 +3,7 @@
 //! Must not change anything.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, Marks, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::version::{Ballot, Version};
 
 use super::log::Log;
@@ -31,7 +31,7 @@ impl Shard {
     /// Bytes of a record's value, wherever it is.
     #[inline(always)]
     pub(super) fn value_len(&self, record: Record<'_>) -> usize {
-        if record.is_whole() { record.value_len() } else { self.external_len(record) }
+        if record.is_in_log() { record.value_len() } else { self.external_len(record) }
     }
 
     #[inline(never)]
@@ -150,7 +150,7 @@ impl<'a> ItemView<'a> {
     }
 
     /// What meta commands noted on it.
-    pub fn marks(&self) -> Marks {
+    pub fn marks(&self) -> ItemMarks {
         self.record.marks()
     }
 

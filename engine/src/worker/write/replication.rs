@@ -14,9 +14,9 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use super::order::{Order, Orders, WritePhase};
+use super::order::{Leader, Order, WritePhase};
 use crate::cluster::mutation::is_idempotent;
-use crate::cluster::quorum::{Quorum, Slots, Verdict};
+use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, Receivers};
 use crate::state::Topology;
 use crate::worker::runtime::context::Context;
@@ -36,7 +36,7 @@ const RESENDS_MAX: u8 = 60;
 
 /// An ordered write on its way to the other homes.
 #[derive(Clone, Debug)]
-pub(crate) struct Spread {
+pub(crate) struct Replication {
     quorum: Quorum,
     fence: Option<Ballot>,
     outcome: MutationOutcome,
@@ -55,7 +55,7 @@ pub(crate) struct Spread {
     resends: u8,
 }
 
-impl Spread {
+impl Replication {
     /// A change that nobody has acknowledged yet.
     fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, entry: Option<Entry>) -> Self {
         let (changed, answered, outdated, fenced, resends) = (true, false, false, false, 0);
@@ -80,7 +80,7 @@ impl Spread {
     }
 }
 
-impl Orders {
+impl Leader {
     /// Sends an ordered write to the other homes.
     pub(super) fn replicate_change(
         &mut self,
@@ -91,7 +91,7 @@ impl Orders {
         entry: Entry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_replication(ctx, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));
+        self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));
     }
 
     /// Has the other homes confirm the term of a write that has changed nothing, and restores their copies of the key's entry.
@@ -105,8 +105,9 @@ impl Orders {
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let (entry, newest_at) = newest.unzip();
-        let spread = Spread { newest_at, changed: false, ..Spread::new(quorum, Some(ballot), outcome, entry) };
-        self.send_replication(ctx, id, spread);
+        let replication =
+            Replication { newest_at, changed: false, ..Replication::new(quorum, Some(ballot), outcome, entry) };
+        self.send_replication(ctx, id, replication);
     }
 
     /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
@@ -119,7 +120,11 @@ impl Orders {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_replication(ctx, id, Spread { answered, ..Spread::new(quorum, None, outcome, Some(entry)) });
+        self.send_replication(
+            ctx,
+            id,
+            Replication { answered, ..Replication::new(quorum, None, outcome, Some(entry)) },
+        );
     }
 
     /// Sends a touch without its value.
@@ -129,18 +134,20 @@ impl Orders {
         self.send_replication(
             ctx,
             id,
-            Spread { touched, ..Spread::new(quorum, Some(to.ballot), MutationOutcome::Touched, None) },
+            Replication { touched, ..Replication::new(quorum, Some(to.ballot), MutationOutcome::Touched, None) },
         );
     }
 
     fn quorum(&self, ctx: &Context<'_>, id: OpId) -> Option<Quorum> {
-        quorum_of(ctx.topology, &self.orders.get(id)?.request)
+        quorum_of(ctx.topology, &self.writes.get(id)?.request)
     }
 
     #[cold]
     fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(Order { request, phase: WritePhase::Spread(spread), .. }) = self.orders.get(id) else { return };
-        let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, spread.touched.as_deref()) else {
+        let Some(Order { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
+            return;
+        };
+        let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, replication.touched.as_deref()) else {
             return;
         };
         let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key: request.key.clone(), from, to, expiry });
@@ -154,24 +161,25 @@ impl Orders {
     }
 
     /// Sends the write to all other homes of this view. This node may no longer be a home.
-    fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut spread: Spread) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+    fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
+        let Some(order) = self.writes.get_mut(id) else { return };
         let key = order.request.key.clone();
-        let resend = spread.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
+        let resend = replication.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
         let me = ctx.topology.me();
         if let Some(me) = me {
-            spread.quorum.yes(me, true);
+            replication.quorum.yes(me, true);
         }
         // The entry was stored before this check. If the placement is still the same, a new home copies the entry.
-        spread.outdated = !ctx.shared.is_current(ctx.topology);
-        let (replicas, answered, outdated) = (spread.quorum.replicas(), spread.answered, spread.outdated);
-        let (epoch, is_touch) = (ctx.topology.epoch(), spread.touched.is_some());
-        let replicate = Replicate { epoch, fence: spread.fence, key, entry: spread.entry.clone(), resend };
-        order.phase = WritePhase::Spread(spread);
+        replication.outdated = !ctx.shared.is_current(ctx.topology);
+        let (replicas, answered, outdated) =
+            (replication.quorum.replicas(), replication.answered, replication.outdated);
+        let (epoch, is_touch) = (ctx.topology.epoch(), replication.touched.is_some());
+        let replicate = Replicate { epoch, fence: replication.fence, key, entry: replication.entry.clone(), resend };
+        order.phase = WritePhase::Replicate(replication);
         let wait = if outdated { RESEND_AFTER } else { HINT_AFTER };
         let at = ctx.mono().after(wait);
         let timer = if answered { at } else { at.min(order.deadline) };
-        self.orders.set_timer(timer, id, ctx);
+        self.writes.set_timer(timer, id, ctx);
         if outdated {
             return;
         }
@@ -219,34 +227,36 @@ impl Orders {
     }
 
     fn is_dispensable(&self, id: OpId, slot: Slot) -> bool {
-        match self.orders.get(id) {
-            Some(Order { phase: WritePhase::Spread(Spread { quorum, answered, .. }), .. }) => {
+        match self.writes.get(id) {
+            Some(Order { phase: WritePhase::Replicate(Replication { quorum, answered, .. }), .. }) => {
                 let mut without = quorum.clone();
                 without.no(slot);
-                *answered || without.verdict() != Verdict::Impossible
+                *answered || without.state() != QuorumState::Impossible
             }
             _ => true,
         }
     }
 
     pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let WritePhase::Spread(spread) = &mut order.phase else { return };
+        let WritePhase::Replicate(replication) = &mut order.phase else { return };
         match ack {
-            Acknowledgement::Held { synced } => spread.quorum.yes(from, synced),
-            Acknowledgement::Refused(Refusal::Epoch(_)) if !spread.answered || spread.resends < RESENDS_MAX => {
-                spread.outdated = true;
+            Acknowledgement::Held { synced } => replication.quorum.yes(from, synced),
+            Acknowledgement::Refused(Refusal::Epoch(_))
+                if !replication.answered || replication.resends < RESENDS_MAX =>
+            {
+                replication.outdated = true;
                 let retry_at = ctx.mono().after(RESEND_AFTER);
-                let retry_at = if spread.answered { retry_at } else { retry_at.min(order.deadline) };
-                self.orders.set_timer(retry_at, id, ctx);
+                let retry_at = if replication.answered { retry_at } else { retry_at.min(order.deadline) };
+                self.writes.set_timer(retry_at, id, ctx);
                 return;
             }
             Acknowledgement::Refused(_) => return self.on_replicate_lost(ctx, id, from),
             Acknowledgement::Fenced(ballot) => {
                 // The lead ends by itself: from now on the store refuses its ballot.
-                spread.quorum.no(from);
-                spread.fenced = true;
+                replication.quorum.no(from);
+                replication.fenced = true;
                 ctx.shared.store.raise_promised(partition, ballot);
             }
         }
@@ -255,13 +265,13 @@ impl Orders {
 
     /// A home did not take the write: it gets a hint.
     pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
-        let Some(order) = self.orders.get_mut(id) else { return };
-        let WritePhase::Spread(spread) = &mut order.phase else { return };
-        if spread.quorum.is_held_by(from) {
+        let Some(order) = self.writes.get_mut(id) else { return };
+        let WritePhase::Replicate(replication) = &mut order.phase else { return };
+        if replication.quorum.is_held_by(from) {
             return;
         }
-        spread.quorum.no(from);
-        if let Some(version) = spread.version() {
+        replication.quorum.no(from);
+        if let Some(version) = replication.version() {
             ctx.shared.keep_hint(from, &order.request.key, version);
         }
         self.check_quorum(ctx, id);
@@ -269,20 +279,21 @@ impl Orders {
 
     /// Answers when the count is decided. Forgets the order when every home has answered.
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let partition = order.request.key.partition();
-        let WritePhase::Spread(Spread { quorum, fence, outcome, changed, answered, .. }) = &mut order.phase else {
+        let WritePhase::Replicate(Replication { quorum, fence, outcome, changed, answered, .. }) = &mut order.phase
+        else {
             return;
         };
         let (all_acked, origin) = (quorum.is_held_by_all(), order.origin);
         let mut reply = None;
-        if !*answered && let verdict @ (Verdict::Reached | Verdict::Impossible) = quorum.verdict() {
+        if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
             if *changed && fence.is_some() {
                 ctx.shared.roles.end_change(partition);
             }
             reply = Some(match verdict {
-                Verdict::Reached => WriteReply::Done(outcome.clone()),
+                QuorumState::Reached => WriteReply::Done(outcome.clone()),
                 _ => {
                     let holder = ctx.shared.store.promised(partition).holder();
                     let deposed = holder.filter(|slot| Some(*slot) != ctx.topology.me());
@@ -295,7 +306,7 @@ impl Orders {
             });
         }
         if all_acked {
-            self.orders.discard(id, ctx);
+            self.writes.discard(id, ctx);
         }
         if let Some(reply) = reply {
             self.answer(ctx, origin, reply);
@@ -304,38 +315,39 @@ impl Orders {
 
     /// Silent homes get hints. A client that still waits is answered at its deadline.
     pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
-        let Some(order) = self.orders.get_mut(id) else { return };
+        let Some(order) = self.writes.get_mut(id) else { return };
         let (origin, deadline) = (order.origin, order.deadline);
         let hint_at = order.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
-        let WritePhase::Spread(spread) = &mut order.phase else { return };
-        let may_resend = if spread.answered { spread.resends < RESENDS_MAX } else { !overdue };
-        if spread.outdated && may_resend {
+        let WritePhase::Replicate(replication) = &mut order.phase else { return };
+        let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !overdue };
+        if replication.outdated && may_resend {
             let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
-            let spread = Spread { quorum, resends: spread.resends.saturating_add(1), ..spread.clone() };
-            return self.send_replication(ctx, id, spread);
+            let replication =
+                Replication { quorum, resends: replication.resends.saturating_add(1), ..replication.clone() };
+            return self.send_replication(ctx, id, replication);
         }
         if let Some(hint_at) = hint_at {
-            return self.orders.set_timer(hint_at, id, ctx);
+            return self.writes.set_timer(hint_at, id, ctx);
         }
-        if let Some(version) = spread.version() {
-            let Spread { quorum, fenced, .. } = spread;
+        if let Some(version) = replication.version() {
+            let Replication { quorum, fenced, .. } = replication;
             // Lost homes have a hint already. A second one would take room on disk.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.replicas().into_iter().filter(has_none) {
                 ctx.shared.keep_hint(slot, &order.request.key, version);
             }
         }
-        if spread.answered {
-            self.orders.discard(id, ctx);
+        if replication.answered {
+            self.writes.discard(id, ctx);
         } else if overdue {
-            if spread.changed && spread.fence.is_some() {
+            if replication.changed && replication.fence.is_some() {
                 ctx.shared.roles.end_change(order.request.key.partition());
             }
-            let reply = in_doubt(&spread.quorum);
-            self.orders.discard(id, ctx);
+            let reply = in_doubt(&replication.quorum);
+            self.writes.discard(id, ctx);
             self.answer(ctx, origin, reply);
         } else {
-            self.orders.set_timer(deadline, id, ctx);
+            self.writes.set_timer(deadline, id, ctx);
         }
     }
 }

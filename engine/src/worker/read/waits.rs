@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use memring_protocol::entry::{AccessInfo, Entry};
 
-use super::gather::{NEVER, Next, Progress, Reader};
+use super::gather::{KeyReadState, NEVER, NextStep, Reader};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_TIMEOUT, Reads};
 use crate::worker::runtime::context::Context;
@@ -29,16 +29,17 @@ impl<M> Reads<M> {
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
             match read.state {
-                Progress::Querying(_) if read.hedge_at <= now => {
+                KeyReadState::Querying(_) if read.hedge_at <= now => {
                     let read_id = KeyReadId { gather: id, index: index as u32 };
                     match reader.hedge(read_id, read, hedging, counters) {
-                        Next::Wait => {}
+                        NextStep::Wait => {}
                         next => decided.push((read_id, next)),
                     }
                     wake_at = wake_at.min(read.hedge_at);
                 }
-                Progress::Querying(_) => wake_at = wake_at.min(read.hedge_at),
-                Progress::Loading | Progress::Confirming(_) | Progress::Written | Progress::Done(_) => {}
+                KeyReadState::Querying(_) => wake_at = wake_at.min(read.hedge_at),
+                KeyReadState::Loading | KeyReadState::Confirming(_) | KeyReadState::Written | KeyReadState::Done(_) => {
+                }
             }
         }
         self.gathers.set_timer(wake_at, id, ctx);
@@ -74,7 +75,7 @@ impl<M> Reads<M> {
         let Some(gather) = gathers.get_mut(read_id.gather) else { return };
         let (level, noticed) = (gather.level, gather.noticed);
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
-        if !matches!(read.state, Progress::Loading) {
+        if !matches!(read.state, KeyReadState::Loading) {
             return;
         }
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
