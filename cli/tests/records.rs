@@ -91,7 +91,7 @@ fn a_lone_node_answers_record_by_record() {
     for io in ["auto", "epoll"] {
         let options = ["--io", io, "--replicas", "1", "--max-item-size", "1m"];
         let node = TlsNode::start("n1", &files.path(""), serve(&files, "n1").args(options));
-        eventually("it has its ring", || (node.whole_members() == ["n1"]).then_some(()));
+        eventually("it has its ring", || (node.healthy_members() == ["n1"]).then_some(()));
         assert_replies_follow_requests(&node, &files);
         let mut client = Client::connect(&node, &files);
         client.assert_records(&["mn\r\nmn\r\nmn\r\n", "mn\r\nmn\r\n"], &["MN\r\nMN\r\nMN\r\n", "MN\r\nMN\r\n"]);

@@ -93,7 +93,7 @@ impl ClusterTime {
     /// The same time on another base: at once if the base is later, otherwise slowly.
     pub fn moved_to(self, base_ms: u64, now: Mono) -> Self {
         let shown = self.base(now);
-        match self.met(now) {
+        match self.caught_up(now) {
             _ if base_ms >= shown => Self::of_base(base_ms),
             Self { slowed: Some(slowed), .. } => Self { base_ms, slowed: Some(slowed) },
             _ => Self { base_ms, slowed: Some(Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown }) },
@@ -101,7 +101,7 @@ impl ClusterTime {
     }
 
     /// The same time, back at full speed if it is right again.
-    pub fn met(self, now: Mono) -> Self {
+    pub fn caught_up(self, now: Mono) -> Self {
         let has_caught_up = self.slowed.is_some_and(|slowed| now >= slowed.since) && self.base(now) == self.base_ms;
         if has_caught_up { Self::of_base(self.base_ms) } else { self }
     }
@@ -126,8 +126,8 @@ mod tests {
         for (ms, shows) in [(4_000, 64_000), (4_100, 64_100), (5_100, 64_600), (8_100, 66_100), (9_000, 67_000)] {
             assert_eq!(back.at(Mono(ms * 1000)), UnixMillis(shows), "after {ms} ms");
         }
-        assert_eq!((back.steady_base(), back.met(second(8)).steady_base()), (None, None));
-        assert_eq!(back.met(second(9)), ClusterTime::of_base(58_000));
+        assert_eq!((back.steady_base(), back.caught_up(second(8)).steady_base()), (None, None));
+        assert_eq!(back.caught_up(second(9)), ClusterTime::of_base(58_000));
         // Further back, on the way; and forward again.
         let further = back.moved_to(57_000, second(6));
         assert_eq!((further.at(second(6)), further.at(second(7))), (back.at(second(6)), UnixMillis(65_550)));
@@ -142,7 +142,7 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             match seed >> 59 {
                 0 => time = time.moved_to(1_000_000 + (seed >> 40) % 4_000, now),
-                1 => time = time.met(now),
+                1 => time = time.caught_up(now),
                 _ => {}
             }
             assert!(time.at(now) >= shown, "{shown:?}, then {:?} at {now:?}", time.at(now));

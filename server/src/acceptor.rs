@@ -236,7 +236,7 @@ async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: 
         acceptor.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));
         return;
     }
-    let caller = Caller { features, pass: acceptor.addresses.pass(sender, address).in_ring(ring), session };
+    let caller = Caller { features, pass: acceptor.addresses.permit(sender, address).in_ring(ring), session };
     match stream.into_std() {
         Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&acceptor.control, stream, caller, input, permit),
         Ok(stream) => acceptor.dispatcher.dispatch(Handoff::Peer(stream, caller, input, permit)),

@@ -155,7 +155,7 @@ mod tests {
         let slowed = ahead.moved_to(wall + 4000, Mono(1_000_000));
         clock.set_time(slowed);
         assert_eq!((shows(1100), shows(2100), shows(3100), shows(5000)), (6100, 6600, 7100, 9000));
-        clock.set_time(slowed.met(Mono(5_000_000)));
+        clock.set_time(slowed.caught_up(Mono(5_000_000)));
         assert_eq!(shows(6000), 10_000);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::state::{Levels, MemoryPortion, Namespace, Unmet};
+use memring_engine::state::{Levels, MemoryPortion, Namespace, UnmetPolicy};
 use memring_protocol::level::Level;
 
 use crate::cgroup;
@@ -170,7 +170,7 @@ impl ReloadReport {
 }
 
 fn level_changes(old: &Levels, new: &Levels) -> Vec<SettingChange> {
-    let unmet = |levels: &Levels| Some(if levels.unmet == Unmet::Error { "error" } else { "miss" });
+    let unmet = |levels: &Levels| Some(if levels.unmet == UnmetPolicy::Error { "error" } else { "miss" });
     let own = [
         change("read".to_owned(), old.read, new.read, "(default)"),
         change("write".to_owned(), old.write, new.write, "(default)"),

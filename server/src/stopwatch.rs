@@ -183,7 +183,7 @@ impl From<AnswerStatus> for CommandOutcome {
 struct Series(u16);
 
 /// How many kinds there are: what bounds the series.
-const KINDS: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
+const SERIES_COUNT: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
 
 /// The histograms of one worker; only its thread adds to them.
 #[derive(Debug)]
@@ -241,7 +241,7 @@ impl Histogram {
 
 impl Latencies {
     pub(crate) fn new() -> Self {
-        Self { histograms: (0..KINDS).map(|_| Histogram::default()).collect() }
+        Self { histograms: (0..SERIES_COUNT).map(|_| Histogram::default()).collect() }
     }
 
     fn add(&self, series: Series, us: u64, count: u64) {
@@ -253,7 +253,7 @@ impl Latencies {
     /// Those that are not empty, of all workers together.
     pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<LatencySum> {
         let mut sums = Vec::new();
-        for series in 0..KINDS {
+        for series in 0..SERIES_COUNT {
             let (rest, outcome) = (series / OUTCOMES.len(), series % OUTCOMES.len());
             let mut sum = LatencySum {
                 command: COMMANDS[rest / LEVELS.len()],
@@ -458,6 +458,6 @@ mod tests {
         }
         indexes.sort_unstable();
         indexes.dedup();
-        assert_eq!((indexes.len(), usize::from(indexes[9])), (10, KINDS - 1));
+        assert_eq!((indexes.len(), usize::from(indexes[9])), (10, SERIES_COUNT - 1));
     }
 }

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use memring_tests::real::{loading, straight};
+use memring_tests::real::{loading, routing};
 
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
 fn knob(name: &str, otherwise: &str) -> String {
@@ -28,13 +28,13 @@ fn memring() -> String {
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn gets_at_level_one_go_straight_to_a_replica_before_and_after_a_node_is_added() {
-    run_scenario("straight", &memring(), straight::straight);
+    run_scenario("straight", &memring(), routing::routes_to_replicas);
 }
 
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn a_node_that_is_killed_costs_no_read() {
-    run_scenario("killed", &memring(), straight::killed);
+    run_scenario("killed", &memring(), routing::killed);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn one_process_of_those_that_miss_a_value() {
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn every_call_does_what_it_says_on_a_cluster() {
-    run_scenario("calls", &memring(), straight::every_call);
+    run_scenario("calls", &memring(), routing::every_call);
 }
 
 #[test]
@@ -64,5 +64,5 @@ fn every_call_does_what_it_says_on_memcached_servers() {
         println!("client: memcached left out: there is no {binary}");
         return;
     }
-    run_scenario("memcached", &binary, straight::memcached);
+    run_scenario("memcached", &binary, routing::memcached);
 }

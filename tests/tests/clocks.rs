@@ -161,8 +161,8 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
     for seed in seeds(15) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
         let old = (seed % 3) as usize;
-        cluster.in_seconds[old] = true;
-        cluster.in_seconds[(old + 1) % 3] = seed % 2 == 1;
+        cluster.is_old_release[old] = true;
+        cluster.is_old_release[(old + 1) % 3] = seed % 2 == 1;
         ALL.iter().for_each(|node| cluster.start(*node));
         make_whole(&mut cluster);
         for (number, node) in (0..12).zip(ALL.into_iter().cycle()) {

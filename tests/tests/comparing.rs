@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use memring_protocol::text::Response;
-use memring_tests::sim::network::Weather;
+use memring_tests::sim::network::NetConditions;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -96,7 +96,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
             cluster.resume(paused);
             cluster.run_for(Duration::from_secs(1));
         }
-        cluster.network.weather = Weather::foul();
+        cluster.network.conditions = NetConditions::degraded();
         for node in 0..3 {
             let line = format!("get {}", KEYS.join(" "));
             match cluster.call(node, &line) {
@@ -106,7 +106,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
                 answer => panic!("seed {seed}: {answer:?}"),
             }
         }
-        cluster.network.weather = Weather::fair();
+        cluster.network.conditions = NetConditions::good();
         cluster.run_for(Duration::from_secs(6));
         let left: usize = (0..3).map(|node| cluster.operations(node)).sum();
         assert_eq!(left, 0, "seed {seed}: nothing is forgotten");

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use memring_tests::sim::measurements::{for_seeds, percentiles, seeds};
-use memring_tests::sim::network::Weather;
+use memring_tests::sim::network::NetConditions;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn seconds(count: u64) -> Duration {
@@ -58,7 +58,7 @@ fn a_network_that_loses_a_twentieth_of_all_packets_makes_no_false_verdict() {
     for nodes in [3, 6] {
         let verdicts: usize = for_seeds(30, |seed| {
             let mut cluster = Cluster::started(options(nodes), seed);
-            cluster.network.weather = Weather { packet_loss: 0.05, ..Weather::fair() };
+            cluster.network.conditions = NetConditions { packet_loss: 0.05, ..NetConditions::good() };
             let all: Vec<usize> = (0..nodes).collect();
             let looks = (0..minutes * 60 * 4).map(|_| {
                 cluster.run_for(Duration::from_millis(250));

@@ -1,8 +1,8 @@
 //! What operators do and machines suffer, each mixed with another fault, in six simulated nodes, in thirty and in a hundred. `SIM_EVENTS=n`
 //! chooses how many seeds, `SIM_SEED=x` replays one, and `SIM_FROM=x` leaves out those before it.
 
-use memring_tests::sim::events::{KINDS, hundred_nodes, six_nodes, thirty_nodes};
-use memring_tests::sim::seeds::{env_number, live, must_have_met};
+use memring_tests::sim::events::{COVERAGE, hundred_nodes, six_nodes, thirty_nodes};
+use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 
 /// So many seeds meet everything.
 const MEETS_ALL: u64 = 150;
@@ -15,21 +15,21 @@ fn seeds(of_thirty: bool) -> u64 {
 
 #[test]
 fn no_event_in_six_nodes_breaks_a_promise() {
-    let met = live("sim events", seeds(false), six_nodes);
-    must_have_met("sim events", &met, &KINDS, seeds(false) >= MEETS_ALL);
+    let met = run_seeds("sim events", seeds(false), six_nodes);
+    assert_coverage("sim events", &met, &COVERAGE, seeds(false) >= MEETS_ALL);
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_event_in_thirty_nodes_breaks_a_promise() {
-    let met = live("sim thirty", seeds(true), thirty_nodes);
-    must_have_met("sim thirty", &met, &KINDS, seeds(true) >= MEETS_ALL);
+    let met = run_seeds("sim thirty", seeds(true), thirty_nodes);
+    assert_coverage("sim thirty", &met, &COVERAGE, seeds(true) >= MEETS_ALL);
 }
 
 #[test]
 #[ignore = "takes minutes: make test-all"]
 fn no_event_in_a_hundred_nodes_breaks_a_promise() {
     let count = env_number("SIM_EVENTS").unwrap_or(50);
-    let met = live("sim hundred", count, hundred_nodes);
-    must_have_met("sim hundred", &met, &KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim hundred", count, hundred_nodes);
+    assert_coverage("sim hundred", &met, &COVERAGE, count >= MEETS_ALL);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
-use memring_tests::sim::meta::MetaAnswer;
+use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::pressure::neighbour;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -39,7 +39,7 @@ fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
 
 fn get(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> Option<String> {
     let answer = cluster.call(node, &format!("mg {key} v L{level}")).expect("an answer");
-    let value = MetaAnswer::parse(&answer).expect("no error").value?;
+    let value = MetaReply::parse(&answer).expect("no error").value?;
     Some(String::from_utf8_lossy(&value).into_owned())
 }
 
@@ -116,7 +116,7 @@ fn says_absent(response: &Response) -> bool {
     match response {
         Response::NotFound | Response::NotStored => true,
         Response::Values { values, .. } => values.is_empty(),
-        other => MetaAnswer::parse(other).is_some_and(|answer| ["NF", "EN"].contains(&answer.code.as_str())),
+        other => MetaReply::parse(other).is_some_and(|answer| ["NF", "EN"].contains(&answer.code.as_str())),
     }
 }
 
@@ -300,7 +300,7 @@ fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
     let mut cluster = ring(1);
     let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     set(&mut cluster, leader, "key", "first");
-    cluster.network.slow_way(leader, second, 50_000);
+    cluster.network.slow_link(leader, second, 50_000);
     assert_eq!(cluster.call(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
     cluster.network.heal();
     cluster.network.cut(leader, third);

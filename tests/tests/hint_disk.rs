@@ -131,7 +131,7 @@ fn a_changed_segment_costs_hints_and_nothing_else() {
     for_seeds(|seed| {
         restart_of_a_holder(seed, |cluster, holder| {
             stop(cluster, holder);
-            assert!(cluster.disks[holder].as_mut().is_some_and(|disk| disk.flip()));
+            assert!(cluster.disks[holder].as_mut().is_some_and(|disk| disk.flip_bit()));
         });
     });
 }

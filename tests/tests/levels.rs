@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_engine::state::{Namespace, Settings, Unmet};
+use memring_engine::state::{Namespace, Settings, UnmetPolicy};
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -42,13 +42,13 @@ fn with_one_dead(adjust: fn(&mut Settings), seed: u64) -> Cluster {
 }
 
 fn with_misses(settings: &mut Settings) {
-    settings.unmet = Unmet::Miss;
+    settings.unmet = UnmetPolicy::Miss;
 }
 
 fn with_levels(settings: &mut Settings) {
     let namespace =
         |prefix: &[u8], read, write| Namespace { prefix: prefix.to_vec(), read, write, ..Namespace::default() };
-    settings.unmet = Unmet::Miss;
+    settings.unmet = UnmetPolicy::Miss;
     settings.namespaces = vec![
         namespace(b"every:", Some(Level::All), Some(Level::All)),
         namespace(b"every:but:", Some(Level::One), None),

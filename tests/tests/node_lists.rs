@@ -52,13 +52,13 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
         cluster.run_for(seconds(8));
         rises(&mut cluster, &ALL, 3);
         // It is back, elsewhere.
-        cluster.moves[3] = 7;
+        cluster.subnets[3] = 7;
         cluster.start(3);
         whole(&mut cluster, &all);
         rises(&mut cluster, &all, 4);
         // Another one returns with another address before anybody asks: no member has come or gone.
         cluster.crash(1);
-        cluster.moves[1] = 8;
+        cluster.subnets[1] = 8;
         cluster.start(1);
         whole(&mut cluster, &all);
         rises(&mut cluster, &all, 4);

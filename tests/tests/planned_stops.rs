@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
-use memring_tests::sim::value_disk::ValueFile;
+use memring_tests::sim::value_disk::SimValueFile;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -85,7 +85,7 @@ fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock
         cluster.start(node);
         assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.shared(node).unwrap().is_synced()));
     }
-    (cluster.skew_ms[2], cluster.moves[2]) = (3_600_000, 1);
+    (cluster.skew_ms[2], cluster.subnets[2]) = (3_600_000, 1);
     start(&mut cluster, &[2]);
     assert!(copied(&mut cluster, 2) < 2 * VALUE_BYTES as u64);
     assert_eq!(
@@ -190,7 +190,7 @@ fn a_member_whose_file_of_values_was_replaced_fetches_its_values_again() {
     let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(3) });
     cluster.move_to_disk(2);
     stop(&mut cluster, &[2]);
-    cluster.value_files[2] = ValueFile::new(1);
+    cluster.value_files[2] = SimValueFile::new(1);
     start(&mut cluster, &[2]);
     assert_eq!(cluster.stat(2, "curr_items"), Some(KEYS as u64));
 }

@@ -125,7 +125,7 @@ fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
 #[test]
 fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the_node() {
     let mut cluster = Cluster::new(options(), 5);
-    cluster.in_seconds[2] = true;
+    cluster.is_old_release[2] = true;
     ALL.into_iter().for_each(|node| cluster.start(node));
     make_whole(&mut cluster);
     write_keys(&mut cluster, 0, "a:");
@@ -138,7 +138,7 @@ fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the
 
     cluster.network.heal();
     cluster.crash(2);
-    cluster.in_seconds[2] = false;
+    cluster.is_old_release[2] = false;
     cluster.start(2);
     make_whole(&mut cluster);
     assert_eq!((flush(&mut cluster, 0, "a:"), found(&mut cluster, 2, "a:")), (Ok(()), 0));

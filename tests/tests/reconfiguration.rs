@@ -5,7 +5,7 @@ use std::time::Duration;
 use memring_engine::state::Settings;
 use memring_protocol::text::Response;
 use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
-use memring_tests::sim::seeds::{env_number, live, must_have_met};
+use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const STOP_WAIT: Duration = Duration::from_secs(60);
@@ -59,13 +59,13 @@ fn stop(cluster: &mut Cluster, node: usize, within: Duration) {
 #[test]
 fn all_nodes_are_replaced_under_new_names_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(1);
-    must_have_met("sim replace", &live("sim replace", count, replace_all), &ORDERS, count >= 3);
+    assert_coverage("sim replace", &run_seeds("sim replace", count, replace_all), &ORDERS, count >= 3);
 }
 
 #[test]
 fn the_number_of_replicas_changes_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(2);
-    must_have_met("sim replicas", &live("sim replicas", count, change_replicas), &CHANGES, count >= 50);
+    assert_coverage("sim replicas", &run_seeds("sim replicas", count, change_replicas), &CHANGES, count >= 50);
 }
 
 #[test]

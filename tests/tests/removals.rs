@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use memring_engine::control::RemovalError;
 use memring_protocol::text::Response;
-use memring_tests::sim::removals::{KINDS, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
-use memring_tests::sim::seeds::{env_number, live, must_have_met};
+use memring_tests::sim::removals::{COVERAGE, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
+use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: usize = 30;
@@ -55,8 +55,8 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
 #[ignore = "slow: make test-all PARTS=simulator"]
 fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
     let count = env_number("SIM_SEEDS").unwrap_or(6);
-    let met = live("sim removals", count, operate_through_faults);
-    must_have_met("sim removals", &met, &KINDS, count >= 100);
+    let met = run_seeds("sim removals", count, operate_through_faults);
+    assert_coverage("sim removals", &met, &COVERAGE, count >= 100);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_leave_is_taken_back_only_where_no_reader_relies_on_its_end() {
         [(4, 3, false, 2), (4, 3, true, 4), (3, 3, true, 2), (2, 2, true, 4), (2, 1, false, 4)]
     {
         let mut cluster = filled(nodes, replicas);
-        cluster.in_seconds[1] = has_earlier;
+        cluster.is_old_release[1] = has_earlier;
         assert_eq!(configs_of_a_cancelled_drain(cluster), configs, "{nodes} nodes, {replicas} copies, {has_earlier}");
     }
 }

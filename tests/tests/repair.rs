@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
-use memring_tests::sim::network::Weather;
+use memring_tests::sim::network::NetConditions;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -75,7 +75,7 @@ fn copies_that_differ_become_equal_within_ten_seconds_though_nobody_reads() {
         let lonely = (seed % 3) as usize;
         miss_writes(&mut cluster, lonely);
         assert!(cluster.differing(&ALL) > 50, "it has missed what was written");
-        cluster.note_arrivals();
+        cluster.count_arrivals();
         cluster.network.heal();
         assert!(
             cluster.run_until(seconds(10), |cluster| cluster.differing(&ALL) == 0),
@@ -102,7 +102,7 @@ fn what_hints_bring_is_not_sent_by_repair_too() {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
         miss_writes(&mut cluster, lonely);
-        cluster.note_arrivals();
+        cluster.count_arrivals();
         cluster.network.heal();
         assert!(
             cluster.run_until(seconds(10), |cluster| cluster.differing(&ALL) == 0),
@@ -189,13 +189,13 @@ fn an_entry_older_than_the_present_term_reaches_all_replicas_through_its_leader(
 fn frames_that_vanish_leave_no_difference_behind() {
     for_seeds(3, |seed| {
         let mut cluster = Cluster::started(without_hints(), seed);
-        cluster.network.weather = Weather { frame_loss: 0.02, ..Weather::fair() };
+        cluster.network.conditions = NetConditions { frame_loss: 0.02, ..NetConditions::good() };
         for key in 0..300 {
             let line = format!("set key-{} 0 0 3\r\n{key:03}", key % 100);
             // In doubt is an answer, too.
             cluster.call(key % 3, &line);
         }
-        cluster.network.weather = Weather::fair();
+        cluster.network.conditions = NetConditions::good();
         assert!(
             cluster.run_until(seconds(60), |cluster| cluster.differing(&ALL) == 0),
             "{} differ",
@@ -240,7 +240,7 @@ fn while_copies_evict_nothing_travels_twice_and_comparing_settles() {
     for_seeds(2, |seed| {
         let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..without_hints() };
         let mut cluster = Cluster::started(options, seed);
-        cluster.note_arrivals();
+        cluster.count_arrivals();
         let long = "v".repeat(900);
         for round in 0..12 {
             let lonely = round % 3;

@@ -9,7 +9,7 @@ use memring_engine::cluster::health::RELAPSE_WINDOW;
 use memring_engine::state::Settings;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Response;
-use memring_tests::sim::meta::MetaAnswer;
+use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -141,7 +141,7 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
         // The copies of the partition differ, so who takes it over has to look at each key.
         cluster.network.split(&[third], &[first, second]);
         let alone = format!("ms {} 1 Lone\r\nn", neighbour_of(key));
-        assert!(cluster.call(third, &alone).and_then(|answer| MetaAnswer::parse(&answer)).is_some());
+        assert!(cluster.call(third, &alone).and_then(|answer| MetaReply::parse(&answer)).is_some());
         cluster.network.heal();
         in_touch(cluster);
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
@@ -165,15 +165,15 @@ fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
         // hears of that only by being looked at, and answers before it has got the add; the answer takes longer than it.
         cluster.take_answers();
         cluster.network.cut(first, second);
-        cluster.network.slow_way(first, third, 10_000);
+        cluster.network.slow_link(first, third, 10_000);
         assert!(cluster.request_line(first, 1, &format!("add {key} 0 0 1\r\n1")));
         cluster.network.heal();
-        cluster.network.slow_way(third, second, 20_000);
+        cluster.network.slow_link(third, second, 20_000);
         cluster.reset_links(first, second);
         cluster.network.cut(second, third);
         assert!(cluster.request_line(second, 2, &format!("add {key} 0 0 1\r\n2")));
         cluster.network.heal();
-        cluster.network.slow_way(third, second, 20_000);
+        cluster.network.slow_link(third, second, 20_000);
         cluster.network.cut(second, first);
         cluster.run_for(seconds(5));
         let answers = cluster.take_answers();
@@ -191,7 +191,7 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
         assert_eq!(set(cluster, client, key, "0"), Some(Response::Stored));
         cluster.take_answers();
         // The first attempt is on its way for long; the second reaches the same home, and is acknowledged.
-        cluster.network.slow_way(client, first, 2_500_000);
+        cluster.network.slow_link(client, first, 2_500_000);
         assert!(cluster.request_line(client, 1, &format!("set {key} 0 0 1\r\n1")));
         cluster.network.heal();
         cluster.network.split(&[client], &replicas);
@@ -391,7 +391,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
         let set_all = |cluster: &mut Cluster, key: &str, value: &str| {
             cluster
                 .call(0, &format!("ms {key} 1 Lall\r\n{value}"))
-                .and_then(|answer| MetaAnswer::parse(&answer))
+                .and_then(|answer| MetaReply::parse(&answer))
                 .is_some()
         };
         assert!(keys.iter().all(|key| set_all(&mut cluster, key, "a")));
@@ -408,7 +408,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
             cluster.run_for(millis(5));
             for key in &acknowledged {
                 let seen =
-                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::parse(&answer));
+                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaReply::parse(&answer));
                 let value = seen.and_then(|seen| seen.value);
                 assert_ne!(value.as_deref(), Some(&b"a"[..]), "{key}, seed {seed}: what all have taken is not there");
             }
@@ -427,7 +427,7 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
         cluster.thaw(third);
         in_touch(cluster);
         let alone = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaAnswer::parse(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaReply::parse(&answer));
             answer.expect("a home answers by itself").value.is_some()
         };
         assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
@@ -543,9 +543,8 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
             let done = cluster.take_answers();
             assert!(done.len() == sets.len() && done.iter().all(|answer| answer.response == Response::Stored));
             let copies = replicas.map(|replica| cluster.call(replica, &format!("mg {key} v Lone")));
-            let seen = copies.map(|copy| copy.and_then(|answer| MetaAnswer::parse(&answer)));
-            let last =
-                |copy: &Option<MetaAnswer>| copy.as_ref().is_some_and(|copy| copy.value.as_deref() == Some(b"c"));
+            let seen = copies.map(|copy| copy.and_then(|answer| MetaReply::parse(&answer)));
+            let last = |copy: &Option<MetaReply>| copy.as_ref().is_some_and(|copy| copy.value.as_deref() == Some(b"c"));
             assert!(seen.iter().all(last), "{key}: {seen:?}");
         }
     });
@@ -609,7 +608,7 @@ fn of_many_readers_of_a_stale_item_one_wins_whoever_orders() {
         assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
         assert!(cluster.call(second, &format!("md {key} I")).is_some());
         let read = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaAnswer::parse(&answer));
+            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaReply::parse(&answer));
             answer.is_some_and(|answer| answer.won)
         };
         let mut won = 0;
@@ -703,7 +702,7 @@ fn of_two_that_would_found_one_does_whom_all_it_sees_consent_to() {
         let after = millis(step * 4_000 / often(80) as u64);
         let mut cluster = Cluster::new(ClusterOptions { expect: Some(2), ..ClusterOptions::default() }, step);
         cluster.network.split(&[0], &[1]);
-        cluster.network.slow_way(2, 1, 1_200_000);
+        cluster.network.slow_link(2, 1, 1_200_000);
         cluster.start(1);
         cluster.start(2);
         cluster.run_for(after);
@@ -761,7 +760,7 @@ fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
         // All that the displaced home hears comes late.
         for other in [first, behind, 3] {
-            cluster.network.slow_way(other, displaced, 300_000);
+            cluster.network.slow_link(other, displaced, 300_000);
         }
         cluster.start(3);
         let before = epoch(&cluster, first);
@@ -783,8 +782,8 @@ fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
         let mut cluster = three_of_four(1);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
         for to in [displaced, behind] {
-            cluster.network.slow_way(first, to, 300_000);
-            cluster.network.slow_way(3, to, 300_000);
+            cluster.network.slow_link(first, to, 300_000);
+            cluster.network.slow_link(3, to, 300_000);
         }
         cluster.start(3);
         let before = epoch(&cluster, first);
@@ -806,7 +805,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
         // All that the home that orders hears comes late.
         for other in [displaced, behind, 3] {
-            cluster.network.slow_way(other, first, 700_000);
+            cluster.network.slow_link(other, first, 700_000);
         }
         cluster.start(3);
         let before = epoch(&cluster, first);
@@ -824,7 +823,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
         }
         reported += 1;
         // What the displaced home answers now is faster than the news.
-        cluster.network.slow_way(displaced, first, 0);
+        cluster.network.slow_link(displaced, first, 0);
         cluster.network.cut(first, behind);
         cluster.take_answers();
         assert!(cluster.request_line(first, 1, &format!("set {key} 0 0 1\r\nb")));

@@ -7,8 +7,8 @@ use bytes::BytesMut;
 use memring_engine::state::Settings;
 use memring_protocol::text::{Command, Response, StoreVerb};
 use memring_tests::sim::measurements::{for_seeds, seeds};
-use memring_tests::sim::meta::MetaAnswer;
-use memring_tests::sim::network::Weather;
+use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::network::NetConditions;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -394,11 +394,11 @@ fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
         let (client, leader) = ((seed % 3) as usize, ((seed + 1 + seed / 3 % 2) % 3) as usize);
         let other = 3 - client - leader;
         assert_eq!(cluster.call(leader, "set key 0 0 1\r\n0"), Some(Response::Stored));
-        cluster.network.weather.delay_min_us = 2_500_000;
-        cluster.network.weather.delay_max_us = 2_500_000;
+        cluster.network.conditions.delay_min_us = 2_500_000;
+        cluster.network.conditions.delay_max_us = 2_500_000;
         let late = store(b"1");
         assert!(cluster.request(client, 1, &late));
-        cluster.network.weather = Weather::fair();
+        cluster.network.conditions = NetConditions::good();
         cluster.network.split(&[client], &[leader]);
         cluster.run_for(Duration::from_millis(1300));
         cluster.network.heal();
@@ -541,8 +541,8 @@ fn store(value: &'static [u8]) -> Command<'static> {
 }
 
 /// Sends one reader's `mg` and returns what it was told.
-fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaAnswer> {
-    cluster.call(node, line).and_then(|response| MetaAnswer::parse(&response))
+fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaReply> {
+    cluster.call(node, line).and_then(|response| MetaReply::parse(&response))
 }
 
 #[test]

@@ -2,15 +2,13 @@
 //! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
 use memring_tests::check::evictable::Memory;
-use memring_tests::sim::faults::KINDS;
-use memring_tests::sim::namesakes::{self, one_name_twice};
-use memring_tests::sim::on_disks::{self, live_on_bad_disks, live_on_disks};
+use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
+use memring_tests::sim::duplicate_names::{self, one_name_twice};
+use memring_tests::sim::faults::COVERAGE;
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
-use memring_tests::sim::runs::{
-    contest_through_splits, lease_through_faults, live_through_faults, live_through_faults_with,
-};
-use memring_tests::sim::seeds::{env_number, live, must_have_met};
+use memring_tests::sim::runs::{run_contention, run_faults, run_faults_with, run_leases};
+use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::{neighbours, splits};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
@@ -22,27 +20,27 @@ const MEETS_ALL: u64 = 100;
 #[test]
 fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim", count, live_through_faults);
-    must_have_met("sim", &met, &KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim", count, run_faults);
+    assert_coverage("sim", &met, &COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]
 fn nothing_is_lost_or_stale_while_values_are_on_disk() {
-    live("sim disks", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), live_on_disks);
+    run_seeds("sim disks", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4), run_on_disks);
 }
 
 #[test]
 fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim bad disks", count.div_ceil(4), live_on_bad_disks);
-    must_have_met("sim bad disks", &met, &on_disks::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim bad disks", count.div_ceil(4), run_on_bad_disks);
+    assert_coverage("sim bad disks", &met, &disk_runs::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]
 fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_expired() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim planned stops", count, stop_and_return);
-    must_have_met("sim planned stops", &met, &planned_stops::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim planned stops", count, stop_and_return);
+    assert_coverage("sim planned stops", &met, &planned_stops::COVERAGE, count >= MEETS_ALL);
 }
 
 /// Level `all` in a ring that grew; a deposed leader that looked and looked; a touch that was told to have missed, and had
@@ -54,7 +52,7 @@ const FOUND_SOMETHING: [u64; 6] = [51, 52, 2449, 3027, 4839, 6105];
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn seeds_that_have_found_something_hold() {
     for seed in FOUND_SOMETHING {
-        assert_eq!(live_through_faults_with(Memory::Free, seed).violations.len(), 0, "seed {seed}");
+        assert_eq!(run_faults_with(Memory::Free, seed).violations.len(), 0, "seed {seed}");
     }
 }
 
@@ -66,40 +64,40 @@ fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
 
 #[test]
 fn contested_keys_have_one_order_in_stable_clusters_on_the_majoritys_side_and_with_rival_leaders() {
-    live("sim order", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), contest_through_splits);
+    run_seeds("sim order", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), run_contention);
 }
 
 #[test]
 fn each_lease_is_won_once_through_any_nodes_under_faults() {
-    live("sim leases", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), lease_through_faults);
+    run_seeds("sim leases", env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(6).max(2), run_leases);
 }
 
 #[test]
 fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim names", count, one_name_twice);
-    must_have_met("sim names", &met, &namesakes::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim names", count, one_name_twice);
+    assert_coverage("sim names", &met, &duplicate_names::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]
 fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS / 3);
-    let met = live("sim prefixes", count, flush_prefixes_through_faults);
-    must_have_met("sim prefixes", &met, &prefix_flushes::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim prefixes", count, flush_prefixes_through_faults);
+    assert_coverage("sim prefixes", &met, &prefix_flushes::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]
 #[ignore = "slow: make sim"]
 fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_lose_a_node() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim neighbours", count, neighbours::exchange_addresses);
-    must_have_met("sim neighbours", &met, &neighbours::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim neighbours", count, neighbours::exchange_addresses);
+    assert_coverage("sim neighbours", &met, &neighbours::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]
 #[ignore = "slow: make sim"]
 fn split_rings_merge_after_a_minute_and_serve_nothing_that_was_overwritten_in_either() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = live("sim splits", count, splits::split_and_merge);
-    must_have_met("sim splits", &met, &splits::KINDS, count >= MEETS_ALL);
+    let met = run_seeds("sim splits", count, splits::split_and_merge);
+    assert_coverage("sim splits", &met, &splits::COVERAGE, count >= MEETS_ALL);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
-use memring_tests::sim::network::Weather;
+use memring_tests::sim::network::NetConditions;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: u64 = 200;
@@ -276,21 +276,21 @@ fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
         let coordinator = seed as usize % 5;
         let mut load = Load::new(&mut cluster, &[coordinator]);
         let get = |number: u64| format!("get key-{}", number * 7919 % KEYS);
-        cluster.network.weather = Weather { straggler: 0.01, ..Weather::fair() };
+        cluster.network.conditions = NetConditions { straggler: 0.01, ..NetConditions::good() };
         load.run(&mut cluster, seconds(10), get);
         let (sent_before, hedged_before) = (load.next, stat(&mut cluster, coordinator, "hedged_reads"));
         load.run(&mut cluster, seconds(10), get);
         let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
         assert!(hedged > 20, "{hedged}");
         // Every other read is slow: hedging them all would help nobody.
-        cluster.network.weather.straggler = 0.4;
+        cluster.network.conditions.straggler = 0.4;
         load.run(&mut cluster, seconds(10), get);
         let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
         let reads = load.next - sent_before;
         // As many as a thread saves up in quiet times come to that.
         assert!(hedged <= reads / 20 + 100, "{hedged} of {reads}");
         assert!(stat(&mut cluster, coordinator, "hedges_refused") > 0);
-        cluster.network.weather = Weather::fair();
+        cluster.network.conditions = NetConditions::good();
         let ended = load.end(&mut cluster);
         let (slow, ended) = (slowest(&ended), ended.len());
         assert!(slow < seconds(1), "{slow:?} of {ended}");

@@ -7,8 +7,8 @@ use std::time::Duration;
 use memring_protocol::key::Token;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
-use memring_tests::sim::meta::MetaAnswer;
-use memring_tests::sim::value_disk::{DiskFault, ValueFile};
+use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::value_disk::{DiskFault, SimValueFile};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -93,7 +93,7 @@ fn an_old_value_on_disk_stays_gone_when_one_replica_evicts_the_new_one_and_the_o
         set(&mut cluster, 0, &key, "new");
         // Long enough for both to agree, so that the eviction leaves no trace.
         cluster.run_for(Duration::from_secs(90));
-        cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
+        cluster.value_files[evicts].set_fault(Some(DiskFault::Lost));
         cluster.move_to_disk(evicts);
         assert_eq!((stat(&mut cluster, evicts, "evictions"), stat(&mut cluster, evicts, "tombstones")), (1, 0));
         cluster.crash(crashes);
@@ -134,7 +134,7 @@ fn a_delete_reaches_all_copies_whichever_replica_has_evicted_its_own() {
     for evicts in ALL {
         let mut cluster = ring(3, 1);
         set(&mut cluster, 0, "all:key", "value");
-        cluster.value_files[evicts].suffer(Some(DiskFault::Lost));
+        cluster.value_files[evicts].set_fault(Some(DiskFault::Lost));
         put_away(&mut cluster);
         assert!(matches!(cluster.call(0, "delete all:key"), Some(Response::Deleted | Response::NotFound)));
         assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
@@ -149,7 +149,7 @@ fn a_read_that_does_not_count_leaves_the_value_on_disk() {
         put_away(&mut cluster);
         for node in ALL {
             let answer = cluster.call(node, &format!("mg key v u L{level}")).expect("an answer");
-            let value = MetaAnswer::parse(&answer).and_then(|answer| answer.value).expect("a hit");
+            let value = MetaReply::parse(&answer).and_then(|answer| answer.value).expect("a hit");
             assert!(value.starts_with(b"value "));
         }
         assert_eq!(on_disk(&mut cluster), u64::from(replicas));
@@ -176,7 +176,7 @@ fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
     }
     for node in ALL {
         cluster.crash(node);
-        cluster.value_files[node] = ValueFile::new(1);
+        cluster.value_files[node] = SimValueFile::new(1);
         cluster.start(node);
         until_whole(&mut cluster);
     }

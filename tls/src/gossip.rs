@@ -120,8 +120,8 @@ impl ReplayWindow {
 
 impl GossipSeal {
     /// For a process of this cluster; `chance` must be unpredictable, and of no other process.
-    pub fn new(cluster: &str, keys: Keyring, chance: [u8; 48]) -> Self {
-        let (own, secret) = chance.split_at(SENDER_BYTES);
+    pub fn new(cluster: &str, keys: Keyring, entropy: [u8; 48]) -> Self {
+        let (own, secret) = entropy.split_at(SENDER_BYTES);
         let mut sender = [0; SENDER_BYTES];
         sender.copy_from_slice(own);
         Self {
@@ -415,9 +415,9 @@ mod tests {
     fn packets_of_unknown_senders_take_bounded_memory() {
         let mut node = process(0, "a", &[1]);
         for sequence in 0..20_000_u32 {
-            let mut chance = [1; 48];
-            chance[..4].copy_from_slice(&sequence.to_be_bytes());
-            let mut other = GossipSeal::new("a", keys(&[1]), chance);
+            let mut entropy = [1; 48];
+            entropy[..4].copy_from_slice(&sequence.to_be_bytes());
+            let mut other = GossipSeal::new("a", keys(&[1]), entropy);
             if sequence % 2 == 0 {
                 assert_eq!(send(&mut other, &mut node), Ok(Some(PACKET.to_vec())));
             } else {

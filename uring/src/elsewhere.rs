@@ -36,7 +36,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn take_rest(&mut self, _index: usize, _into: &mut Vec<u8>, _most: usize) -> Option<usize> {
+    pub fn take_rest(&mut self, _index: usize, _into: &mut Vec<u8>, _max: usize) -> Option<usize> {
         match self.0 {}
     }
 

@@ -55,7 +55,7 @@ pub(crate) struct Ring {
 }
 
 /// What is under way while the ring is set up: from which thread's machine to which node.
-enum Parcel {
+enum InFlight {
     Frame { from: usize, control: bool, to: usize, bytes: BytesMut },
     Reply { from: usize, control: bool, to: usize, bytes: BytesMut },
     Packet { from: usize, to: usize, bytes: Vec<u8> },
@@ -219,10 +219,10 @@ impl Ring {
             let (now, (at, control)) = (self.now, parcel.to());
             let machines = &mut self.machines[at];
             match parcel {
-                Parcel::Packet { from, bytes, .. } => {
+                InFlight::Packet { from, bytes, .. } => {
                     machines.control.on_packet(now, address(from), &bytes, &mut effects);
                 }
-                Parcel::Frame { from, mut bytes, .. } => {
+                InFlight::Frame { from, mut bytes, .. } => {
                     let link = LinkId(from as u64 * 2 + u64::from(control));
                     let Some(Message::Request(id, request)) = decode(&mut bytes) else { panic!("not a request") };
                     if control {
@@ -231,7 +231,7 @@ impl Ring {
                         machines.node.on_peer_request(now, link, id, request, &mut effects);
                     }
                 }
-                Parcel::Reply { from, mut bytes, .. } => {
+                InFlight::Reply { from, mut bytes, .. } => {
                     let Some(Message::Reply(id, reply)) = decode(&mut bytes) else { panic!("not a reply") };
                     if control {
                         machines.control.on_peer_reply(now, address(from), id, reply, &mut effects);
@@ -244,32 +244,32 @@ impl Ring {
         }
     }
 
-    fn post(&mut self, from: usize, control: bool, effects: Vec<Effect>, parcels: &mut VecDeque<Parcel>) {
+    fn post(&mut self, from: usize, control: bool, effects: Vec<Effect>, parcels: &mut VecDeque<InFlight>) {
         for effect in effects {
             let mut bytes = BytesMut::new();
             match effect {
                 Effect::Respond(_, response) => self.responses.push(response),
                 Effect::Send(peer, message) => {
                     encode(&message, &mut bytes);
-                    parcels.push_back(Parcel::Frame { from, control, to: node_at(peer), bytes });
+                    parcels.push_back(InFlight::Frame { from, control, to: node_at(peer), bytes });
                 }
                 Effect::Answer(LinkId(link), message) => {
                     encode(&message, &mut bytes);
-                    parcels.push_back(Parcel::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
+                    parcels.push_back(InFlight::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
                 }
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
                         let mut bytes = BytesMut::new();
                         encode(&Message::Request(id, Request::Replicate(replicate.clone())), &mut bytes);
-                        parcels.push_back(Parcel::Frame { from, control, to: node_at(peer), bytes });
+                        parcels.push_back(InFlight::Frame { from, control, to: node_at(peer), bytes });
                     }
                 }
                 Effect::Acknowledge(LinkId(link), id, acknowledgement) => {
                     encode(&Message::Reply(id, Reply::Replicate(acknowledgement)), &mut bytes);
-                    parcels.push_back(Parcel::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
+                    parcels.push_back(InFlight::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
                 }
                 Effect::Time(_) => {}
-                Effect::Packet(to, bytes) => parcels.push_back(Parcel::Packet { from, to: node_at(to), bytes }),
+                Effect::Packet(to, bytes) => parcels.push_back(InFlight::Packet { from, to: node_at(to), bytes }),
                 Effect::Event(event) => panic!("nobody watches: {event:?}"),
                 Effect::Exit(reason) => panic!("nobody has another's name: {reason}"),
                 Effect::HintDisk(call) => panic!("nobody has a disk: {call:?}"),
@@ -279,7 +279,7 @@ impl Ring {
     }
 }
 
-impl Parcel {
+impl InFlight {
     /// Which node it goes to, and whether to its control thread.
     fn to(&self) -> (usize, bool) {
         match self {

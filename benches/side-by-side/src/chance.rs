@@ -59,8 +59,8 @@ mod tests {
     #[test]
     fn one_seed_gives_one_stream_and_another_seed_another() {
         let draw = |seed| {
-            let mut chance = Chance::new(seed);
-            (0..100).map(|_| chance.next()).collect::<Vec<_>>()
+            let mut rng = Chance::new(seed);
+            (0..100).map(|_| rng.next()).collect::<Vec<_>>()
         };
         assert_eq!(draw(7), draw(7));
         assert_ne!(draw(7), draw(8));
@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn numbers_below_a_limit_are_spread_evenly() {
-        let (mut chance, mut counts) = (Chance::new(1), [0u32; 10]);
-        (0..100_000).for_each(|_| counts[chance.below(10) as usize] += 1);
+        let (mut rng, mut counts) = (Chance::new(1), [0u32; 10]);
+        (0..100_000).for_each(|_| counts[rng.below(10) as usize] += 1);
         assert!(counts.iter().all(|count| (9_500..10_500).contains(count)), "{counts:?}");
     }
 }

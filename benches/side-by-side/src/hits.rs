@@ -11,7 +11,7 @@ use crate::policies::{Belady, Lru, Policy, S3Fifo};
 use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
 use crate::report::{Table, percent, points};
-use crate::servers::{Contestant, Settings};
+use crate::servers::{Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
 use crate::wire::{Client, Stored};
 
@@ -107,7 +107,7 @@ fn replay(requests: &[u32], cache: &mut impl Cache) -> Result<Rates> {
 }
 
 fn replay_on(contestant: &Contestant, trace: &Trace, cap_mib: u64) -> Result<Rates> {
-    let server = contestant.start(&Settings::of_cap(cap_mib), "")?;
+    let server = contestant.start(&ServerSettings::of_cap(cap_mib), "")?;
     let client = Client::new(server.connect()?, ServerProtocol::Memcached, trace.sizes.most())?;
     let deadline = Deadline::after(MILLION_TIME_MAX.mul_f64(trace.requests.len() as f64 / 1e6));
     let mut cache = Online { client, sizes: trace.sizes, missed: Vec::new(), stored: Stored::default(), deadline };

@@ -56,7 +56,7 @@ const USAGE: &str =
 
 /// What was asked for on the command line; what may be left out is then empty.
 #[derive(Debug, Default, PartialEq)]
-struct Order {
+struct Arguments {
     what: String,
     is_quick: bool,
     recordings: Vec<Recording>,
@@ -76,12 +76,12 @@ struct Order {
 }
 
 fn main() -> ExitCode {
-    let Some(order) = order_in(std::env::args().skip(1)) else {
+    let Some(args) = parse_args(std::env::args().skip(1)) else {
         eprintln!("usage: {USAGE}");
         return ExitCode::from(2);
     };
     let watch = Stopwatch::start();
-    match carry_out(&order) {
+    match run(&args) {
         Ok(()) => {
             eprintln!("side-by-side: {:.0} s", watch.seconds());
             ExitCode::SUCCESS
@@ -93,98 +93,98 @@ fn main() -> ExitCode {
     }
 }
 
-fn carry_out(order: &Order) -> Result<()> {
+fn run(args: &Arguments) -> Result<()> {
     let mut contestants = vec![
-        Contestant::new(ServerKind::Memring, Path::new(&order.memring))?,
-        Contestant::new(ServerKind::Memcached, Path::new(&order.memcached))?,
+        Contestant::new(ServerKind::Memring, Path::new(&args.memring))?,
+        Contestant::new(ServerKind::Memcached, Path::new(&args.memcached))?,
     ];
-    if !order.older.is_empty() {
-        contestants.push(Contestant::new(ServerKind::Memcached, Path::new(&order.older))?);
+    if !args.older.is_empty() {
+        contestants.push(Contestant::new(ServerKind::Memcached, Path::new(&args.older))?);
     }
-    if !order.redis.is_empty() {
-        contestants.push(Contestant::new(ServerKind::Redis, Path::new(&order.redis))?);
+    if !args.redis.is_empty() {
+        contestants.push(Contestant::new(ServerKind::Redis, Path::new(&args.redis))?);
     }
-    match (order.what.as_str(), order.is_quick) {
+    match (args.what.as_str(), args.is_quick) {
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
-        ("speed", _) => speed::run(&contestants, &request(order)),
-        _ if !order.recordings.is_empty() => hits::run_recorded(&contestants, &order.recordings),
+        ("speed", _) => speed::run(&contestants, &request(args)),
+        _ if !args.recordings.is_empty() => hits::run_recorded(&contestants, &args.recordings),
         (_, false) => hits::run(&contestants, hits::Plan::FULL),
         (_, true) => hits::run(&contestants, hits::Plan::QUICK),
     }
 }
 
-fn request(order: &Order) -> speed::Request {
-    let plan = if order.is_quick { speed::Plan::QUICK } else { speed::Plan::FULL };
+fn request(args: &Arguments) -> speed::Request {
+    let plan = if args.is_quick { speed::Plan::QUICK } else { speed::Plan::FULL };
     speed::Request {
-        plan: speed::Plan { rounds: order.rounds.unwrap_or(plan.rounds), ..plan },
-        only: order.only.clone(),
-        syscalls_alone: order.syscalls_alone,
-        counter: order.counter.clone(),
-        nutcracker: order.nutcracker.clone(),
-        mc_crusher: order.mc_crusher.clone(),
-        page: page(order),
-        command: command(order),
+        plan: speed::Plan { rounds: args.rounds.unwrap_or(plan.rounds), ..plan },
+        only: args.only.clone(),
+        syscalls_alone: args.syscalls_alone,
+        counter: args.counter.clone(),
+        nutcracker: args.nutcracker.clone(),
+        mc_crusher: args.mc_crusher.clone(),
+        page: page(args),
+        command: command(args),
     }
 }
 
 /// Only a whole run is worth keeping.
-fn page(order: &Order) -> String {
-    let is_complete = !order.is_quick && order.only.is_empty() && !order.syscalls_alone;
-    if !is_complete && !order.page.is_empty() {
-        eprintln!("side-by-side: {} stays as it is: this is not the whole run", order.page);
+fn page(args: &Arguments) -> String {
+    let is_complete = !args.is_quick && args.only.is_empty() && !args.syscalls_alone;
+    if !is_complete && !args.page.is_empty() {
+        eprintln!("side-by-side: {} stays as it is: this is not the whole run", args.page);
     }
-    if is_complete { order.page.clone() } else { String::new() }
+    if is_complete { args.page.clone() } else { String::new() }
 }
 
 /// What to type for the same tables, on any machine.
-fn command(order: &Order) -> String {
-    let driven = if order.mc_crusher.is_empty() { "" } else { "MC_CRUSHER=mc-crusher " };
+fn command(args: &Arguments) -> String {
+    let driven = if args.mc_crusher.is_empty() { "" } else { "MC_CRUSHER=mc-crusher " };
     let mut command = format!("{driven}scripts/side-by-side.sh speed");
-    let rounds = order.rounds.map(|rounds| format!(" --rounds {rounds}"));
-    let only = (!order.only.is_empty()).then(|| format!(" --only '{}'", order.only));
+    let rounds = args.rounds.map(|rounds| format!(" --rounds {rounds}"));
+    let only = (!args.only.is_empty()).then(|| format!(" --only '{}'", args.only));
     let flag = |is_given: bool, flag: &str| is_given.then(|| flag.to_owned());
-    let words = [flag(order.is_quick, " --quick"), rounds, only, flag(order.syscalls_alone, " --syscalls")];
+    let words = [flag(args.is_quick, " --quick"), rounds, only, flag(args.syscalls_alone, " --syscalls")];
     words.into_iter().flatten().for_each(|word| command += &word);
     command
 }
 
 /// Nothing if the words are not an order.
-fn order_in(mut words: impl Iterator<Item = String>) -> Option<Order> {
-    let mut order = Order { what: words.next()?, ..Order::default() };
+fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
+    let mut args = Arguments { what: words.next()?, ..Arguments::default() };
     while let Some(word) = words.next() {
         match word.as_str() {
-            "--rounds" => order.rounds = Some(words.next()?.parse().ok().filter(|rounds| *rounds > 0)?),
-            "--only" => order.only = words.next()?,
-            "--trace" => order.recordings.push(words.next()?.parse().ok()?),
-            "--syscalls" => order.syscalls_alone = true,
-            "--redis" => order.redis = words.next()?,
-            "--counter" => order.counter = words.next()?,
-            "--nutcracker" => order.nutcracker = words.next()?,
-            "--mc-crusher" => order.mc_crusher = words.next()?,
-            "--write" => order.page = words.next()?,
-            "--quick" => order.is_quick = true,
-            "--memring" => order.memring = words.next()?,
-            "--memcached" => order.memcached = words.next()?,
-            "--older" => order.older = words.next()?,
+            "--rounds" => args.rounds = Some(words.next()?.parse().ok().filter(|rounds| *rounds > 0)?),
+            "--only" => args.only = words.next()?,
+            "--trace" => args.recordings.push(words.next()?.parse().ok()?),
+            "--syscalls" => args.syscalls_alone = true,
+            "--redis" => args.redis = words.next()?,
+            "--counter" => args.counter = words.next()?,
+            "--nutcracker" => args.nutcracker = words.next()?,
+            "--mc-crusher" => args.mc_crusher = words.next()?,
+            "--write" => args.page = words.next()?,
+            "--quick" => args.is_quick = true,
+            "--memring" => args.memring = words.next()?,
+            "--memcached" => args.memcached = words.next()?,
+            "--older" => args.older = words.next()?,
             _ => return None,
         }
     }
-    let is_complete = !order.memring.is_empty() && !order.memcached.is_empty();
-    (["speed", "memory", "hits"].contains(&order.what.as_str()) && is_complete).then_some(order)
+    let is_complete = !args.memring.is_empty() && !args.memcached.is_empty();
+    (["speed", "memory", "hits"].contains(&args.what.as_str()) && is_complete).then_some(args)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Order, command, order_in, page};
+    use super::{Arguments, command, page, parse_args};
 
-    fn order(line: &str) -> Option<Order> {
-        order_in(line.split(' ').map(str::to_owned))
+    fn args(line: &str) -> Option<Arguments> {
+        parse_args(line.split(' ').map(str::to_owned))
     }
 
     #[test]
     fn an_order_names_what_to_compare_and_two_binaries() {
-        let found = order("hits --memcached /b --quick --memring /a").expect("an order");
+        let found = args("hits --memcached /b --quick --memring /a").expect("an order");
         assert_eq!((found.what.as_str(), found.is_quick, found.older.as_str()), ("hits", true, ""));
         assert_eq!((found.memring.as_str(), found.memcached.as_str()), ("/a", "/b"));
     }
@@ -192,23 +192,23 @@ mod tests {
     #[test]
     fn a_command_for_people_has_what_changes_the_results_and_no_path() {
         let line = "speed --memring /a --rounds 9 --memcached /b --only GET --write /page --quick";
-        let found = order(line).expect("an order");
+        let found = args(line).expect("an order");
         assert_eq!(command(&found), "scripts/side-by-side.sh speed --quick --rounds 9 --only 'GET'");
         assert_eq!((found.page.as_str(), found.syscalls_alone), ("/page", false));
     }
 
     #[test]
     fn a_command_for_people_says_that_another_generator_took_part() {
-        let found = order("speed --memring /a --memcached /b --mc-crusher /c/d").expect("an order");
+        let found = args("speed --memring /a --memcached /b --mc-crusher /c/d").expect("an order");
         assert_eq!(command(&found), "MC_CRUSHER=mc-crusher scripts/side-by-side.sh speed");
     }
 
     #[test]
     fn a_page_keeps_whole_runs_alone() {
         let line = "speed --memring /a --memcached /b --write /page";
-        assert_eq!(page(&order(line).expect("an order")), "/page");
+        assert_eq!(page(&args(line).expect("an order")), "/page");
         for more in ["--quick", "--only GET", "--syscalls"] {
-            assert_eq!(page(&order(&format!("{line} {more}")).expect("an order")), "", "{more}");
+            assert_eq!(page(&args(&format!("{line} {more}")).expect("an order")), "", "{more}");
         }
     }
 
@@ -222,7 +222,7 @@ mod tests {
             "memory --memring",
             "hits --memring /a --memcached /b --trace /c",
         ] {
-            assert_eq!(order(line), None, "{line}");
+            assert_eq!(args(line), None, "{line}");
         }
     }
 }

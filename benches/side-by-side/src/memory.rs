@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::chance::{Chance, mix};
 use crate::clock::{Deadline, Stopwatch, pause};
 use crate::items::{KEY_BYTES, Sizes};
-use crate::servers::{Contestant, Server, Settings};
+use crate::servers::{Contestant, Server, ServerSettings};
 use crate::wire::{Client, Held, Store, Stored};
 
 /// How much of the cap is written when the figures of a store that is not full are taken: every server takes that.
@@ -87,7 +87,7 @@ impl Plan {
 
 /// What was seen at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sight {
+pub(crate) struct MemorySample {
     pub(crate) held: Held,
     pub(crate) resident_bytes: u64,
     /// The writes since the sight before.
@@ -98,10 +98,10 @@ pub(crate) struct Sight {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Aged {
     pub(crate) idle_bytes: u64,
-    pub(crate) partly: Sight,
-    pub(crate) filled: Sight,
-    pub(crate) overwritten: Sight,
-    pub(crate) expiring: Sight,
+    pub(crate) partly: MemorySample,
+    pub(crate) filled: MemorySample,
+    pub(crate) overwritten: MemorySample,
+    pub(crate) expiring: MemorySample,
 }
 
 /// What was seen of one server whose items changed their size. Also of the newest keys alone: a store that keeps the old
@@ -109,11 +109,11 @@ pub(crate) struct Aged {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flipped {
     pub(crate) idle_bytes: u64,
-    pub(crate) large: Sight,
-    pub(crate) small: Sight,
-    pub(crate) small_alone: Sight,
-    pub(crate) back: Sight,
-    pub(crate) back_alone: Sight,
+    pub(crate) large: MemorySample,
+    pub(crate) small: MemorySample,
+    pub(crate) small_alone: MemorySample,
+    pub(crate) back: MemorySample,
+    pub(crate) back_alone: MemorySample,
 }
 
 /// A server, a connection to it, and what to say on standard error.
@@ -137,17 +137,17 @@ impl Session<'_> {
         Ok(stored)
     }
 
-    fn look(&mut self, stored: Stored, keys: impl Iterator<Item = u64>) -> Result<Sight> {
+    fn look(&mut self, stored: Stored, keys: impl Iterator<Item = u64>) -> Result<MemorySample> {
         let held = self.client.held(keys)?;
         let resident_bytes = settled_bytes(&self.server)?;
         let share = held.bytes as f64 / self.plan.cap_bytes() as f64;
         eprintln!("side-by-side: {}: holds {:.3} of the cap, {} MB", self.label, share, resident_bytes >> 20);
-        Ok(Sight { held, resident_bytes, stored })
+        Ok(MemorySample { held, resident_bytes, stored })
     }
 }
 
 fn begin<'a>(contestant: &Contestant, plan: &'a Plan, load: &str, sizes: Sizes) -> Result<Session<'a>> {
-    let server = contestant.start(&Settings::of_cap(plan.cap_mib), "")?;
+    let server = contestant.start(&ServerSettings::of_cap(plan.cap_mib), "")?;
     let client = Client::new(server.connect()?, contestant.words(), sizes.most())?;
     Ok(Session { server, client, label: format!("{load}, {}", contestant.name), plan })
 }
@@ -202,9 +202,9 @@ fn keys_within(sizes: Sizes, bytes: f64) -> u64 {
 
 /// Writes to keys drawn evenly from 0 .. `keys`, of sizes drawn anew; the same ones with and without expiry.
 fn overwrites(load: &Load, keys: u64, is_expiring: bool) -> impl Iterator<Item = Store> {
-    let (sizes, mut chance) = (load.sizes, Chance::new(6));
+    let (sizes, mut rng) = (load.sizes, Chance::new(6));
     (0..load.overwrites).map(move |_| {
-        let (key, drawn) = (chance.below(keys), chance.next());
+        let (key, drawn) = (rng.below(keys), rng.next());
         // Half of the writes, to live for 10 to 600 seconds.
         let seconds = if is_expiring && drawn & 1 == 0 { 10 + (mix(drawn) % 591) as u32 } else { 0 };
         Store { key, bytes: sizes.of(drawn), seconds }
@@ -226,7 +226,7 @@ pub(crate) fn settled_bytes(server: &Server) -> Result<u64> {
 }
 
 /// The figures that are made of what was seen.
-impl Sight {
+impl MemorySample {
     /// Bytes of keys and values that are held, as a share of the cap.
     pub(crate) fn share(&self, plan: &Plan) -> f64 {
         self.held.bytes as f64 / plan.cap_bytes() as f64
@@ -250,7 +250,7 @@ impl Sight {
 
 #[cfg(test)]
 mod tests {
-    use super::{Plan, Sight, keys_within, overwrites};
+    use super::{MemorySample, Plan, keys_within, overwrites};
     use crate::items::Sizes;
     use crate::wire::{Held, Stored};
 
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_share_is_of_the_cap_and_an_overhead_of_an_item() {
         let held = Held { items: 4096, bytes: 4096 * 130 };
-        let sight = Sight { held, resident_bytes: (1 << 20) + 4096 * 200, stored: Stored::default() };
+        let sight = MemorySample { held, resident_bytes: (1 << 20) + 4096 * 200, stored: Stored::default() };
         assert_eq!(sight.share(&PLAN), 130.0 / 256.0);
         assert_eq!(sight.overhead_of_cap(&PLAN), 256.0 - 130.0);
         assert_eq!(sight.overhead_of_growth(1 << 20), 200.0 - 130.0);

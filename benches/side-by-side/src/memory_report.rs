@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 use std::io::Result;
 
-use crate::memory::{Aged, Flipped, Load, Plan, Sight, age, flip};
+use crate::memory::{Aged, Flipped, Load, MemorySample, Plan, age, flip};
 use crate::report::{Table, verdict};
 use crate::servers::Contestant;
 
@@ -20,7 +20,7 @@ struct Column {
 }
 
 /// The phases of a load: their names, what was seen, and the share of the static fill's bar that they must reach.
-type Phase = (&'static str, fn(&Aged) -> Sight, f64);
+type Phase = (&'static str, fn(&Aged) -> MemorySample, f64);
 
 const PHASES: [Phase; 3] = [
     ("static fill", |aged| aged.filled, 1.0),
@@ -28,7 +28,7 @@ const PHASES: [Phase; 3] = [
     ("overwritten, half with TTL", |aged| aged.expiring, AGED),
 ];
 
-type FlipPhase = (&'static str, fn(&Flipped) -> Sight);
+type FlipPhase = (&'static str, fn(&Flipped) -> MemorySample);
 
 const FLIP_PHASES: [FlipPhase; 5] = [
     ("size flip: full of 10 KB", |flipped| flipped.large),
@@ -119,7 +119,7 @@ impl Tables<'_> {
 
     fn resident(&self) -> Table {
         let mut table = self.table("load", false);
-        let cell = |sight: Sight, idle_bytes| {
+        let cell = |sight: MemorySample, idle_bytes| {
             let growth = sight.growth_share(idle_bytes, &self.plan);
             format!("{:.0} MB, {growth:.3}", megabytes(sight.resident_bytes))
         };
@@ -208,7 +208,7 @@ fn shortfall(name: &str, load: &Load, seen: &Aged) -> String {
     lines + &refusal(name, "", refused)
 }
 
-fn refusals(sights: &[Sight]) -> u64 {
+fn refusals(sights: &[MemorySample]) -> u64 {
     sights.iter().map(|sight| sight.stored.refused).sum()
 }
 

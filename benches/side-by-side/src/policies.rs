@@ -360,11 +360,11 @@ mod tests {
     #[test]
     fn s3_fifo_never_holds_more_than_its_capacity() {
         let mut policy = S3Fifo::new(500, 1000);
-        let mut chance = crate::chance::Chance::new(5);
+        let mut rng = crate::chance::Chance::new(5);
         for _ in 0..20_000 {
             // Small numbers more often.
-            let up_to = chance.below(499) + 1;
-            let key = chance.below(up_to) as u32;
+            let up_to = rng.below(499) + 1;
+            let key = rng.below(up_to) as u32;
             if !policy.get(key) {
                 policy.set(key, 1 + key % 60);
             }

@@ -32,7 +32,7 @@ pub(crate) enum ServerKind {
 
 /// What a server is told beyond its ports.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct ServerSettings {
     /// MiB that it may keep.
     pub(crate) cap_mib: u64,
     pub(crate) threads: u32,
@@ -41,7 +41,7 @@ pub(crate) struct Settings {
     pub(crate) cores: Option<&'static str>,
 }
 
-impl Settings {
+impl ServerSettings {
     /// Two threads: as many as the cores that these comparisons are made for.
     pub(crate) fn of_cap(cap_mib: u64) -> Self {
         Self { cap_mib, threads: 2, connections_max: 1024, cores: None }
@@ -89,7 +89,7 @@ impl Contestant {
     }
 
     /// A fresh server, empty and ready, told `more` than its settings.
-    pub(crate) fn start(&self, settings: &Settings, more: &str) -> Result<Server> {
+    pub(crate) fn start(&self, settings: &ServerSettings, more: &str) -> Result<Server> {
         let mut last = Error::other("never started");
         for _ in 0..STARTS_MAX {
             match self.launch(settings, free_ports()?, more).and_then(Server::ready) {
@@ -101,15 +101,15 @@ impl Contestant {
     }
 
     /// A process that may not be ready yet, with ports for clients, peers and administrators, and more options.
-    pub(crate) fn launch(&self, settings: &Settings, ports: [u16; 3], more: &str) -> Result<Server> {
+    pub(crate) fn launch(&self, settings: &ServerSettings, ports: [u16; 3], more: &str) -> Result<Server> {
         let line = format!("{} {} {more}", self.binary.display(), self.command(settings, ports));
         let mut server = launch(line.split_ascii_whitespace(), settings.cores, ports[0])?;
         server.is_redis = self.kind == ServerKind::Redis;
         Ok(server)
     }
 
-    fn command(&self, settings: &Settings, ports: [u16; 3]) -> String {
-        let Settings { cap_mib, threads, connections_max, .. } = settings;
+    fn command(&self, settings: &ServerSettings, ports: [u16; 3]) -> String {
+        let ServerSettings { cap_mib, threads, connections_max, .. } = settings;
         let [port, peers, administrators] = ports;
         match self.kind {
             ServerKind::Memring => format!(
@@ -238,7 +238,7 @@ pub(crate) fn free_ports_of(nodes: usize) -> Result<Vec<[u16; 3]>> {
 mod tests {
     use std::path::Path;
 
-    use super::{Contestant, ServerKind, Settings, free_ports_of, resident_bytes_in};
+    use super::{Contestant, ServerKind, ServerSettings, free_ports_of, resident_bytes_in};
 
     #[test]
     fn resident_memory_is_read_in_bytes() {
@@ -264,7 +264,7 @@ mod tests {
     fn a_program_that_is_no_server_is_not_taken_for_one_that_started() {
         let contestant =
             Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: Path::new("true").to_owned() };
-        let error = contestant.start(&Settings::of_cap(1), "").err().expect("it ended at once");
+        let error = contestant.start(&ServerSettings::of_cap(1), "").err().expect("it ended at once");
         assert!(error.to_string().contains("did not start: true -p"), "{error}");
     }
 }

@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::io::Result;
 use std::path::Path;
 
-use crate::servers::{Contestant, Settings};
+use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
 use targets::Target;
@@ -47,7 +47,8 @@ const BOTH_CORES: &str = "0,1";
 const CAP_MIB: u64 = 1024;
 
 /// One thread a server, all servers on one core.
-const SETTINGS: Settings = Settings { cap_mib: CAP_MIB, threads: 1, connections_max: 1024, cores: Some(SERVER_CORE) };
+const SETTINGS: ServerSettings =
+    ServerSettings { cap_mib: CAP_MIB, threads: 1, connections_max: 1024, cores: Some(SERVER_CORE) };
 
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster, all nodes";
@@ -186,7 +187,7 @@ fn workers(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
     }
     let names = ["memring -t 2", "memring -t 1"].map(str::to_owned);
     let start = |(name, threads): (&String, u32)| {
-        let settings = Settings { threads, cores: Some(BOTH_CORES), ..SETTINGS };
+        let settings = ServerSettings { threads, cores: Some(BOTH_CORES), ..SETTINGS };
         Ok(Target::alone(&contestants[0], &settings)?.named(name))
     };
     let targets = names.iter().zip([2, 1]).map(start).collect::<Result<_>>()?;

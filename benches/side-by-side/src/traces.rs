@@ -44,14 +44,14 @@ pub(crate) const GENERATORS: [Generator; 5] = [zipf, scans, mixed, one_hit, shif
 fn zipf(scale: Scale) -> Trace {
     let keys = 1_000_000 / scale.divisor;
     let (seed, ranks) = (1, Zipf::new(keys, EXPONENT));
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     Trace {
         name: "zipf".to_owned(),
         recipe: format!("zipf {EXPONENT} over {keys} keys of 1 KB"),
         seed,
         keys,
         sizes: KILOBYTE,
-        requests: (0..scale.requests).map(|_| ranks.rank(chance.unit())).collect(),
+        requests: (0..scale.requests).map(|_| ranks.rank(rng.unit())).collect(),
     }
 }
 
@@ -63,14 +63,14 @@ fn scans(scale: Scale) -> Trace {
     // So many that LRU's hits come out right: some runs meet what an earlier one has left.
     let scanned = 220_000 / scale.divisor;
     let (seed, ranks) = (2, Zipf::new(keys, EXPONENT));
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     let (mut next, mut left) = (0, 0);
     let draw = |_| {
-        if chance.below(100) >= SHARE {
-            return ranks.rank(chance.unit());
+        if rng.below(100) >= SHARE {
+            return ranks.rank(rng.unit());
         }
         if left == 0 {
-            next = keys + chance.below(u64::from(scanned - RUN)) as u32;
+            next = keys + rng.below(u64::from(scanned - RUN)) as u32;
             left = RUN;
         }
         left -= 1;
@@ -88,14 +88,14 @@ fn scans(scale: Scale) -> Trace {
 fn mixed(scale: Scale) -> Trace {
     let keys = 290_000 / scale.divisor;
     let (seed, ranks) = (3, Zipf::new(keys, EXPONENT));
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     Trace {
         name: "mixed".to_owned(),
         recipe: format!("zipf {EXPONENT} over {keys} keys of 100 B to 10 KB, log-uniform, a function of the key"),
         seed,
         keys,
         sizes: Sizes::LogUniform { least: 100, most: 10 << 10 },
-        requests: (0..scale.requests).map(|_| ranks.rank(chance.unit())).collect(),
+        requests: (0..scale.requests).map(|_| ranks.rank(rng.unit())).collect(),
     }
 }
 
@@ -106,11 +106,11 @@ fn one_hit(scale: Scale) -> Trace {
     const EXPONENT: f64 = 0.75;
     let keys = 300_000 / scale.divisor;
     let (seed, ranks) = (4, Zipf::new(keys, EXPONENT));
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     let mut fresh = keys;
     let draw = |_| {
-        if chance.below(100) >= SHARE {
-            return ranks.rank(chance.unit());
+        if rng.below(100) >= SHARE {
+            return ranks.rank(rng.unit());
         }
         fresh += 1;
         fresh - 1
@@ -135,12 +135,12 @@ fn shifting(scale: Scale) -> Trace {
     let stay = 230_000 / scale.divisor;
     let cold = 1_000_000 / scale.divisor;
     let (seed, ranks) = (5, Zipf::new(hot, EXPONENT));
-    let mut chance = Chance::new(seed);
+    let mut rng = Chance::new(seed);
     let draw = |request: u32| {
-        if chance.below(100) >= SHARE {
-            return SETS * hot + chance.below(u64::from(cold)) as u32;
+        if rng.below(100) >= SHARE {
+            return SETS * hot + rng.below(u64::from(cold)) as u32;
         }
-        request / stay % SETS * hot + ranks.rank(chance.unit())
+        request / stay % SETS * hot + ranks.rank(rng.unit())
     };
     let requests = (0..scale.requests).map(draw).collect();
     let recipe = format!(

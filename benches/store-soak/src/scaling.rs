@@ -39,7 +39,7 @@ const RATIO_MIN: f64 = 0.9;
 struct Client {
     keys: Vec<Key>,
     writer: Writer,
-    chance: Chance,
+    rng: Chance,
 }
 
 pub(crate) fn run(memory_bytes: usize, bars: &mut Bars) {
@@ -48,7 +48,7 @@ pub(crate) fn run(memory_bytes: usize, bars: &mut Bars) {
     let mut clients = [0, 1].map(|number| Client {
         keys: (number * KEYS..(number + 1) * KEYS).map(key).collect(),
         writer: Writer::new(),
-        chance: Chance(number),
+        rng: Chance(number),
     });
     for (client, own) in clients.iter_mut().zip(&own) {
         for key in &client.keys {
@@ -93,7 +93,7 @@ fn measured(store: &Store, client: &mut Client, barrier: &Barrier) -> f64 {
     let (begin, waited_before, mut done) = (moment(), waited(), 0);
     loop {
         for _ in 0..STRIDE {
-            let key = &client.keys[client.chance.below(KEYS) as usize];
+            let key = &client.keys[client.rng.below(KEYS) as usize];
             if done % CYCLE == 0 {
                 set(store, BEGIN, key, client.writer.entry(VALUE_BYTES, Expiry::NEVER));
             } else {

@@ -64,7 +64,7 @@ struct Soak {
     store: Store,
     memory_bytes: usize,
     writer: Writer,
-    chance: Chance,
+    rng: Chance,
     reply: Vec<u8>,
     begin: std::time::Instant,
 }
@@ -88,7 +88,7 @@ pub(crate) fn run(memory_bytes: usize, minutes: usize, bars: &mut Bars) {
         store: store_of(memory_bytes),
         memory_bytes,
         writer: Writer::new(),
-        chance: Chance(1),
+        rng: Chance(1),
         reply: Vec::with_capacity(VALUE_BYTES_MAX),
         begin: moment(),
     };
@@ -126,7 +126,7 @@ impl Soak {
         let (now, keys) = (self.now(), self.keys(sizes));
         loop {
             for _ in 0..UPKEEP_EVERY {
-                let (key, bytes) = (key(self.chance.below(keys)), self.chance.size(sizes.least, sizes.most));
+                let (key, bytes) = (key(self.rng.below(keys)), self.rng.size(sizes.least, sizes.most));
                 set(&self.store, now, &key, self.writer.entry(bytes, Expiry::NEVER));
             }
             let stats = self.store.stats();
@@ -161,18 +161,18 @@ impl Soak {
     }
 
     fn one_operation(&mut self, sizes: &Sizes, keys: u64, phase: &mut Phase) {
-        let (now, key) = (self.now(), key(self.chance.below(keys)));
-        if self.chance.below(READS_ONE_IN) == 0 {
+        let (now, key) = (self.now(), key(self.rng.below(keys)));
+        if self.rng.below(READS_ONE_IN) == 0 {
             let begin = moment();
             get(&self.store, now, &key, &mut self.reply);
             phase.gets.add(begin.elapsed(), &mut phase.timeout, 0, 0);
             return;
         }
-        let expiry = match self.chance.below(ENDS_ONE_IN) {
-            0 => Expiry::at((now.seconds() + 10 + self.chance.below(591)) as u32),
+        let expiry = match self.rng.below(ENDS_ONE_IN) {
+            0 => Expiry::at((now.seconds() + 10 + self.rng.below(591)) as u32),
             _ => Expiry::NEVER,
         };
-        let entry = self.writer.entry(self.chance.size(sizes.least, sizes.most), expiry);
+        let entry = self.writer.entry(self.rng.size(sizes.least, sizes.most), expiry);
         let begin = moment();
         set(&self.store, now, &key, entry);
         let took = begin.elapsed();

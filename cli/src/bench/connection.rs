@@ -13,7 +13,7 @@ use mio::{Interest, Registry, Token};
 
 use super::recorder::{FailureKind, LoadRecorder};
 use super::replies::{ProtocolViolation, ReplyMatcher};
-use super::wire::{LoadTransport, TlsState};
+use super::transport::{LoadTransport, TlsState};
 use super::workload::Workload;
 
 /// Requests that may wait for their replies on one connection: more are held back until some have come, and are late.
@@ -110,8 +110,8 @@ impl LoadConnection {
 
     /// Sends what the socket takes.
     pub(super) fn flush(&mut self, now: u64, recorder: &mut LoadRecorder) {
-        while let (ConnectionState::Up(wire), false) = (&mut self.state, self.unsent.is_empty()) {
-            match wire.write(&self.unsent) {
+        while let (ConnectionState::Up(transport), false) = (&mut self.state, self.unsent.is_empty()) {
+            match transport.write(&self.unsent) {
                 Ok(0) => return self.disconnect(FailureKind::Lost, now, recorder),
                 Ok(sent) => {
                     self.unsent.advance(sent);
@@ -125,8 +125,8 @@ impl LoadConnection {
         if self.unsent.is_empty() && self.unsent.capacity() > UNSENT_BYTES_MAX {
             self.unsent = BytesMut::new();
         }
-        let ConnectionState::Up(wire) = &mut self.state else { return };
-        match wire.flush() {
+        let ConnectionState::Up(transport) = &mut self.state else { return };
+        match transport.flush() {
             Err(error) if error.kind() != IoError::WouldBlock => self.disconnect(FailureKind::Lost, now, recorder),
             _ => {}
         }
@@ -139,8 +139,8 @@ impl LoadConnection {
         }
         self.flush(now, recorder);
         for _ in 0..READS_MAX {
-            let ConnectionState::Up(wire) = &mut self.state else { return false };
-            match wire.read(scratch) {
+            let ConnectionState::Up(transport) = &mut self.state else { return false };
+            match transport.read(scratch) {
                 Ok((0, _)) => {
                     self.disconnect(FailureKind::Lost, now, recorder);
                     return false;
@@ -195,19 +195,19 @@ impl LoadConnection {
     }
 
     fn on_dialed(&mut self, now: u64, recorder: &mut LoadRecorder) {
-        let ConnectionState::Dialing(wire, _) = &mut self.state else { return };
-        let is_ready = match (wire.stream.take_error(), wire.stream.peer_addr()) {
-            (Ok(None), Ok(_)) => wire.handshake(),
+        let ConnectionState::Dialing(transport, _) = &mut self.state else { return };
+        let is_ready = match (transport.stream.take_error(), transport.stream.peer_addr()) {
+            (Ok(None), Ok(_)) => transport.handshake(),
             (Ok(None), Err(error)) if error.kind() == IoError::NotConnected => Ok(false),
             _ => Err(IoError::NotConnected.into()),
         };
         match is_ready {
             Ok(false) => {}
             Ok(true) => {
-                if let ConnectionState::Dialing(wire, _) =
+                if let ConnectionState::Dialing(transport, _) =
                     std::mem::replace(&mut self.state, ConnectionState::Down(now, None))
                 {
-                    self.state = ConnectionState::Up(wire);
+                    self.state = ConnectionState::Up(transport);
                     self.is_logging_in = self.login.is_some();
                     self.unsent.extend(self.login.iter().flatten());
                 }
@@ -218,12 +218,12 @@ impl LoadConnection {
 
     /// Ends what has waited too long, and makes a new socket where it is time to.
     pub(super) fn tick(&mut self, now: u64, timeout: Duration, registry: &Registry, recorder: &mut LoadRecorder) {
-        let is_over = |since: u64| now.saturating_sub(since) > timeout.as_nanos() as u64;
+        let has_expired = |since: u64| now.saturating_sub(since) > timeout.as_nanos() as u64;
         match &self.state {
-            ConnectionState::Up(_) if self.replies.oldest().is_some_and(|oldest| is_over(oldest.sent)) => {
+            ConnectionState::Up(_) if self.replies.oldest().is_some_and(|oldest| has_expired(oldest.sent)) => {
                 self.disconnect(FailureKind::Timeout, now, recorder);
             }
-            ConnectionState::Dialing(_, since) if is_over(*since) => {
+            ConnectionState::Dialing(_, since) if has_expired(*since) => {
                 self.disconnect(FailureKind::Connect, now, recorder)
             }
             ConnectionState::Down(until, _) if now >= *until => {
@@ -249,7 +249,7 @@ impl LoadConnection {
     pub(super) fn disconnect(&mut self, why: FailureKind, now: u64, recorder: &mut LoadRecorder) {
         let until = now + REDIAL_AFTER.as_nanos() as u64;
         let before = match std::mem::replace(&mut self.state, ConnectionState::Down(until, None)) {
-            ConnectionState::Up(wire) | ConnectionState::Dialing(wire, _) => wire.security,
+            ConnectionState::Up(transport) | ConnectionState::Dialing(transport, _) => transport.security,
             ConnectionState::Down(_, before) => before,
         };
         self.state = ConnectionState::Down(until, before);

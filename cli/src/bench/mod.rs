@@ -28,8 +28,8 @@ mod recorder;
 mod replies;
 mod report;
 mod schedule;
+mod transport;
 mod values;
-mod wire;
 mod workload;
 
 use std::io::{self, IsTerminal};
@@ -57,7 +57,7 @@ use self::output::OutputFile;
 use self::plot::{BenchRun, Plots};
 use self::report::BenchReport;
 use self::schedule::{Arrivals, Timeline, share};
-use self::wire::TlsState;
+use self::transport::TlsState;
 use self::workload::RequestMix;
 use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::{print, servers};

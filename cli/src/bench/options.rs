@@ -240,7 +240,7 @@ fn csv(matches: &ArgMatches) -> Result<Option<CsvTarget>, String> {
         let also = "--csv -: not possible with --json, which also prints to standard output";
         return if json::is_enabled(matches) { Err(also.to_owned()) } else { Ok(Some(CsvTarget::Stdout)) };
     }
-    if path.extension().is_none_or(|ending| !ending.eq_ignore_ascii_case("csv")) {
+    if path.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("csv")) {
         return Err(format!("--csv {}: expected a name that ends in .csv, or -", path.display()));
     }
     Ok(Some(CsvTarget::File(path.clone())))

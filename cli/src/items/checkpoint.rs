@@ -83,9 +83,9 @@ pub(crate) struct Checkpoint {
 }
 
 /// Adds an ending, and keeps the one that there is.
-pub(crate) fn with_suffix(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 

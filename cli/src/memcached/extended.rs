@@ -241,7 +241,7 @@ impl ExtendedOptions {
             "ext_wbuf_size" => self.storage_buffer_mb = unsigned(value).unwrap_or_default(),
             _ => {}
         }
-        if !self.tls.takes(name, value) && !SUPPORTED.contains(&name) && !self.ignored.contains(&name) {
+        if !self.tls.record(name, value) && !SUPPORTED.contains(&name) && !self.ignored.contains(&name) {
             self.ignored.push(name);
         }
     }

@@ -21,7 +21,7 @@ pub(super) struct ParsedOption<'a> {
 impl ParsedOption<'_> {
     /// Flag and value as in a command line, to name them in an error.
     pub(super) fn as_written(&self) -> String {
-        match self.row.takes {
+        match self.row.arity {
             Arity::Value(_) => format!("{} {}", self.flag, self.value),
             Arity::Nothing | Arity::Optional => self.flag.clone(),
         }
@@ -44,7 +44,7 @@ impl<'a> OptionParser<'a> {
         let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
         let row = long_row(name)?;
         let flag = format!("--{}", row.long);
-        let value = match (row.takes, value) {
+        let value = match (row.arity, value) {
             (Arity::Nothing, Some(_)) => return Err(UsageError::unknown(format!("{flag}: takes no value"))),
             (Arity::Nothing, None) | (Arity::Optional, _) => "",
             (Arity::Value(_), Some(value)) => value,
@@ -57,7 +57,7 @@ impl<'a> OptionParser<'a> {
         let flag = format!("-{letter}");
         let row = ROWS.iter().find(|row| row.letter == letter);
         let row = row.ok_or_else(|| UsageError::unknown(format!("{flag}: no such option (see -h)")))?;
-        let value = match row.takes {
+        let value = match row.arity {
             Arity::Nothing | Arity::Optional => "",
             Arity::Value(_) if !self.cluster.is_empty() => std::mem::take(&mut self.cluster),
             Arity::Value(name) => self.words.pop_front().ok_or_else(|| missing(&flag, name))?,

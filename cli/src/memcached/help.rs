@@ -85,7 +85,7 @@ const WIDTH: usize = 118;
 /// Both ways to write an option, with its value.
 fn flags(row: &OptionRow) -> String {
     let (letter, long) = (row.letter, row.long);
-    match row.takes {
+    match row.arity {
         Arity::Value(name) if long.is_empty() => format!("-{letter} {name}"),
         Arity::Value(name) => format!("-{letter}, --{long}={name}"),
         Arity::Nothing | Arity::Optional => format!("-{letter}, --{long}"),

@@ -9,7 +9,7 @@ pub(super) struct OptionRow {
     pub(super) letter: char,
     /// Its long flag without the dashes; empty if it has none.
     pub(super) long: &'static str,
-    pub(super) takes: Arity,
+    pub(super) arity: Arity,
     pub(super) support: Support,
     /// One line of help.
     pub(super) help: &'static str,
@@ -77,6 +77,6 @@ pub(super) const ROWS: &[OptionRow] = &[
     row('Z', "enable-ssl", Nothing, Supported, "speak TLS with -o ssl_chain_cert=FILE,ssl_key=FILE"),
 ];
 
-const fn row(letter: char, long: &'static str, takes: Arity, support: Support, help: &'static str) -> OptionRow {
-    OptionRow { letter, long, takes, support, help }
+const fn row(letter: char, long: &'static str, arity: Arity, support: Support, help: &'static str) -> OptionRow {
+    OptionRow { letter, long, arity, support, help }
 }

@@ -38,7 +38,7 @@ fn check_refused(line: &str, error: &str) {
 fn every_option_has_a_row_and_every_row_an_option() {
     let mut rows: Vec<String> = table::ROWS
         .iter()
-        .map(|row| match row.takes {
+        .map(|row| match row.arity {
             table::Arity::Value(_) => format!("{}:", row.letter),
             table::Arity::Nothing | table::Arity::Optional => row.letter.to_string(),
         })

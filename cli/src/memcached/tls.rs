@@ -27,7 +27,7 @@ pub(super) struct TlsOptions {
 
 impl TlsOptions {
     /// Whether a sub-option is one of these; then it is noted.
-    pub(super) fn takes(&mut self, name: &'static str, value: &str) -> bool {
+    pub(super) fn record(&mut self, name: &'static str, value: &str) -> bool {
         if !TRANSLATIONS.iter().any(|(known, _)| *known == name) {
             // Sessions are resumed without being asked.
             return name == "ssl_session_cache";

@@ -122,7 +122,7 @@ impl TlsNode {
     }
 
     /// The ring's members that it sees alive and whole.
-    pub(crate) fn whole_members(&self) -> Vec<String> {
+    pub(crate) fn healthy_members(&self) -> Vec<String> {
         let lines = self.request("config get status");
         let status = lines.iter().find(|line| line.starts_with('{')).expect("JSON");
         let status: serde_json::Value = serde_json::from_str(status).expect("JSON");
@@ -170,7 +170,7 @@ impl TlsCluster {
 
     /// Whether all see the same three members.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.nodes.iter().all(|node| node.whole_members() == ["n1", "n2", "n3"])
+        self.nodes.iter().all(|node| node.healthy_members() == ["n1", "n2", "n3"])
     }
 
     /// Who the nodes are to each other.

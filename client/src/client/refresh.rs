@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep_until};
 use super::ClientState;
 use super::options::Options;
 use super::view::ClusterView;
-use crate::chance::chance;
 use crate::error::Error;
+use crate::jitter::random_fraction;
 use crate::link::{AnswerValidator, Link, LinkConfig, LinkRequest};
 use crate::pipeline::Pipeline;
 use crate::topology::{DiscoveryParams, Topology, discover};
@@ -95,7 +95,7 @@ pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) 
 
 /// Three quarters to five quarters of a time, so that clients that started together do not stay in step.
 fn jittered(time: Duration) -> Duration {
-    time.mul_f64(0.75 + chance() / 2.0)
+    time.mul_f64(0.75 + random_fraction() / 2.0)
 }
 
 /// Tries servers that callers may not ask, if that is due, to see whether they are back.

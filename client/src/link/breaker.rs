@@ -86,7 +86,7 @@ impl Breaker {
     }
 
     /// A call, or a trial, failed. `chance` is random, from 0 to 1.
-    pub(crate) fn on_failure(&mut self, failure: ServerFailure, now: Instant, chance: f64) {
+    pub(crate) fn on_failure(&mut self, failure: ServerFailure, now: Instant, jitter: f64) {
         // This call was on its way when the breaker opened, so its failure is nothing new.
         if self.trial_at().is_some_and(|trial_at| now < trial_at) {
             return;
@@ -103,7 +103,7 @@ impl Breaker {
         let wait = WAIT_MIN.saturating_mul(1 << self.opened.min(16)).min(WAIT_MAX);
         self.opened += 1;
         // Half of the wait is random, so that many clients do not return at the same moment.
-        self.state = BreakerState::Open { trial_at: now + wait.mul_f64(0.5 + chance / 2.0), succeeded: 0 };
+        self.state = BreakerState::Open { trial_at: now + wait.mul_f64(0.5 + jitter / 2.0), succeeded: 0 };
     }
 
     /// Whether there is a failure that a success would clear.
@@ -156,10 +156,10 @@ mod tests {
 
     #[test]
     fn each_failure_in_a_row_makes_the_next_trial_later_and_chance_spreads_them() {
-        let waits = |chance: f64, failures: usize| {
+        let waits = |jitter: f64, failures: usize| {
             let (mut breaker, mut now) = (Breaker::new(), Instant::now());
             let wait = |_| {
-                breaker.on_failure(ServerFailure::Unreachable, now, chance);
+                breaker.on_failure(ServerFailure::Unreachable, now, jitter);
                 let trial_at = breaker.trial_at().expect("it is open");
                 let waited = trial_at.duration_since(now).as_millis();
                 now = trial_at;

@@ -28,8 +28,8 @@ pub(crate) use self::queue::{AnswerValidator, LinkRequest};
 use self::queue::{Job, Queue, QueueLimits};
 use crate::access::Access;
 use crate::answer::Answer;
-use crate::chance::chance;
 use crate::error::Error;
+use crate::jitter::random_fraction;
 
 pub(crate) use self::coalesce::BATCH_KEYS_MAX;
 
@@ -95,7 +95,7 @@ impl LinkHealth {
     }
 
     fn on_failure(&self, failure: ServerFailure) {
-        self.change(|breaker, now| breaker.on_failure(failure, now, chance()));
+        self.change(|breaker, now| breaker.on_failure(failure, now, random_fraction()));
         self.refresh_signal.notify_one();
     }
 

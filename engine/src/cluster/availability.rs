@@ -110,7 +110,7 @@ impl RingSnapshot<'_> {
         let is_up = |member: &&RingMember| self.presence_of(member.slot).is_up();
         let has_majority = self.config.voters().filter(is_up).count() >= majority(self.config.voters().count());
         let up = members.iter().filter(is_up).count();
-        let away = [
+        let absent = [
             self.clause(Presence::Down, "is down", "are down"),
             self.clause(Presence::Stopped, "is stopped", "are stopped"),
         ];
@@ -137,11 +137,11 @@ impl RingSnapshot<'_> {
             members.iter().filter(is_up).filter(may_stop).map(|member| member.name.clone()).collect();
         let stop_blocker = (safe_to_stop.len() < up).then(|| match voters {
             1 => "no other node can take over".to_owned(),
-            _ => sentence(away.iter().chain(&busy).cloned()),
+            _ => sentence(absent.iter().chain(&busy).cloned()),
         });
         Availability {
             level,
-            summary: sentence(away.into_iter().chain([Some(count), effect, minority])),
+            summary: sentence(absent.into_iter().chain([Some(count), effect, minority])),
             has_majority,
             partitions_without_quorum: without_quorum,
             safe_to_stop,

@@ -95,10 +95,10 @@ pub struct PeerClocks {
 
 impl PeerClocks {
     /// A node was asked at `sent`, has answered at `now`, and shows this time.
-    pub fn record(&mut self, name: &NodeName, shows: &ReportedClocks, sent: Mono, now: Mono) {
+    pub fn record(&mut self, name: &NodeName, reported: &ReportedClocks, sent: Mono, now: Mono) {
         let rtt_ms = now.since(sent).as_millis() as u64;
         let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
-        let ReportedClocks { time, wall, is_synchronized } = *shows;
+        let ReportedClocks { time, wall, is_synchronized } = *reported;
         let sample = ClockSample { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
         let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !sample.differs_from(known));
         if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {

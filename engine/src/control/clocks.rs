@@ -40,7 +40,7 @@ impl Control {
         let shown = now.cluster.0.saturating_sub(now.mono.0 / 1000);
         let (own, time) = *self.time.own.get_or_insert((shown, ClusterTime::of_base(shown)));
         if self.time.is_synchronized {
-            let time = time.met(now.mono);
+            let time = time.caught_up(now.mono);
             let base = self.time.clocks.follow(now.mono, time.base(now.mono));
             self.set_time(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
             return self.agree_on_wall(now);

@@ -141,11 +141,11 @@ pub(crate) fn answer(
             break;
         }
     }
-    let EntryPage { entries, away, mut popular, .. } = answer.page;
+    let EntryPage { entries, disk_reads: on_disk, mut popular, .. } = answer.page;
     popular.truncate(POPULAR_ITEMS_MAX);
     let delta = Some(Box::new(Delta { results: findings, acknowledges_single_copies: false }));
     let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
-    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, away)
+    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, on_disk)
 }
 
 /// A reply that is being put together.
@@ -201,15 +201,17 @@ impl DeltaReplyBuilder {
             withholds
         };
         let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
-        let EntryPage { entries, next, away, popular } =
+        let EntryPage { entries, next, disk_reads: on_disk, popular } =
             store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
         let (shared, withheld, walked) = found.into_inner();
         self.walked += walked;
         self.withheld += withheld.len();
         self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
-        self.bytes += away.iter().map(|hole| hole.read.value_len()).sum::<usize>();
+        self.bytes += on_disk.iter().map(|hole| hole.read.value_len()).sum::<usize>();
         let before = self.page.entries.len();
-        self.page.away.extend(away.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole }));
+        self.page
+            .disk_reads
+            .extend(on_disk.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole }));
         self.page.entries.extend(entries);
         self.page.popular.extend(popular);
         (next, DeltaResult::Compared { shared, withheld })

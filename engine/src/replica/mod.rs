@@ -323,9 +323,9 @@ fn fetch_partition(
     let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
     let mut cursor = None;
     if want.cursor != 0 || want.digest != digest {
-        let EntryPage { entries, next, away, popular } =
+        let EntryPage { entries, next, disk_reads: on_disk, popular } =
             shared.store.page_with_disk_reads(now, partition, want.cursor, budget, known);
-        holes.extend(away.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
+        holes.extend(on_disk.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
         reply.entries.extend(entries);
         reply.popular.extend(popular);
         cursor = next;

@@ -97,7 +97,7 @@ impl PeerAddresses {
     }
 
     /// The pass for the link of an admitted process.
-    pub fn pass(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> LinkPermit {
+    pub fn permit(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> LinkPermit {
         let rings_left = self.rings_left();
         LinkPermit { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
     }
@@ -194,8 +194,8 @@ mod tests {
         let name = |text: &str| NodeName::new(text).expect("legal");
         let at = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
         let addresses = Arc::new(PeerAddresses::default());
-        let pass = |port: Option<u16>| addresses.pass(name("n2"), port.map(at));
-        let (first, second, unsaid) = (pass(Some(1)), pass(Some(2)), pass(None));
+        let permit = |port: Option<u16>| addresses.permit(name("n2"), port.map(at));
+        let (first, second, unsaid) = (permit(Some(1)), permit(Some(2)), permit(None));
         let hold = || [&first, &second, &unsaid].map(LinkPermit::is_valid);
         assert_eq!(hold(), [true; 3], "nobody is known");
         addresses.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
@@ -217,7 +217,7 @@ mod tests {
         let (name, at) = (NodeName::new("n2").expect("legal"), SocketAddr::from(([10, 0, 0, 1], 1)));
         let addresses = Arc::new(PeerAddresses::default());
         let rings = [None, Some(ring(None, None)), Some(ring(Some(1), None)), Some(ring(Some(2), Some(1)))];
-        let passes = rings.map(|ring| addresses.pass(name.clone(), Some(at)).in_ring(ring));
+        let passes = rings.map(|ring| addresses.permit(name.clone(), Some(at)).in_ring(ring));
         let admitted = || passes.each_ref().map(LinkPermit::admission);
         assert_eq!(admitted(), [Full, Full, Refused, Refused], "a new process at an address that a ring still uses");
         addresses.set(BTreeMap::from([(name.clone(), at)]));

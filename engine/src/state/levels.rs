@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::Shared;
 use super::live_levels::Levels;
-use super::settings::Unmet;
+use super::settings::UnmetPolicy;
 use super::topology::Topology;
 use crate::cluster::mutation::is_unordered_at_one;
 
@@ -127,8 +127,8 @@ impl Shared {
             read: self.read_level(topology, b"").to_string(),
             write: self.write_level(topology, b"").to_string(),
             unmet: match levels.unmet {
-                Unmet::Miss => "miss",
-                Unmet::Error => "error",
+                UnmetPolicy::Miss => "miss",
+                UnmetPolicy::Error => "error",
             },
             sloppy: levels.sloppy,
             namespaces: namespaces.collect(),

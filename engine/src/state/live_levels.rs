@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use arc_swap::ArcSwap;
 use memring_protocol::level::Level;
 
-use super::settings::{Namespace, Unmet};
+use super::settings::{Namespace, UnmetPolicy};
 
 /// The consistency options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,7 +20,7 @@ pub struct Levels {
     /// The write level; `None` for the default.
     pub write: Option<Level>,
     /// What a read answers when too few copies can.
-    pub unmet: Unmet,
+    pub unmet: UnmetPolicy,
     /// Whether hints count as copies.
     pub sloppy: bool,
     /// Levels by key prefix. Their shares of the memory have no meaning here.
@@ -80,7 +80,7 @@ impl LiveLevels {
         self.has_namespaces.store(!levels.namespaces.is_empty(), Ordering::Release);
         self.read.store(levels.read);
         self.write.store(levels.write);
-        self.fails_unmet_reads.store(levels.unmet == Unmet::Error, Ordering::Relaxed);
+        self.fails_unmet_reads.store(levels.unmet == UnmetPolicy::Error, Ordering::Relaxed);
         self.is_sloppy.store(levels.sloppy, Ordering::Relaxed);
     }
 
@@ -110,8 +110,8 @@ impl LiveLevels {
         self.write.load()
     }
 
-    pub(crate) fn unmet(&self) -> Unmet {
-        if self.fails_unmet_reads.load(Ordering::Relaxed) { Unmet::Error } else { Unmet::Miss }
+    pub(crate) fn unmet(&self) -> UnmetPolicy {
+        if self.fails_unmet_reads.load(Ordering::Relaxed) { UnmetPolicy::Error } else { UnmetPolicy::Miss }
     }
 
     #[inline]
@@ -185,7 +185,7 @@ mod tests {
             ..Namespace::default()
         };
         let namespaces = namespaces.iter().map(namespace).collect();
-        Levels { read: read.parse().ok(), write: None, unmet: Unmet::Miss, sloppy: false, namespaces }
+        Levels { read: read.parse().ok(), write: None, unmet: UnmetPolicy::Miss, sloppy: false, namespaces }
     }
 
     #[test]

@@ -65,7 +65,7 @@ use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessStats;
 use self::roles::PartitionRoles;
 use self::saved_copies::SavedCopies;
-pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, Unmet};
+pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
 use self::topology::TopologyCache;
 pub use self::topology::{Layout, Topology};
 use crate::clock::HybridClock;

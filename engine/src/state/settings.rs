@@ -12,7 +12,7 @@ use crate::cluster::prefix_retention::PREFIX_RETENTION;
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unmet {
+pub enum UnmetPolicy {
     /// A miss: the client then asks the source of the data.
     Miss,
     /// SERVER_ERROR.
@@ -94,7 +94,7 @@ pub struct Settings {
     /// Levels and shares of the memory by key prefix.
     pub namespaces: Vec<Namespace>,
     /// What a read answers when too few copies can.
-    pub unmet: Unmet,
+    pub unmet: UnmetPolicy,
     /// Whether hints count as copies where a set or delete finds too few homes.
     pub sloppy: bool,
     /// `-m`, in bytes.
@@ -193,7 +193,7 @@ impl Settings {
             read: None,
             write: None,
             namespaces: Vec::new(),
-            unmet: Unmet::Miss,
+            unmet: UnmetPolicy::Miss,
             sloppy: false,
             memory_limit_bytes: 16 << 20,
             item_bytes_max: 1 << 20,

@@ -99,7 +99,7 @@ pub struct Topology {
     /// By slot number.
     peers: Arc<[Option<TopologyPeer>]>,
     /// How often a member's name has gone to another process.
-    moves: u16,
+    address_changes: u16,
     /// Whether this process was stopped for long, and has heard too few members since.
     was_paused: bool,
 }
@@ -115,7 +115,7 @@ impl Topology {
             me,
             far,
             peers: Arc::default(),
-            moves: self.moves,
+            address_changes: self.address_changes,
             was_paused: self.was_paused,
         }
     }
@@ -129,8 +129,8 @@ impl Topology {
         }
         let has_moved =
             |(slot, peer): &(Slot, TopologyPeer)| self.peer(*slot).is_some_and(|known| known.address != peer.address);
-        let moves = self.moves.wrapping_add(u16::from(peers.iter().any(has_moved)));
-        Self { peers: by_slot.into(), moves, ..self.clone() }
+        let address_changes = self.address_changes.wrapping_add(u16::from(peers.iter().any(has_moved)));
+        Self { peers: by_slot.into(), address_changes, ..self.clone() }
     }
 
     /// The same view for a process that was stopped for long, or that counts again.
@@ -162,7 +162,7 @@ impl Topology {
     /// Differs between two views if one home may lack what another holds: if the epoch or a process behind a name
     /// differs.
     pub(crate) fn version(&self) -> u64 {
-        self.epoch().0 << u16::BITS | u64::from(self.moves)
+        self.epoch().0 << u16::BITS | u64::from(self.address_changes)
     }
 
     pub(crate) fn epoch_of(version: u64) -> Epoch {

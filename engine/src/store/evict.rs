@@ -216,7 +216,7 @@ impl Shard {
                 if !work.is_exhausted() && self.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
             {
                 work.bytes += len;
-                self.pass(ctx, work, addr, to, frequency);
+                self.reinsert(ctx, work, addr, to, frequency);
             }
             Some(_) if work.is_ahead || matches!(goal, TailGoal::Compact) => return false,
             _ => {
@@ -252,7 +252,7 @@ impl Shard {
     }
 
     /// Moves a record on to the head of a queue.
-    fn pass(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Queue, frequency: u8) {
+    fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Queue, frequency: u8) {
         self.count_move(addr, to);
         let moved = self.relocate(ctx, addr, to);
         set_frequency(self.segments.bytes_mut(moved), frequency);

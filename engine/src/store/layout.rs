@@ -54,10 +54,10 @@ impl RecordLayout {
     }
 
     /// The same with a place on disk, where all of the value is if it is `away`.
-    pub(super) fn on_disk(self, key: &KeyRef<'_>, away: bool) -> Self {
-        let cleared = if away { HAS_LONG | HAS_LARGE } else { 0 };
-        let tag = self.tag & !cleared | HAS_DISK | if away { DISK_ONLY } else { 0 };
-        let value_len = if away { 0 } else { self.value_len };
+    pub(super) fn on_disk(self, key: &KeyRef<'_>, disk_only: bool) -> Self {
+        let cleared = if disk_only { HAS_LONG | HAS_LARGE } else { 0 };
+        let tag = self.tag & !cleared | HAS_DISK | if disk_only { DISK_ONLY } else { 0 };
+        let value_len = if disk_only { 0 } else { self.value_len };
         Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 

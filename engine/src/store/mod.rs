@@ -20,10 +20,10 @@
 //! reader sees it, but it is held until an access, an eviction, a page or a sweep meets and reclaims it.
 
 mod accounting;
-mod away;
 mod budget;
 mod change;
 mod classes;
+mod cold_items;
 mod config;
 mod counters;
 mod current;

@@ -50,9 +50,9 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let EntryPage { mut entries, next, away, .. } =
+        let EntryPage { mut entries, next, disk_reads, .. } =
             self.page_with_disk_reads(now, partition, cursor, limit_bytes, KnownEntries::default());
-        for missing in away.into_iter().rev() {
+        for missing in disk_reads.into_iter().rev() {
             entries.remove(missing.entry);
         }
         (entries, next)
@@ -187,7 +187,7 @@ pub struct EntryPage {
     /// Where to go on; `None` at the end.
     pub next: Option<u64>,
     /// Those whose values are to be read from a disk.
-    pub away: Vec<MissingValue>,
+    pub disk_reads: Vec<MissingValue>,
     /// Those that are read.
     pub popular: PopularItems,
 }
@@ -225,7 +225,7 @@ pub(crate) fn bucket_of(token: Token) -> usize {
 }
 
 /// Hashing keys is left to when the lock is free.
-fn with_keys(RawPage { entries, next, away, popular }: RawPage) -> EntryPage {
+fn with_keys(RawPage { entries, next, disk_reads, popular }: RawPage) -> EntryPage {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
-    EntryPage { entries: entries.into_iter().map(with_key).collect(), next, away, popular }
+    EntryPage { entries: entries.into_iter().map(with_key).collect(), next, disk_reads, popular }
 }

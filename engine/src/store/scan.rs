@@ -26,7 +26,7 @@ pub(super) struct RawPage {
     pub(super) entries: Vec<(Bytes, Entry)>,
     /// Where the next one begins.
     pub(super) next: Option<u64>,
-    pub(super) away: Vec<MissingValue>,
+    pub(super) disk_reads: Vec<MissingValue>,
     pub(super) popular: PopularItems,
 }
 
@@ -67,12 +67,12 @@ impl Shard {
         let mut members = self.members_where(partition, |record| record.token().0 >= cursor);
         members.retain(|&addr| heat.is_none_or(|heat| self.heat(addr) == heat));
         members.sort_unstable_by_key(|&addr| (token(addr), self.record(addr).key()));
-        let (mut entries, mut away, mut popular) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut entries, mut disk_reads, mut popular) = (Vec::new(), Vec::new(), Vec::new());
         let (mut bytes, mut last) = (0, cursor);
         for &addr in &members {
             // A page ends between tokens only: the next one starts at a token.
             if (bytes > limit_bytes && token(addr) != last) || until.is_some_and(|until| token(addr) >= until) {
-                return RawPage { entries, next: Some(token(addr)), away, popular };
+                return RawPage { entries, next: Some(token(addr)), disk_reads, popular };
             }
             if known.omits.is_some_and(|omits| omits(Token(token(addr)), self.version(addr))) {
                 continue;
@@ -84,7 +84,7 @@ impl Shard {
             let entry = match if is_known { Some(Ok(Bytes::new())) } else { self.locate_value(addr) } {
                 Some(Ok(value)) => self.entry_with(addr, value),
                 Some(Err(read)) => {
-                    away.push(MissingValue { entry: entries.len(), read });
+                    disk_reads.push(MissingValue { entry: entries.len(), read });
                     self.entry_with(addr, Bytes::new())
                 }
                 None => self.entry(addr),
@@ -94,7 +94,7 @@ impl Shard {
                 popular.push((Token(token(addr)), self.popularity(addr)));
             }
         }
-        RawPage { entries, next: None, away, popular }
+        RawPage { entries, next: None, disk_reads, popular }
     }
 
     /// Reclaims what is over of a partition.

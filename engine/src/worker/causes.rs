@@ -10,7 +10,7 @@ use super::command::Requester;
 use super::read::ReplyShape;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
-use super::write::order::WriteOrigin;
+use super::write::leader::WriteOrigin;
 use crate::effect::{LinkId, Ticket};
 
 /// Who waits in the end for what a peer is asked.

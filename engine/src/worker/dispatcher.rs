@@ -21,7 +21,7 @@ use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
 use super::write::WriteTarget;
-use super::write::order::WriteOrigin;
+use super::write::leader::WriteOrigin;
 use super::write::replay::Replays;
 use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
@@ -30,12 +30,12 @@ use crate::store::{DiskRead, LoadOutcome};
 const HEDGE_STALLED_AFTER: Duration = Duration::from_millis(500);
 
 /// What a worker has under way.
-pub(super) struct Machine {
+pub(super) struct Dispatcher {
     pub(super) commands: Commands,
     pub(super) replays: Replays,
 }
 
-impl Machine {
+impl Dispatcher {
     pub(super) fn new() -> Self {
         Self { commands: Commands::new(), replays: Replays::default() }
     }
@@ -82,8 +82,8 @@ impl Machine {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
         // A write cannot ask another home instead: rather than fail, it finds the item evicted.
-        let stays_on_disk =
-            matches!(loaded, LoadOutcome::TimedOut) && !waiters.iter().any(|waiter| matches!(waiter, Waiter::Order(_)));
+        let stays_on_disk = matches!(loaded, LoadOutcome::TimedOut)
+            && !waiters.iter().any(|waiter| matches!(waiter, Waiter::LeaderWrite(_)));
         if !stays_on_disk {
             let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
             ctx.shared.store.load_value(ctx.cluster_time(), &key, read, value);
@@ -102,7 +102,7 @@ impl Machine {
             Waiter::Read(read_id) => !self.commands.reads.is_noticed(*read_id),
             Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.noticed),
             Waiter::Replay(_) => true,
-            Waiter::Order(_) | Waiter::Touch(..) => false,
+            Waiter::LeaderWrite(_) | Waiter::Touch(..) => false,
         }
     }
 
@@ -110,7 +110,7 @@ impl Machine {
     fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, AccessInfo)>) {
         match waiter {
             Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
-            Waiter::Order(id) => self.commands.writes.leader.on_loaded(ctx, id),
+            Waiter::LeaderWrite(id) => self.commands.writes.leader.on_loaded(ctx, id),
             Waiter::Touch(id, to) => self.commands.writes.leader.send_touched(ctx, id, to),
             Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
             Waiter::Peer { read, index } => replica_requests::on_loaded(ctx, read, index, key, from_disk),
@@ -147,7 +147,7 @@ impl Machine {
             Timer::Compare(id) => commands.reads.fall_back(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
             Timer::Fetch(id) => commands.writes.end_fetch(ctx, id),
-            Timer::Order(id) => commands.writes.leader.on_timer(ctx, id),
+            Timer::LeaderWrite(id) => commands.writes.leader.on_timer(ctx, id),
             Timer::Flush(id) => commands.end_flush_round(ctx, id),
             Timer::Sum(id) => commands.finish_sum(ctx, id),
             Timer::List(id) => commands.finish_node_list(ctx, id),

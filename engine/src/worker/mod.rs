@@ -38,7 +38,7 @@ use memring_protocol::text::{Command, MetaKey, WatchKinds};
 
 pub use self::causes::{Cause, Causes};
 pub use self::command::RejectReason;
-use self::dispatcher::Machine;
+use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::runtime::calls::Calls;
@@ -66,7 +66,7 @@ pub struct Worker {
     timers: Timers,
     calls: Calls,
     loads: DiskLoads,
-    dispatcher: Machine,
+    dispatcher: Dispatcher,
 }
 
 impl Worker {
@@ -85,7 +85,7 @@ impl Worker {
             number,
             timers,
             loads: DiskLoads::default(),
-            dispatcher: Machine::new(),
+            dispatcher: Dispatcher::new(),
         }
     }
 
@@ -95,7 +95,7 @@ impl Worker {
     }
 
     /// One turn: the step itself, then everything that follows at once.
-    fn run_step(&mut self, now: Now, effects: &mut Vec<Effect>, step: impl FnOnce(&mut Machine, &mut Context<'_>)) {
+    fn run_step(&mut self, now: Now, effects: &mut Vec<Effect>, step: impl FnOnce(&mut Dispatcher, &mut Context<'_>)) {
         self.run_step_with_frame(now, None, effects, step);
     }
 
@@ -105,7 +105,7 @@ impl Worker {
         now: Now,
         frame: Option<&Bytes>,
         effects: &mut Vec<Effect>,
-        step: impl FnOnce(&mut Machine, &mut Context<'_>),
+        step: impl FnOnce(&mut Dispatcher, &mut Context<'_>),
     ) {
         if !self.shared.has_run_recently(now.mono) {
             self.shared.note_pause();
@@ -190,7 +190,7 @@ impl Worker {
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         // If a caller forgot to release the questions, clients must not wait for ever.
         self.dispatcher.commands.reads.hold_queries(false);
-        self.run_step(now, effects, Machine::run_timers);
+        self.run_step(now, effects, Dispatcher::run_timers);
     }
 
     /// When [`Node::on_timer`] wants the next call. The timer may have been cancelled since.

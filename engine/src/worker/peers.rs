@@ -10,7 +10,7 @@ use memring_protocol::message::{
 
 use super::runtime::calls::PeerCall;
 use super::runtime::purpose::Purpose;
-use super::write::order::WriteOrigin;
+use super::write::leader::WriteOrigin;
 use super::{Worker, replica_requests};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;

@@ -120,7 +120,7 @@ struct RingWalk {
     /// Zones there are.
     zones: usize,
     /// In which walk an owner was last met, and a zone last taken: nothing needs clearing between walks.
-    met: Vec<u32>,
+    visited: Vec<u32>,
     taken: Vec<u32>,
     number: u32,
     /// The preference list being built.
@@ -145,8 +145,8 @@ impl RingWalk {
                 })
             })
             .collect();
-        let (met, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replica_count, zone_of, zones, met, taken, number: 0, replicas: Vec::new(), skipped: Vec::new() }
+        let (visited, taken) = (vec![0; owners.len()], vec![0; zones]);
+        Self { replica_count, zone_of, zones, visited, taken, number: 0, replicas: Vec::new(), skipped: Vec::new() }
     }
 
     /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
@@ -161,7 +161,7 @@ impl RingWalk {
             if enough >= self.replica_count {
                 break;
             }
-            if std::mem::replace(&mut self.met[point.owner], self.number) == self.number {
+            if std::mem::replace(&mut self.visited[point.owner], self.number) == self.number {
                 continue;
             }
             let zone = self.zone_of[point.owner];

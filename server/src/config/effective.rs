@@ -83,7 +83,7 @@ fn option(spec: &OptionSpec, provided: &ProvidedValues) -> EffectiveOption {
         };
         return EffectiveOption { name, value: Some(given.text.clone()), derived: None, origin };
     }
-    let (value, derived) = match (spec.takes, spec.default) {
+    let (value, derived) = match (spec.arity, spec.default) {
         (Arity::Switch, _) => (Some("false"), None),
         (Arity::Count, _) => (Some("0"), None),
         (_, "") => (None, None),

@@ -42,7 +42,7 @@ fn argument(spec: &OptionSpec) -> Arg {
     };
     let heading = headings::grouped().find(|(_, name)| *name == spec.name).map(|(heading, _)| heading);
     argument = argument.help(help).help_heading(heading);
-    match spec.takes {
+    match spec.arity {
         Arity::Value(name) => argument.value_name(name).allow_hyphen_values(true),
         Arity::Values(name) => argument.value_name(name).allow_hyphen_values(true).action(ArgAction::Append),
         Arity::Switch => argument.action(ArgAction::SetTrue),
@@ -78,7 +78,7 @@ pub fn forwarded_flags(matches: &ArgMatches) -> Vec<(&'static str, Vec<String>)>
         let flag = format!("--{}", spec.name);
         Some((
             spec.name,
-            match spec.takes {
+            match spec.arity {
                 Arity::Value(_) | Arity::Values(_) => vec![flag, text],
                 Arity::Switch => vec![flag],
                 Arity::Count => vec![flag; text.parse().unwrap_or(1)],
@@ -97,7 +97,7 @@ fn flag_text(spec: &OptionSpec, matches: &ArgMatches) -> Option<String> {
     if matches.value_source(spec.name) != Some(ValueSource::CommandLine) {
         return None;
     }
-    match spec.takes {
+    match spec.arity {
         Arity::Value(_) => matches.get_one::<String>(spec.name).cloned(),
         Arity::Values(_) => {
             let values: Vec<&str> = matches.get_many::<String>(spec.name)?.map(String::as_str).collect();

@@ -40,7 +40,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use memring_engine::state::MemcachedCompatSettings;
-use memring_engine::state::{Namespace, Unmet};
+use memring_engine::state::{Namespace, UnmetPolicy};
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 use memring_tls::Verify;
@@ -138,7 +138,7 @@ pub struct Config {
     /// The write level.
     pub write: Option<Level>,
     /// What an unmet read answers.
-    pub unmet: Unmet,
+    pub unmet: UnmetPolicy,
     /// Whether hints count as copies.
     pub sloppy: bool,
     /// How long a failed home is waited for.
@@ -279,7 +279,7 @@ impl Default for Config {
             vnodes: 256,
             read: None,
             write: None,
-            unmet: Unmet::Miss,
+            unmet: UnmetPolicy::Miss,
             sloppy: false,
             refound_after: Duration::from_secs(30),
             remove_after: Duration::from_secs(15 * 60),

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use memring_engine::state::Unmet;
+use memring_engine::state::UnmetPolicy;
 use memring_protocol::ring::NodeName;
 use memring_tls::{MinVersion, Verify};
 use rustix::fs::{Access, access};
@@ -28,7 +28,7 @@ pub(super) struct OptionSpec {
     /// Its one-letter flag.
     pub short: Option<char>,
     /// What its value is called in the help.
-    pub takes: Arity,
+    pub arity: Arity,
     /// What holds if nothing is given, for the help; empty when there is nothing to say.
     pub default: &'static str,
     /// One line of help; empty hides it.
@@ -131,12 +131,12 @@ pub(super) const OPTIONS: &[OptionSpec] = &[
 const fn option(
     name: &'static str,
     short: Option<char>,
-    takes: Arity,
+    arity: Arity,
     default: &'static str,
     help: &'static str,
     set: Setter,
 ) -> OptionSpec {
-    OptionSpec { name, short, takes, default, help, set }
+    OptionSpec { name, short, arity, default, help, set }
 }
 
 fn put<T>(field: &mut T, value: Result<T, String>) -> Result<(), String> {
@@ -300,10 +300,10 @@ fn level(text: &str) -> Result<memring_protocol::level::Level, String> {
     text.parse().map_err(|error: memring_protocol::level::LevelError| error.to_string())
 }
 
-fn unmet(text: &str) -> Result<Unmet, String> {
+fn unmet(text: &str) -> Result<UnmetPolicy, String> {
     match text {
-        "miss" => Ok(Unmet::Miss),
-        "error" => Ok(Unmet::Error),
+        "miss" => Ok(UnmetPolicy::Miss),
+        "error" => Ok(UnmetPolicy::Error),
         _ => Err("expected miss or error".to_owned()),
     }
 }

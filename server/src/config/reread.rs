@@ -112,7 +112,7 @@ impl ConfigSources {
     /// `None` if the option has no default, or one that depends on other things.
     fn default_of(&self, spec: &OptionSpec) -> Option<&str> {
         let replaced = self.defaults.iter().find(|(name, _)| name == spec.name);
-        replaced.map(|(_, value)| value.as_str()).or(match spec.takes {
+        replaced.map(|(_, value)| value.as_str()).or(match spec.arity {
             Arity::Switch => Some("false"),
             Arity::Count => Some("0"),
             Arity::Value(_) | Arity::Values(_) => {

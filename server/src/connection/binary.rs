@@ -49,16 +49,16 @@ impl Connection {
                     self.log_unsupported(bytes);
                 }
                 self.mailbox.replies.borrow_mut().reject(error);
-                self.ending |= closes;
+                self.closing |= closes;
                 Ok((consumed, swallow))
             }
             BinaryStep::Close => {
-                self.ending = true;
+                self.closing = true;
                 self.close_reason = CloseReason::Error;
                 Err(Stall::Input)
             }
         };
-        self.conclude(now, input, done, ends_batch)
+        self.finish_step(now, input, done, ends_batch)
     }
 
     /// Logs what helps a client that asks for what there is not.
@@ -113,7 +113,7 @@ impl Connection {
 
     fn start_allowed(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         if *command == Command::Quit {
-            self.ending = true;
+            self.closing = true;
             self.mailbox.replies.borrow_mut().push_ready(Response::Ok);
             return Ok(());
         }

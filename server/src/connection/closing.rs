@@ -35,7 +35,7 @@ impl Connection {
         let deadline = match self.close_deadline {
             Some(deadline) => deadline,
             None => {
-                self.socket.conclude()?;
+                self.socket.close_tls()?;
                 *self.close_deadline.insert(now.mono.after(CLOSE_TIMEOUT))
             }
         };

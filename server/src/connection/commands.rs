@@ -58,7 +58,7 @@ impl Connection {
                 break stalled;
             }
             let continues =
-                !self.ending && self.long_get.is_none() && matches!(self.mode, Mode::Commands | Mode::Binary);
+                !self.closing && self.long_get.is_none() && matches!(self.mode, Mode::Commands | Mode::Binary);
             if !continues {
                 break None;
             }
@@ -141,7 +141,7 @@ impl Connection {
                 }
             }
             ParseStep::Command { consumed, command: Command::Quit } => {
-                self.ending = true;
+                self.closing = true;
                 Ok((consumed, 0))
             }
             // The command itself is one word before its keys.
@@ -181,12 +181,12 @@ impl Connection {
                 Err(Stall::Input)
             }
         };
-        self.conclude(now, input, done, ends_batch)
+        self.finish_step(now, input, done, ends_batch)
     }
 
     /// Drops what was taken from the front of the input, if anything was.
     #[inline(always)]
-    pub(super) fn conclude(
+    pub(super) fn finish_step(
         &mut self,
         now: Now,
         input: &mut Input,
@@ -260,7 +260,7 @@ impl Connection {
             let ParseStep::Command { command, .. } = self.prefix_keys(batch.step(&clients.limits), &mut prefixed)
             else {
                 // Not to be reached: the keys were part of a good line.
-                self.ending = true;
+                self.closing = true;
                 return Ok(ReplyPart::Last);
             };
             if long_get.batch_keys > clients.get_keys_max {
@@ -367,7 +367,7 @@ impl Connection {
                 if known.is_none() && effects.first().is_some_and(answers_this) {
                     if let Effect::Respond(_, response) = effects.remove(0) {
                         clients.stopwatch.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
-                        replies.pass(part, &response);
+                        replies.push_immediate(part, &response);
                     }
                 } else {
                     clients.traffic.count_started();

@@ -50,7 +50,7 @@ impl Connection {
             None => ErrorReply::BadClass,
             Some(classes) => {
                 self.mode = Mode::Dumping(Dump { format, classes, cursor: DumpCursor::default() });
-                self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &Response::Ok);
+                self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &Response::Ok);
                 return Ok(());
             }
         };
@@ -62,7 +62,7 @@ impl Connection {
     pub(super) fn advance_dump(&mut self, now: Now) -> Stall {
         let Mode::Dumping(dump) = &mut self.mode else { return Stall::Yield };
         if self.mailbox.is_stopping() {
-            self.ending = true;
+            self.closing = true;
             self.mode = Mode::Commands;
             return Stall::Input;
         }
@@ -81,7 +81,7 @@ impl Connection {
             page.extend_from_slice(dump.format.terminator());
         }
         dump.cursor = next.unwrap_or_default();
-        replies.pass(ReplyPart::Whole, &Response::Text(page.into()));
+        replies.push_immediate(ReplyPart::Whole, &Response::Text(page.into()));
         if ended {
             self.mode = Mode::Commands;
         }

@@ -90,7 +90,7 @@ impl Connection {
             ParseStep::Reject { error, quiet, .. } => self.reject(now, error, quiet),
             // Not to be reached: the line has been read before.
             _ => {
-                self.ending = true;
+                self.closing = true;
                 return Some(Stall::Input);
             }
         }

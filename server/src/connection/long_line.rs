@@ -60,7 +60,7 @@ impl Connection {
         let bytes = &buffered[..buffered.len().min(PIECE_BYTES)];
         let end = memchr::memchr(b'\n', bytes);
         if line.bytes + end.unwrap_or(bytes.len()) >= GET_LINE_BYTES_MAX {
-            (self.ending, self.close_reason) = (true, CloseReason::Error);
+            (self.closing, self.close_reason) = (true, CloseReason::Error);
             return Some(Stall::Input);
         }
         if let Some(end) = end {

@@ -100,7 +100,7 @@ struct Connection {
     /// The command at the front waits for room for its large data block.
     block_wait: Option<BlockWait>,
     /// No more commands are taken; what is owed is sent, then the connection is closed.
-    ending: bool,
+    closing: bool,
     /// Why it ends, if it does.
     close_reason: CloseReason,
     mode: Mode,
@@ -217,7 +217,7 @@ impl Connection {
             needed: 1,
             long_get: None,
             block_wait: None,
-            ending: false,
+            closing: false,
             close_reason: CloseReason::Normal,
             mode: Mode::Opening,
             pipelined: false,
@@ -277,12 +277,12 @@ impl Connection {
         if self.mailbox.has_notice() {
             if self.mailbox.take_new_limits() {
                 self.renew_limits();
-            } else if stall == Stall::Input && !self.ending {
+            } else if stall == Stall::Input && !self.closing {
                 // What had arrived before the stop is still answered: a client cannot tell whether a request that is
                 // dropped was done.
                 self.read(input)?;
                 stall = self.advance_received(now, input)?;
-                self.ending |= stall == Stall::Input;
+                self.closing |= stall == Stall::Input;
             }
         }
         let unsent = self.flush(now)?;
@@ -296,7 +296,7 @@ impl Connection {
                 self.record_data(input);
             }
             ReadResult::WouldBlock => {}
-            ReadResult::Eof => self.ending = true,
+            ReadResult::Eof => self.closing = true,
         }
         Ok(())
     }
@@ -310,7 +310,7 @@ impl Connection {
             self.mailbox.replies.borrow_mut().release_buffer();
             return self.subscribe(now, kinds);
         }
-        if self.ending && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
+        if self.closing && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
             return self.close(now);
         }
         let continues = unsent > 0 && self.socket.is_writable()
@@ -319,7 +319,7 @@ impl Connection {
         if continues {
             return Ok(Schedule::Yield);
         }
-        self.wants_input = stall == Stall::Input && !self.ending;
+        self.wants_input = stall == Stall::Input && !self.closing;
         if self.wants_input && self.socket.is_readable() {
             // One client with much to say must not starve this thread's others.
             return Ok(Schedule::Yield);
@@ -350,7 +350,7 @@ impl Connection {
             }
             let stalled = match self.long_get.take() {
                 Some(long_get) => self.advance_long_gets(now, long_get),
-                None if self.ending => Some(Stall::Input),
+                None if self.closing => Some(Stall::Input),
                 None => match self.mode {
                     Mode::Commands if self.logged_in => self.advance_commands(now, input),
                     Mode::Commands => self.advance_login(now, input),

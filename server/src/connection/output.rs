@@ -31,7 +31,7 @@ impl Connection {
         while stall == Stall::Input && read.is_ok() {
             self.mailbox.replies.borrow_mut().end_record();
             // A large data block is read from the socket, and so takes turns with other clients.
-            if self.ending || input.has_block() || !self.socket.has_decrypted() {
+            if self.closing || input.has_block() || !self.socket.has_decrypted() {
                 break;
             }
             self.thread.start_batch();

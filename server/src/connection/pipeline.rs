@@ -141,7 +141,7 @@ impl<T: Copy, R> Pipeline<T, R> {
     }
 
     /// Counts a request that was answered at once while nothing else was here: it never enters.
-    pub(crate) fn pass(&mut self) {
+    pub(crate) fn skip_sequence(&mut self) {
         debug_assert!(self.slots.is_empty());
         self.next += 1;
     }
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn replies_leave_in_order() {
         let mut pipeline = Pipeline::new();
-        pipeline.pass();
+        pipeline.skip_sequence();
         let first = pipeline.start((), footprint("r:1"));
         let second = pipeline.start((), footprint("r:2"));
         pipeline.push_answered((), "error", 7);

@@ -163,7 +163,7 @@ impl Replies {
         }
         self.acquire_buffer();
         let answered = answer(&mut self.output);
-        (0..answered).for_each(|_| self.pipeline.pass());
+        (0..answered).for_each(|_| self.pipeline.skip_sequence());
         answered
     }
 
@@ -188,9 +188,9 @@ impl Replies {
     }
 
     /// Encodes the reply to a request that was answered at once while nothing was in flight.
-    pub(super) fn pass(&mut self, part: ReplyPart, response: &Response) {
+    pub(super) fn push_immediate(&mut self, part: ReplyPart, response: &Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
-        self.pipeline.pass();
+        self.pipeline.skip_sequence();
         self.encode(part, response);
     }
 
@@ -410,7 +410,7 @@ mod tests {
     fn replies_to_different_records_are_cut_apart_however_late_they_come() {
         let mut replies = replies(0);
         let cuts = |replies: &Replies| replies.record_cuts().collect::<Vec<_>>();
-        replies.pass(ReplyPart::Whole, &Response::Ok);
+        replies.push_immediate(ReplyPart::Whole, &Response::Ok);
         replies.end_record();
         // Two requests, one without a reply, half a request, and one more.
         for record in [&[ReplyPart::Whole, ReplyPart::Whole][..], &[ReplyPart::Quiet], &[], &[ReplyPart::Whole]] {
@@ -450,7 +450,7 @@ mod tests {
             replies.release_buffer();
             assert_eq!(replies.output.capacity(), 0);
         }
-        replies.pass(ReplyPart::Whole, &Response::Stored);
+        replies.push_immediate(ReplyPart::Whole, &Response::Stored);
         replies.release_buffer();
         assert_eq!(replies.output(), b"STORED\r\n", "what is to be sent stays");
     }
@@ -464,12 +464,12 @@ mod tests {
             format!("STORED\r\nVALUE a 0 65537\r\n{text}\r\nVALUE b 0 1\r\nv\r\nEND\r\nVA 65537\r\n{text}\r\nOK\r\n");
         for most in [999, 40_000, usize::MAX] {
             let mut replies = replies(0);
-            replies.pass(ReplyPart::Whole, &Response::Stored);
+            replies.push_immediate(ReplyPart::Whole, &Response::Stored);
             assert!(replies.is_contiguous());
-            replies.pass(ReplyPart::Some, &large_values("a", value.clone()));
-            replies.pass(ReplyPart::Last, &values("b"));
-            replies.pass(ReplyPart::Whole, &Response::Meta(line.clone(), Some(value.clone())));
-            replies.pass(ReplyPart::Whole, &Response::Ok);
+            replies.push_immediate(ReplyPart::Some, &large_values("a", value.clone()));
+            replies.push_immediate(ReplyPart::Last, &values("b"));
+            replies.push_immediate(ReplyPart::Whole, &Response::Meta(line.clone(), Some(value.clone())));
+            replies.push_immediate(ReplyPart::Whole, &Response::Ok);
             assert_eq!(replies.unsent(), expected.len());
             assert_eq!(replies.slices(usize::MAX)[1].as_ptr(), value.as_ptr());
             assert!(drain(&mut replies, most) == expected.as_bytes(), "{most} bytes a write");
@@ -489,10 +489,10 @@ mod tests {
             let mut replies = replies(PINNED_VALUE_BYTES_MIN);
             let other = replies.large.try_reserve_send(&Bytes::from(vec![b'y'; PINNED_VALUE_BYTES_MIN]));
             assert!(other.is_some());
-            replies.pass(part, &response);
+            replies.push_immediate(part, &response);
             assert_eq!((replies.output(), replies.large.missed.value()), (expected.as_bytes(), 1), "{part:?}");
             drop(other);
-            replies.pass(part, &response);
+            replies.push_immediate(part, &response);
             assert!(replies.unsent() > value.len() && replies.large.sent_bytes() == value.len());
             replies.sent(replies.unsent());
             assert_eq!(replies.large.sent_bytes(), 0);
@@ -503,7 +503,7 @@ mod tests {
     fn the_permit_of_a_value_is_held_until_its_request_is_answered() {
         let mut replies = replies(100);
         let large = Arc::clone(&replies.large);
-        replies.pass(ReplyPart::Whole, &Response::Stored);
+        replies.push_immediate(ReplyPart::Whole, &Response::Stored);
         replies.hold_permit(0, large.try_reserve_receive(60).expect("there is room"));
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);
         replies.start(pending(ReplyPart::Whole), Footprint::Nothing);

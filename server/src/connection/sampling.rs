@@ -92,7 +92,7 @@ impl Connection {
 
     fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut UsageSample)) {
         if let Some(tracer) = &self.thread.tracer {
-            tracer.pass(1);
+            tracer.skip(1);
         }
         if let Some(mut sample) = self.next_sample(now, Some(command)) {
             count_hits(&mut sample);

@@ -36,7 +36,7 @@ impl Connection {
         let Some(request) = BinaryResponder::of(bytes) else {
             // Too little, or no request.
             let is_request = bytes.first().is_none_or(|first| *first == BINARY_REQUEST);
-            (self.needed, self.ending) = (BINARY_HEADER_BYTES, self.ending || !is_request);
+            (self.needed, self.closing) = (BINARY_HEADER_BYTES, self.closing || !is_request);
             return Some(Stall::Input);
         };
         let step = parse_sasl(bytes);
@@ -54,7 +54,7 @@ impl Connection {
             SaslStep::Continue { consumed, message } => (consumed, self.continue_sasl(now, message)),
             SaslStep::Invalid { consumed } => (consumed, reply(Status::InvalidArguments)),
             SaslStep::Other | SaslStep::Close => {
-                self.ending = true;
+                self.closing = true;
                 (bytes.len(), reply(Status::AuthError))
             }
         };

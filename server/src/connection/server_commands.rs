@@ -81,7 +81,7 @@ impl Connection {
             }
         }
         self.close_reason = CloseReason::Error;
-        self.ending = true;
+        self.closing = true;
         Some(Stall::Input)
     }
 
@@ -96,7 +96,7 @@ impl Connection {
             let from = self.entry().from();
             tracing::warn!("closed {from}: it speaks HTTP, which the admin port answers, and not the client port");
         }
-        self.ending = true;
+        self.closing = true;
         self.close_reason = CloseReason::Error;
     }
 
@@ -150,7 +150,7 @@ impl Connection {
                 }
             }
             LoginStep::Close => {
-                self.ending = true;
+                self.closing = true;
                 Err(Stall::Input)
             }
         };
@@ -160,7 +160,7 @@ impl Connection {
                 self.needed = 1;
                 self.record_command(now);
                 // Nothing else can be in flight.
-                self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &response);
+                self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &response);
                 None
             }
             Err(stall) => Some(stall),
@@ -224,7 +224,7 @@ impl Connection {
             return Err(Stall::InFlight);
         }
         let response = answer(self);
-        self.mailbox.replies.borrow_mut().pass(ReplyPart::Whole, &response);
+        self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &response);
         Ok(())
     }
 
@@ -266,12 +266,12 @@ impl Connection {
             None => ErrorReply::InvalidShutdownMode,
             Some(mode) => {
                 self.shutdown = Some(StopReason::Shutdown { graceful: mode == ShutdownMode::Graceful });
-                self.ending = true;
+                self.closing = true;
                 return Ok(());
             }
         };
         let part = if quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
-        self.mailbox.replies.borrow_mut().pass(part, &Response::Failed(refusal));
+        self.mailbox.replies.borrow_mut().push_immediate(part, &Response::Failed(refusal));
         Ok(())
     }
 

@@ -79,7 +79,7 @@ impl Connection {
             return Ok(());
         }
         let connections = &self.thread.handler.context.resources.connections;
-        self.ending = true;
+        self.closing = true;
         self.close_reason = CloseReason::IdleTimeout;
         match timeout {
             Timeout::Idle => connections.idle_kicks.increment(),

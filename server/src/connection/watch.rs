@@ -78,12 +78,12 @@ impl Connection {
             Some(until) if now.mono < until => false,
             Some(_) => {
                 stream.next_check = Some(now.mono.after(HALF_CLOSED_POLL));
-                stream.subscription.is_over() || self.socket.is_disconnected()
+                stream.subscription.is_evicted() || self.socket.is_disconnected()
             }
         };
         // What was told up to the stop is sent, as far as the socket takes it.
         if is_over || self.mailbox.is_stopping() {
-            (self.mode, self.ending) = (Mode::Commands, true);
+            (self.mode, self.closing) = (Mode::Commands, true);
             return self.close(now);
         }
         let (deadline, is_open) = (stream.next_check, stream.next_check.is_none());

@@ -108,7 +108,7 @@ pub(crate) struct Links {
     next_link: Cell<u64>,
     queues: Arc<PeerQueues>,
     queues_reported: Cell<Option<Mono>>,
-    chance: Rng,
+    rng: Rng,
 }
 
 /// A peer whose last dial failed.
@@ -133,7 +133,7 @@ impl Links {
             backoffs: RefCell::default(),
             incoming: RefCell::default(),
             next_link: Cell::new(1),
-            chance: Rng::new(seed),
+            rng: Rng::new(seed),
         }
     }
 
@@ -215,8 +215,8 @@ impl Links {
 
     /// A part of a time, as long as chance has it.
     fn jitter(&self, time: Duration) -> Duration {
-        let chance = self.chance.next_u64() % 1024;
-        time * chance as u32 / 1024
+        let fraction = self.rng.next_u64() % 1024;
+        time * fraction as u32 / 1024
     }
 }
 

@@ -146,7 +146,7 @@ fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoo
 
 fn caller(features: u64) -> Caller {
     let name = NodeName::new("n1").expect("legal");
-    Caller { features, pass: Arc::<PeerAddresses>::default().pass(name, None), session: None }
+    Caller { features, pass: Arc::<PeerAddresses>::default().permit(name, None), session: None }
 }
 
 fn request(id: u64) -> Message {

@@ -6,6 +6,6 @@ use std::time::Duration;
 
 use super::Profile;
 
-pub(super) fn sample(_time: Duration, _left: &Receiver<Infallible>) -> Result<Profile, String> {
+pub(super) fn sample(_time: Duration, _cancelled: &Receiver<Infallible>) -> Result<Profile, String> {
     Err("profiles need Linux with glibc on x86_64 or aarch64".to_owned())
 }

@@ -344,7 +344,7 @@ impl Socket {
     }
 
     /// The last bytes were written: TLS says so too, before the socket [ends](Self::end_writing).
-    pub(crate) fn conclude(&mut self) -> io::Result<()> {
+    pub(crate) fn close_tls(&mut self) -> io::Result<()> {
         if self.tls.is_some() { self.run_tls(TlsLayer::close) } else { Ok(()) }
     }
 

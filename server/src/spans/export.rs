@@ -85,7 +85,7 @@ pub(super) struct SpanExporter {
     service: ServiceIdentity,
     counts: Arc<SpanCounts>,
     clock: Clock,
-    chance: Rng,
+    rng: Rng,
     /// True once the node stops.
     stopping: watch::Receiver<bool>,
     /// The status of the last problem in the log, and when that was.
@@ -100,8 +100,8 @@ impl SpanExporter {
         clock: Clock,
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let chance = Rng::new(clock.unix_us());
-        Self { transport: OtlpTransport::new(export), service, counts, clock, chance, stopping, warned: None }
+        let rng = Rng::new(clock.unix_us());
+        Self { transport: OtlpTransport::new(export), service, counts, clock, rng, stopping, warned: None }
     }
 
     /// Sends spans until the node stops, and then those that wait, unless the receiver fails.
@@ -152,7 +152,7 @@ impl SpanExporter {
         if *self.stopping.borrow() {
             return false;
         }
-        let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.chance.next_fraction());
+        let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.rng.next_fraction());
         // A receiver that asks for no wait at all must not be asked in a loop.
         let wait = retry_after.map_or(backoff, |requested| requested.max(FIRST_BACKOFF));
         tokio::select! {

@@ -183,8 +183,8 @@ fn message(span: &Span) -> SpanMessage {
         parent_span_id: span.parent.map(|parent| parent.to_vec()).unwrap_or_default(),
         name: span.name.to_owned(),
         kind: kind.into(),
-        start_time_unix_nano: span.begun_us * 1000,
-        end_time_unix_nano: span.ended_us * 1000,
+        start_time_unix_nano: span.start_us * 1000,
+        end_time_unix_nano: span.end_us * 1000,
         attributes,
         status: has_failed.then(|| SpanStatus { code: StatusCode::Error.into() }),
     }

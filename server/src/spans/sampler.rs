@@ -12,14 +12,14 @@ use crate::chance::Rng;
 pub(crate) struct TraceSampler {
     /// How many of all requests are traced, from 0 to 1.
     ratio: f64,
-    chance: Rng,
+    rng: Rng,
     /// Requests that go by before the next one is traced.
     countdown: Cell<u64>,
 }
 
 impl TraceSampler {
     pub(crate) fn new(ratio: f64, seed: u64) -> Self {
-        let sampler = Self { ratio, chance: Rng::new(seed), countdown: Cell::new(0) };
+        let sampler = Self { ratio, rng: Rng::new(seed), countdown: Cell::new(0) };
         sampler.draw();
         sampler
     }
@@ -30,7 +30,7 @@ impl TraceSampler {
             0.0 => u64::MAX,
             1.0 => 0,
             // A float that is too large becomes the largest number.
-            ratio => (self.chance.next_fraction().ln() / (-ratio).ln_1p()) as u64,
+            ratio => (self.rng.next_fraction().ln() / (-ratio).ln_1p()) as u64,
         };
         self.countdown.set(countdown);
     }
@@ -41,7 +41,7 @@ impl TraceSampler {
     }
 
     /// So many requests went by.
-    pub(super) fn pass(&self, count: usize) {
+    pub(super) fn skip(&self, count: usize) {
         self.countdown.set(self.countdown.get().saturating_sub(count as u64));
     }
 
@@ -52,19 +52,19 @@ impl TraceSampler {
             return marked;
         }
         if self.countdown.get() > 0 {
-            self.pass(1);
+            self.skip(1);
             return None;
         }
         self.draw();
         let mut trace = [0; 16];
-        trace[..8].copy_from_slice(&self.chance.next_u64().to_be_bytes());
+        trace[..8].copy_from_slice(&self.rng.next_u64().to_be_bytes());
         trace[8..].copy_from_slice(&self.span_id());
         Some(trace)
     }
 
     /// The number of a new span, which is never zero.
     pub(super) fn span_id(&self) -> [u8; 8] {
-        self.chance.next_u64().max(1).to_be_bytes()
+        self.rng.next_u64().max(1).to_be_bytes()
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
             while requests < 100_000 {
                 // Together, as far as none of them is traced.
                 if requests % 3 == 0 && !sampler.picks_one_of(&[COMMAND, COMMAND, COMMAND]) {
-                    sampler.pass(3);
+                    sampler.skip(3);
                     requests += 3;
                     continue;
                 }

@@ -16,8 +16,8 @@ pub(crate) struct Span {
     pub(super) name: &'static str,
     pub(super) role: SpanRole,
     /// By the wall clock, in microseconds since 1970.
-    pub(super) begun_us: u64,
-    pub(super) ended_us: u64,
+    pub(super) start_us: u64,
+    pub(super) end_us: u64,
 }
 
 /// Who tells it, and what is to be said of it.

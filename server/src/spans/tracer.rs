@@ -89,8 +89,8 @@ impl Tracer {
     }
 
     /// So many commands were answered untraced.
-    pub(crate) fn pass(&self, count: usize) {
-        self.sampler.pass(count);
+    pub(crate) fn skip(&self, count: usize) {
+        self.sampler.skip(count);
     }
 
     /// Whether anything is under way: then every turn is to be followed.
@@ -254,7 +254,7 @@ impl TracedCall {
 impl SpanOrigin {
     fn span(&self, parent: Option<[u8; 8]>, name: &'static str, role: SpanRole, started: Mono, ended: Mono) -> Span {
         let (begun_us, ended_us) = (started.0 + self.wall_offset_us, ended.0 + self.wall_offset_us);
-        Span { context: self.context, parent, name, role, begun_us, ended_us }
+        Span { context: self.context, parent, name, role, start_us: begun_us, end_us: ended_us }
     }
 }
 

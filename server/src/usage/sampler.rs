@@ -44,7 +44,7 @@ pub(crate) struct RequestSampler {
     sampled_at: Cell<Mono>,
     /// When the samples so far would have been taken at one per interval (a leaky bucket).
     paid_until: Cell<Mono>,
-    chance: Rng,
+    rng: Rng,
     is_following: Cell<bool>,
     pending: RefCell<Vec<(Ticket, UsageSample, Arc<UsageWindow>)>>,
 }
@@ -59,7 +59,7 @@ impl RequestSampler {
             mean_gap: Cell::new(1),
             sampled_at: Cell::new(Mono(0)),
             paid_until: Cell::new(Mono(0)),
-            chance: Rng::new(seed),
+            rng: Rng::new(seed),
             is_following: Cell::new(is_tracing),
             pending: RefCell::default(),
         }
@@ -112,7 +112,7 @@ impl RequestSampler {
     /// Gaps vary, so that a client's rhythm cannot match them.
     fn begin_gap(&self, mean: u64) {
         let mean = mean.max(1);
-        let weight = mean - mean / 2 + self.chance.next_u64() % (mean / 2 * 2 + 1);
+        let weight = mean - mean / 2 + self.rng.next_u64() % (mean / 2 * 2 + 1);
         self.mean_gap.set(mean);
         self.weight.set(weight);
         self.countdown.set(weight as i64 - 1 - self.offset);

@@ -182,7 +182,7 @@ impl WatchHandle {
     }
 
     /// Whether another has taken its place.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_evicted(&self) -> bool {
         !self.watchers.table.lock().registrations.iter().any(|watcher| watcher.gid == self.gid)
     }
 }

@@ -102,5 +102,5 @@ fn the_number_of_watchers_is_limited() {
     handles[7].mark_half_closed();
     let newest = watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room: one may be gone");
     assert!(watchers.register(WatchKinds::NONE, Waker::noop().clone()).is_none());
-    assert!(handles[7].is_over() && !handles[8].is_over() && !newest.is_over());
+    assert!(handles[7].is_evicted() && !handles[8].is_evicted() && !newest.is_evicted());
 }

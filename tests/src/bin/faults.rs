@@ -15,12 +15,12 @@ use std::time::Duration;
 use memring_tests::check::evictable::Memory;
 use memring_tests::real::disks;
 use memring_tests::real::kills;
-use memring_tests::real::namespaces::{NetNamespaces, Owned};
+use memring_tests::real::namespaces::{NamespaceGuard, NetNamespaces};
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
 use memring_tests::real::scenarios::{self, FaultOptions};
-use memring_tests::real::securing;
+use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The stories in their order, and whether each needs namespaces.
@@ -43,7 +43,7 @@ const SCENARIOS: [(&str, bool); 13] = [
 /// Those that run where none is named.
 const BY_DEFAULT: std::ops::Range<usize> = 1..12;
 
-struct Arguments {
+struct FaultArgs {
     options: FaultOptions,
     scenarios: Vec<String>,
     /// The process that has made the namespaces in which this one is.
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn arguments() -> Result<Arguments, String> {
+fn arguments() -> Result<FaultArgs, String> {
     let mut args = std::env::args().skip(1);
     let logs = std::env::temp_dir().join(format!("memring-faults-{}", std::process::id()));
     let options = FaultOptions {
@@ -74,7 +74,7 @@ fn arguments() -> Result<Arguments, String> {
         memory: Memory::Full,
         logs,
     };
-    let mut parsed = Arguments { options, scenarios: Vec::new(), inside: None };
+    let mut parsed = FaultArgs { options, scenarios: Vec::new(), inside: None };
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is no number"));
@@ -109,8 +109,8 @@ fn arguments() -> Result<Arguments, String> {
 }
 
 /// How many stories went wrong.
-fn run(arguments: &Arguments) -> Result<usize, String> {
-    let Arguments { options, scenarios, inside } = arguments;
+fn run(arguments: &FaultArgs) -> Result<usize, String> {
+    let FaultArgs { options, scenarios, inside } = arguments;
     if inside.is_none() {
         println!("faults: seed {}, logs in {}", options.seed, options.logs.display());
     }
@@ -120,7 +120,7 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
     {
         let outcome = match (needs_namespaces, inside) {
             (false, _) => run_scenario(scenario, options, None),
-            (true, Some(made_by)) => run_scenario(scenario, options, Some(&NetNamespaces::made_by(*made_by))),
+            (true, Some(owner_pid)) => run_scenario(scenario, options, Some(&NetNamespaces::of_process(*owner_pid))),
             (true, None) => run_in_namespaces(scenario, options),
         };
         if let Err(why) = outcome {
@@ -138,8 +138,8 @@ fn run(arguments: &Arguments) -> Result<usize, String> {
 
 fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetNamespaces>) -> Result<(), String> {
     match (scenario, namespaces) {
-        ("calm", _) => scenarios::calm(options),
-        ("weak", _) => scenarios::weak(options),
+        ("calm", _) => scenarios::no_faults(options),
+        ("weak", _) => scenarios::level_one(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
         ("upgrade", _) => upgrade::upgrade(options),
@@ -147,7 +147,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("restarts", _) => restarts::restarts(options),
         ("replace", _) => reconfiguration::replace(options),
         ("copies", _) => reconfiguration::copies(options),
-        ("tls", _) => securing::securing(options),
+        ("tls", _) => tls_migration::migrate(options),
         ("relay", _) => scenarios::relayed(options),
         ("minority", Some(namespaces)) => scenarios::minority(options, namespaces),
         (_, Some(namespaces)) => scenarios::partitions(options, namespaces),
@@ -157,7 +157,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
 
 /// In a copy of this program: all its threads, and what it starts, are in the hub.
 fn run_in_namespaces(scenario: &str, options: &FaultOptions) -> Result<(), String> {
-    let namespaces = Owned::create().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
+    let namespaces = NamespaceGuard::create().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let current_exe = std::env::current_exe().map_err(|error| error.to_string())?;
     // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.
     let runtime =

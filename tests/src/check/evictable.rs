@@ -24,16 +24,16 @@ struct Evictable<T> {
 impl<T: Linearizable> Linearizable for Evictable<T> {
     type State = T::State;
 
-    fn begun_us(&self) -> u64 {
-        self.operation.begun_us()
+    fn start_us(&self) -> u64 {
+        self.operation.start_us()
     }
 
-    fn ended_us(&self) -> u64 {
-        self.operation.ended_us()
+    fn end_us(&self) -> u64 {
+        self.operation.end_us()
     }
 
-    fn is_doubtful(&self) -> bool {
-        self.operation.is_doubtful()
+    fn is_in_doubt(&self) -> bool {
+        self.operation.is_in_doubt()
     }
 
     fn changed_nothing(&self) -> bool {
@@ -44,13 +44,13 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
         self.operation.retry().filter(|_| !self.evicts).map(|operation| Self { operation, evicts: false })
     }
 
-    fn repeats_max(&self) -> usize {
-        self.operation.repeats_max()
+    fn retries_max(&self) -> usize {
+        self.operation.retries_max()
     }
 
     fn effect(&self, state: &Self::State) -> Option<Self::State> {
         // An operation in doubt need not take effect at all, so only a change is of interest.
-        let fits = |after: &Self::State| !self.evicts && (!self.is_doubtful() || after != state);
+        let fits = |after: &Self::State| !self.evicts && (!self.is_in_doubt() || after != state);
         self.operation.effect(state).filter(fits).or_else(|| self.operation.effect(&Self::State::default()))
     }
 }
@@ -67,7 +67,7 @@ pub trait OnEvictableKey: Linearizable {
 }
 
 /// As [`judge`], for nodes with free or with full memory.
-pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> OrderVerdict<T> {
+pub fn check_order_with<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> OrderVerdict<T> {
     if memory == Memory::Free {
         return check_order(operations);
     }
@@ -75,29 +75,29 @@ pub fn judge_in<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> OrderVer
     for operation in operations.iter().filter(|operation| !operation.is_read_miss()) {
         evictable.push(Evictable { operation: operation.clone(), evicts: false });
         // No answer says which of the two it did.
-        if operation.is_doubtful() && operation.changes_or_creates() {
+        if operation.is_in_doubt() && operation.changes_or_creates() {
             evictable.push(Evictable { operation: operation.clone(), evicts: true });
         }
     }
     match check_order(&evictable) {
-        OrderVerdict::Explained => OrderVerdict::Explained,
+        OrderVerdict::Valid => OrderVerdict::Valid,
         OrderVerdict::Unknown => OrderVerdict::Unknown,
-        OrderVerdict::Unexplained(stuck) => OrderVerdict::Unexplained(stuck.operation),
+        OrderVerdict::Invalid(stuck) => OrderVerdict::Invalid(stuck.operation),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, check_keys, flags_of};
+    use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, check_keys, flags_of};
 
-    fn is_explained(memory: Memory, steps: &[(Action, KeyOutcome)]) -> bool {
-        let operation = |(begun_us, (action, outcome)): (u64, &(Action, KeyOutcome))| Operation {
+    fn is_explained(memory: Memory, steps: &[(KeyAction, KeyOutcome)]) -> bool {
+        let operation = |(start_us, (action, outcome)): (u64, &(KeyAction, KeyOutcome))| KeyOp {
             key: 0,
             action: *action,
             node: 0,
-            begun_us,
-            ended_us: begun_us + 5,
+            start_us,
+            end_us: start_us + 5,
             outcome: outcome.clone(),
         };
         check_keys(&(0..).step_by(10).zip(steps).map(operation).collect::<Vec<_>>(), 1, memory) == (Vec::new(), 0)
@@ -105,13 +105,13 @@ mod tests {
 
     #[test]
     fn a_value_may_be_missed_but_never_returns_after_a_newer_write_or_a_write_that_did_not_find_it() {
-        let set = |number| (Action::Set(number), KeyOutcome::Done(None));
-        let saw = Saw { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: false };
-        let (hit, miss) = ((Action::Read, KeyOutcome::Saw(saw)), (Action::Read, KeyOutcome::Missing));
+        let set = |number| (KeyAction::Set(number), KeyOutcome::Done(None));
+        let saw = ObservedItem { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: false };
+        let (hit, miss) = ((KeyAction::Read, KeyOutcome::Saw(saw)), (KeyAction::Read, KeyOutcome::Missing));
         let missed_once = [set(1), miss.clone(), hit.clone()];
         assert!(is_explained(Memory::Full, &missed_once) && !is_explained(Memory::Free, &missed_once));
-        assert!(is_explained(Memory::Full, &[set(1), (Action::Touch, KeyOutcome::Missing), miss]));
-        assert!(!is_explained(Memory::Full, &[set(1), (Action::Touch, KeyOutcome::Missing), hit.clone()]));
+        assert!(is_explained(Memory::Full, &[set(1), (KeyAction::Touch, KeyOutcome::Missing), miss]));
+        assert!(!is_explained(Memory::Full, &[set(1), (KeyAction::Touch, KeyOutcome::Missing), hit.clone()]));
         assert!(!is_explained(Memory::Full, &[set(1), set(2), hit]));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each write stores its own index in the history, and an append adds its index to the value. Must not know the simulator.
 
-use super::checks::Violation;
+use super::registers::Violation;
 
 /// What a client has asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub enum FlushAction {
 
 /// One request of a client. Times are microseconds.
 #[derive(Clone, Debug)]
-pub struct Operation {
+pub struct FlushOp {
     /// What it asked.
     pub action: FlushAction,
     /// The key, or the prefix of a flush.
@@ -32,7 +32,7 @@ pub struct Operation {
     pub covers_until: u64,
 }
 
-impl Operation {
+impl FlushOp {
     fn precedes(&self, later: &Self) -> bool {
         self.succeeded.is_some_and(|at| at < later.began)
     }
@@ -50,7 +50,7 @@ pub struct FlushReport {
 }
 
 /// Checks each successful read of the history. The cluster must not evict these keys.
-pub fn check_flushes(history: &[Operation]) -> FlushReport {
+pub fn check_flushes(history: &[FlushOp]) -> FlushReport {
     let mut checked = FlushReport::default();
     let of_kind =
         |action: FlushAction| history.iter().filter(|operation| operation.action == action).collect::<Vec<_>>();
@@ -58,7 +58,7 @@ pub fn check_flushes(history: &[Operation]) -> FlushReport {
     for read in history {
         let (FlushAction::Read(parts), Some(answered)) = (&read.action, read.succeeded) else { continue };
         let flushes = || all_flushes.iter().filter(|flush| read.key.starts_with(&flush.key));
-        let steps: Vec<&Operation> = parts.iter().map(|part| &history[*part]).chain([read]).collect();
+        let steps: Vec<&FlushOp> = parts.iter().map(|part| &history[*part]).chain([read]).collect();
         for pair in steps.windows(2) {
             if let Some(flush) = flushes().find(|flush| pair[0].precedes(flush) && flush.precedes(pair[1])) {
                 checked.violations.push(Violation(format!("{:?} saw {:?} after {flush:?}", pair[1], pair[0])));
@@ -84,7 +84,7 @@ mod tests {
     fn violations(operations: &[(FlushAction, &str)]) -> usize {
         let operation = |(began, (action, key)): (u64, &(FlushAction, &str))| {
             let (action, key) = (action.clone(), (*key).to_owned());
-            Operation { action, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
+            FlushOp { action, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
         };
         check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>()).violations.len()
     }

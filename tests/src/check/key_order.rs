@@ -7,13 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use super::checks::Violation;
-use super::evictable::{Memory, OnEvictableKey, judge_in};
+use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
+use super::registers::Violation;
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
+pub enum KeyAction {
     /// Read.
     Read,
     /// Read, and make it end some day.
@@ -25,7 +25,7 @@ pub enum Action {
     /// Store it if something is there.
     Replace(u64),
     /// Store it if what is there has this cas token.
-    Swap {
+    Cas {
         /// The number.
         to: u64,
         /// The token.
@@ -47,7 +47,7 @@ pub enum Action {
 
 /// What a reader was shown.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Saw {
+pub struct ObservedItem {
     /// The value.
     pub value: String,
     /// The client's flags.
@@ -64,7 +64,7 @@ pub enum KeyOutcome {
     /// Not known: no answer, or one that says so.
     InDoubt,
     /// A reader's answer.
-    Saw(Saw),
+    Saw(ObservedItem),
     /// Done; with the new cas token, if it was told.
     Done(Option<u64>),
     /// Counted: the new number, and the new cas token, if it was told.
@@ -78,7 +78,7 @@ pub enum KeyOutcome {
     /// What is there is no number.
     NotNumeric,
     /// An answer that the command does not have.
-    Odd,
+    Unexpected,
 }
 
 impl KeyOutcome {
@@ -93,7 +93,7 @@ impl KeyOutcome {
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, KeyOutcome>;
+pub type KeyOp = super::Operation<KeyAction, KeyOutcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -124,22 +124,22 @@ fn stored(number: u64) -> ModelItem {
     ModelItem { value: number.to_string(), flags: flags_of(number), token: None, expires: expires(number) }
 }
 
-impl Action {
+impl KeyAction {
     /// The key afterwards, and what the client is told, but for tokens and what it sees.
     fn apply(self, item: Option<&ModelItem>) -> (Option<ModelItem>, KeyOutcome) {
         let done = |after: ModelItem| (Some(after), KeyOutcome::Done(None));
-        let as_it_was = |outcome: KeyOutcome| (item.cloned(), outcome);
+        let unchanged = |outcome: KeyOutcome| (item.cloned(), outcome);
         let missing = match self {
             Self::Replace(_) | Self::Append(_) | Self::Prepend(_) => KeyOutcome::NotStored,
             _ => KeyOutcome::Missing,
         };
         match (self, item) {
             (Self::Set(number), _) | (Self::Add(number), None) => done(stored(number)),
-            (_, None) => as_it_was(missing),
-            (Self::Add(_), Some(_)) => as_it_was(KeyOutcome::NotStored),
+            (_, None) => unchanged(missing),
+            (Self::Add(_), Some(_)) => unchanged(KeyOutcome::NotStored),
             (Self::Replace(number), Some(_)) => done(stored(number)),
-            (Self::Swap { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
-            (Self::Swap { .. }, Some(_)) => as_it_was(KeyOutcome::Exists),
+            (Self::Cas { to, token }, Some(item)) if item.token == Some(token) => done(stored(to)),
+            (Self::Cas { .. }, Some(_)) => unchanged(KeyOutcome::Exists),
             (Self::Append(number), Some(item)) => {
                 done(ModelItem { value: format!("{}{}", item.value, affix(number)), token: None, ..item.clone() })
             }
@@ -166,36 +166,37 @@ fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, Key
     (Some(ModelItem { value, token: None, ..item.clone() }), KeyOutcome::Counted(number, None))
 }
 
-impl Linearizable for Operation {
+impl Linearizable for KeyOp {
     type State = Option<ModelItem>;
 
-    fn begun_us(&self) -> u64 {
-        self.begun_us
+    fn start_us(&self) -> u64 {
+        self.start_us
     }
 
-    fn ended_us(&self) -> u64 {
-        self.ended_us
+    fn end_us(&self) -> u64 {
+        self.end_us
     }
 
-    fn is_doubtful(&self) -> bool {
+    fn is_in_doubt(&self) -> bool {
         self.outcome == KeyOutcome::InDoubt
     }
 
     fn changed_nothing(&self) -> bool {
         match self.outcome {
-            KeyOutcome::Saw(_) => self.action == Action::Read,
+            KeyOutcome::Saw(_) => self.action == KeyAction::Read,
             KeyOutcome::Missing | KeyOutcome::NotStored | KeyOutcome::Exists | KeyOutcome::NotNumeric => true,
             _ => false,
         }
     }
 
     fn retry(&self) -> Option<Self> {
-        let repeated = matches!(self.action, Action::Set(_) | Action::Delete | Action::Touch | Action::ReadAndTouch);
+        let repeated =
+            matches!(self.action, KeyAction::Set(_) | KeyAction::Delete | KeyAction::Touch | KeyAction::ReadAndTouch);
         repeated.then(|| Self { outcome: KeyOutcome::InDoubt, ..self.clone() })
     }
 
     /// Nodes try again after each of three doubts.
-    fn repeats_max(&self) -> usize {
+    fn retries_max(&self) -> usize {
         3
     }
 
@@ -204,10 +205,14 @@ impl Linearizable for Operation {
         let explained = match (&self.outcome, &expected_outcome) {
             (KeyOutcome::InDoubt, _) => return Some(after),
             // One that was tried again says so whatever it met the second time.
-            (KeyOutcome::Done(_), KeyOutcome::Missing) => return (self.action == Action::Delete).then_some(None),
-            (KeyOutcome::Done(_), KeyOutcome::Done(_)) => !matches!(self.action, Action::Read | Action::ReadAndTouch),
+            (KeyOutcome::Done(_), KeyOutcome::Missing) => return (self.action == KeyAction::Delete).then_some(None),
+            (KeyOutcome::Done(_), KeyOutcome::Done(_)) => {
+                !matches!(self.action, KeyAction::Read | KeyAction::ReadAndTouch)
+            }
             (KeyOutcome::Counted(number, _), KeyOutcome::Counted(expected, _)) => number == expected,
-            (KeyOutcome::Saw(saw), KeyOutcome::Done(_)) => after.as_ref().is_some_and(|item| self.shows(item, saw)),
+            (KeyOutcome::Saw(saw), KeyOutcome::Done(_)) => {
+                after.as_ref().is_some_and(|item| self.matches_read(item, saw))
+            }
             (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
@@ -215,24 +220,24 @@ impl Linearizable for Operation {
     }
 }
 
-impl Operation {
+impl KeyOp {
     /// Who touches an item is shown when it ended before, or when it ends now.
-    fn shows(&self, item: &ModelItem, saw: &Saw) -> bool {
+    fn matches_read(&self, item: &ModelItem, saw: &ObservedItem) -> bool {
         (&item.value, item.flags) == (&saw.value, saw.flags)
-            && (item.expires == saw.expires || self.action == Action::ReadAndTouch)
+            && (item.expires == saw.expires || self.action == KeyAction::ReadAndTouch)
             && item.token.is_none_or(|token| token == saw.token)
     }
 }
 
-impl OnEvictableKey for Operation {
+impl OnEvictableKey for KeyOp {
     fn is_read_miss(&self) -> bool {
-        self.action == Action::Read && self.outcome == KeyOutcome::Missing
+        self.action == KeyAction::Read && self.outcome == KeyOutcome::Missing
     }
 }
 
 /// Some order of each key's operations explains what its clients were told, and no cas token stands for two values. Also how
 /// many keys could not be judged, since too many of their operations are in doubt.
-pub fn check_keys(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
+pub fn check_keys(history: &[KeyOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {
         by_key[operation.key].push(operation.clone());
@@ -240,16 +245,17 @@ pub fn check_keys(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Vi
     let (mut violations, mut unknown) = (Vec::new(), 0);
     for (key, operations) in by_key.iter().enumerate() {
         violations.extend(check_tokens(key, operations));
-        match judge_in(memory, operations) {
-            OrderVerdict::Explained => {}
+        match check_order_with(memory, operations) {
+            OrderVerdict::Valid => {}
             OrderVerdict::Unknown => unknown += 1,
-            OrderVerdict::Unexplained(stuck) => {
-                let near: Vec<String> = operations
+            OrderVerdict::Invalid(stuck) => {
+                let preceding: Vec<String> = operations
                     .iter()
-                    .filter(|other| other.begun_us <= stuck.ended_us)
+                    .filter(|other| other.start_us <= stuck.end_us)
                     .map(|other| format!("\n    {other:?}"))
                     .collect();
-                let text = format!("key {key}: no order of operations explains {stuck:?}; so far: {}", near.concat());
+                let text =
+                    format!("key {key}: no order of operations explains {stuck:?}; so far: {}", preceding.concat());
                 violations.push(Violation(text));
             }
         }
@@ -258,7 +264,7 @@ pub fn check_keys(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Vi
 }
 
 /// Also where a history has too many doubts to be judged.
-fn check_tokens(key: usize, operations: &[Operation]) -> Vec<Violation> {
+fn check_tokens(key: usize, operations: &[KeyOp]) -> Vec<Violation> {
     let mut values = BTreeMap::new();
     let mut violations = Vec::new();
     for operation in operations {
@@ -278,45 +284,38 @@ fn check_tokens(key: usize, operations: &[Operation]) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    type Line = (Action, u64, u64, KeyOutcome);
+    type Line = (KeyAction, u64, u64, KeyOutcome);
 
     fn check(lines: &[Line], legal: bool) {
-        let history: Vec<Operation> = lines
+        let history: Vec<KeyOp> = lines
             .iter()
             .cloned()
-            .map(|(action, begun_us, ended_us, outcome)| Operation {
-                key: 0,
-                action,
-                node: 0,
-                begun_us,
-                ended_us,
-                outcome,
-            })
+            .map(|(action, start_us, end_us, outcome)| KeyOp { key: 0, action, node: 0, start_us, end_us, outcome })
             .collect();
         assert_eq!(check_keys(&history, 1, Memory::Free).0.is_empty(), legal, "{history:#?}");
     }
 
-    fn done(action: Action, at: u64) -> Line {
+    fn done(action: KeyAction, at: u64) -> Line {
         (action, at, at + 5, KeyOutcome::Done(None))
     }
 
-    fn not(action: Action, at: u64, outcome: KeyOutcome) -> Line {
+    fn not(action: KeyAction, at: u64, outcome: KeyOutcome) -> Line {
         (action, at, at + 5, outcome)
     }
 
-    fn doubtful(action: Action, at: u64) -> Line {
+    fn doubtful(action: KeyAction, at: u64) -> Line {
         (action, at, u64::MAX, KeyOutcome::InDoubt)
     }
 
     fn saw(value: &str, number: u64, token: u64, at: u64) -> Line {
         let (flags, expires) = (flags_of(number), expires(number));
-        not(Action::Read, at, KeyOutcome::Saw(Saw { value: value.to_owned(), flags, token, expires }))
+        not(KeyAction::Read, at, KeyOutcome::Saw(ObservedItem { value: value.to_owned(), flags, token, expires }))
     }
 
     #[test]
     fn of_two_swaps_of_one_token_one_wins() {
-        let (first, second) = (Action::Swap { to: 2, token: 9 }, Action::Swap { to: 4, token: 9 });
-        let begin = || vec![done(Action::Add(1), 0), saw("1", 1, 9, 10)];
+        let (first, second) = (KeyAction::Cas { to: 2, token: 9 }, KeyAction::Cas { to: 4, token: 9 });
+        let begin = || vec![done(KeyAction::Add(1), 0), saw("1", 1, 9, 10)];
         let with = |one: KeyOutcome, other: KeyOutcome| {
             [begin(), vec![(first, 20, 30, one), (second, 20, 30, other)]].concat()
         };
@@ -327,48 +326,49 @@ mod tests {
 
     #[test]
     fn what_is_in_doubt_explains_what_comes_after_and_may_never_have_been() {
-        let doubt = doubtful(Action::Add(1), 0);
-        check(&[doubt.clone(), not(Action::Add(2), 10, KeyOutcome::NotStored)], true);
-        check(&[doubt, done(Action::Add(2), 10)], true);
-        check(&[not(Action::Add(2), 10, KeyOutcome::NotStored)], false);
+        let doubt = doubtful(KeyAction::Add(1), 0);
+        check(&[doubt.clone(), not(KeyAction::Add(2), 10, KeyOutcome::NotStored)], true);
+        check(&[doubt, done(KeyAction::Add(2), 10)], true);
+        check(&[not(KeyAction::Add(2), 10, KeyOutcome::NotStored)], false);
     }
 
     #[test]
     fn an_add_does_not_come_true_beside_what_is_there_and_a_delete_is_seen() {
-        let begin = || vec![done(Action::Add(1), 0), done(Action::Delete, 10)];
+        let begin = || vec![done(KeyAction::Add(1), 0), done(KeyAction::Delete, 10)];
         check(&[begin(), vec![saw("1", 1, 9, 30)]].concat(), false);
-        check(&[begin(), vec![not(Action::Read, 30, KeyOutcome::Missing), saw("1", 1, 9, 40)]].concat(), false);
-        check(&[begin(), vec![not(Action::Delete, 30, KeyOutcome::Missing)]].concat(), true);
-        check(&[done(Action::Add(1), 0), done(Action::Add(2), 10)], false);
-        check(&[done(Action::Add(1), 0), not(Action::Replace(2), 10, KeyOutcome::NotStored)], false);
+        check(&[begin(), vec![not(KeyAction::Read, 30, KeyOutcome::Missing), saw("1", 1, 9, 40)]].concat(), false);
+        check(&[begin(), vec![not(KeyAction::Delete, 30, KeyOutcome::Missing)]].concat(), true);
+        check(&[done(KeyAction::Add(1), 0), done(KeyAction::Add(2), 10)], false);
+        check(&[done(KeyAction::Add(1), 0), not(KeyAction::Replace(2), 10, KeyOutcome::NotStored)], false);
     }
 
     #[test]
     fn counts_and_pieces_are_neither_lost_nor_doubled() {
-        let counted = |by: u64, number: u64, at: u64| not(Action::Increment(by), at, KeyOutcome::Counted(number, None));
-        let begin = || vec![done(Action::Set(10), 0)];
+        let counted =
+            |by: u64, number: u64, at: u64| not(KeyAction::Increment(by), at, KeyOutcome::Counted(number, None));
+        let begin = || vec![done(KeyAction::Set(10), 0)];
         check(&[begin(), vec![counted(1, 11, 10), counted(1, 12, 20)]].concat(), true);
         check(&[begin(), vec![counted(1, 11, 10), counted(1, 11, 20)]].concat(), false);
-        check(&[begin(), vec![doubtful(Action::Increment(1), 10), counted(1, 12, 20)]].concat(), true);
-        check(&[begin(), vec![doubtful(Action::Increment(1), 10), counted(1, 13, 20)]].concat(), false);
-        let fewer = not(Action::Decrement(1), 10, KeyOutcome::Counted(9, None));
+        check(&[begin(), vec![doubtful(KeyAction::Increment(1), 10), counted(1, 12, 20)]].concat(), true);
+        check(&[begin(), vec![doubtful(KeyAction::Increment(1), 10), counted(1, 13, 20)]].concat(), false);
+        let fewer = not(KeyAction::Decrement(1), 10, KeyOutcome::Counted(9, None));
         check(&[begin(), vec![fewer.clone(), saw("9 ", 10, 5, 20)]].concat(), true);
         check(&[begin(), vec![fewer, saw("9", 10, 5, 20)]].concat(), false);
-        let joined = || [begin(), vec![done(Action::Append(4), 10), done(Action::Prepend(5), 20)]].concat();
+        let joined = || [begin(), vec![done(KeyAction::Append(4), 10), done(KeyAction::Prepend(5), 20)]].concat();
         check(&[joined(), vec![saw("<5>10<4>", 10, 5, 30)]].concat(), true);
         check(&[joined(), vec![saw("<5>10<4><4>", 10, 5, 30)]].concat(), false);
         check(&[joined(), vec![saw("10<4>", 10, 5, 30)]].concat(), false);
-        check(&[joined(), vec![not(Action::Increment(1), 30, KeyOutcome::NotNumeric)]].concat(), true);
+        check(&[joined(), vec![not(KeyAction::Increment(1), 30, KeyOutcome::NotNumeric)]].concat(), true);
     }
 
     #[test]
     fn a_value_comes_with_its_own_flags_expiry_and_token() {
-        let two = || vec![done(Action::Set(1), 0), saw("1", 1, 8, 5), done(Action::Set(2), 10)];
+        let two = || vec![done(KeyAction::Set(1), 0), saw("1", 1, 8, 5), done(KeyAction::Set(2), 10)];
         check(&[two(), vec![saw("2", 2, 9, 20)]].concat(), true);
         check(&[two(), vec![saw("2", 1, 9, 20)]].concat(), false);
         check(&[two(), vec![saw("2", 2, 8, 20)]].concat(), false);
-        check(&[two(), vec![done(Action::Touch, 20), saw("2", 2, 9, 30)]].concat(), false);
-        let doubt: Vec<Line> = (0..40).map(|number| doubtful(Action::Increment(number), 1)).collect();
+        check(&[two(), vec![done(KeyAction::Touch, 20), saw("2", 2, 9, 30)]].concat(), false);
+        let doubt: Vec<Line> = (0..40).map(|number| doubtful(KeyAction::Increment(number), 1)).collect();
         let torn = [doubt, two(), vec![saw("1", 1, 8, 20), saw("2", 2, 8, 21)]].concat();
         check(&torn, false);
     }

@@ -12,13 +12,13 @@
 //! An operation in doubt may have taken effect at any time after it began, once or never; a set, delete or read that was
 //! tried again may have taken effect more than once before it ended. Must not know clusters.
 
-use super::checks::Violation;
-use super::evictable::{Memory, OnEvictableKey, judge_in};
+use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
+use super::registers::Violation;
 
 /// How a key is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reader {
+pub enum LeaseRead {
     /// `mg`.
     Plain,
     /// `mg` with `N`: creates what is absent.
@@ -33,9 +33,9 @@ pub enum Reader {
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
+pub enum LeaseAction {
     /// Read.
-    Read(Reader),
+    Read(LeaseRead),
     /// `ms`, or `set`.
     Store {
         /// The value's number.
@@ -72,7 +72,7 @@ pub enum Action {
 
 /// What a reader was shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Saw {
+pub struct ObservedLease {
     /// The value's number.
     pub number: u64,
     /// The cas token.
@@ -91,15 +91,15 @@ pub enum LeaseOutcome {
     /// Not known: no answer, or one that says so.
     InDoubt,
     /// A reader's answer.
-    Saw(Saw),
+    Saw(ObservedLease),
     /// Done; with the new cas token, if it was told.
     Done(Option<u64>),
     /// Not done: something else is there.
-    Differs,
+    Conflict,
     /// Nothing is there.
     Missing,
     /// An answer that the command does not have, or a torn value.
-    Odd,
+    Unexpected,
 }
 
 impl LeaseOutcome {
@@ -114,7 +114,7 @@ impl LeaseOutcome {
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, LeaseOutcome>;
+pub type LeaseOp = super::Operation<LeaseAction, LeaseOutcome>;
 
 /// An item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -133,34 +133,34 @@ impl ModelLease {
     }
 }
 
-impl Linearizable for Operation {
+impl Linearizable for LeaseOp {
     type State = Option<ModelLease>;
 
-    fn begun_us(&self) -> u64 {
-        self.begun_us
+    fn start_us(&self) -> u64 {
+        self.start_us
     }
 
-    fn ended_us(&self) -> u64 {
-        self.ended_us
+    fn end_us(&self) -> u64 {
+        self.end_us
     }
 
-    fn is_doubtful(&self) -> bool {
+    fn is_in_doubt(&self) -> bool {
         self.outcome == LeaseOutcome::InDoubt
     }
 
     fn changed_nothing(&self) -> bool {
         match self.outcome {
-            LeaseOutcome::Saw(saw) => !saw.won && self.action != Action::Read(Reader::Touches),
-            outcome => matches!(outcome, LeaseOutcome::Differs | LeaseOutcome::Missing),
+            LeaseOutcome::Saw(saw) => !saw.won && self.action != LeaseAction::Read(LeaseRead::Touches),
+            outcome => matches!(outcome, LeaseOutcome::Conflict | LeaseOutcome::Missing),
         }
     }
 
     fn retry(&self) -> Option<Self> {
         let repeated = match self.action {
-            Action::Store { .. } | Action::Remove | Action::Read(Reader::Touches) => true,
+            LeaseAction::Store { .. } | LeaseAction::Remove | LeaseAction::Read(LeaseRead::Touches) => true,
             // Who may have won before is not told to wait for another.
-            Action::Read(Reader::Plain | Reader::Creates | Reader::Recaches) => {
-                !matches!(self.outcome, LeaseOutcome::Saw(Saw { lost: true, .. }))
+            LeaseAction::Read(LeaseRead::Plain | LeaseRead::Creates | LeaseRead::Recaches) => {
+                !matches!(self.outcome, LeaseOutcome::Saw(ObservedLease { lost: true, .. }))
             }
             _ => false,
         };
@@ -168,7 +168,7 @@ impl Linearizable for Operation {
     }
 
     /// Nodes try what may be repeated again after each of three doubts.
-    fn repeats_max(&self) -> usize {
+    fn retries_max(&self) -> usize {
         3
     }
 
@@ -180,51 +180,53 @@ impl Linearizable for Operation {
         };
         let refused = |outcome: LeaseOutcome| (self.outcome == outcome).then(|| item.clone());
         match (self.action, item) {
-            (Action::Read(reader), _) => self.read(reader, item),
-            (Action::Store { number, expires, .. }, _) => store(ModelLease::new(number, None, expires)),
-            (Action::StoreIf { .. }, None) => refused(LeaseOutcome::Missing),
-            (Action::StoreIf { number, token, older, expires }, Some(item)) => {
+            (LeaseAction::Read(reader), _) => self.read(reader, item),
+            (LeaseAction::Store { number, expires, .. }, _) => store(ModelLease::new(number, None, expires)),
+            (LeaseAction::StoreIf { .. }, None) => refused(LeaseOutcome::Missing),
+            (LeaseAction::StoreIf { number, token, older, expires }, Some(item)) => {
                 if item.token == Some(token) {
                     store(ModelLease::new(number, None, expires))
                 } else if older && item.token.is_none_or(|newer| token < newer) {
                     // Tokens rise, and one that nobody was told is newer than one that somebody was.
                     store(ModelLease { stale: true, won: item.won, ..ModelLease::new(number, None, item.expires) })
                 } else {
-                    refused(LeaseOutcome::Differs)
+                    refused(LeaseOutcome::Conflict)
                 }
             }
-            (Action::Add { number }, None) => store(ModelLease::new(number, None, false)),
-            (Action::Add { .. }, Some(_)) => refused(LeaseOutcome::Differs),
-            (Action::Invalidate { .. } | Action::Remove, None) if self.outcome == LeaseOutcome::Missing => Some(None),
-            (Action::Invalidate { .. }, None) => None,
-            (Action::Invalidate { expires }, Some(item)) => {
+            (LeaseAction::Add { number }, None) => store(ModelLease::new(number, None, false)),
+            (LeaseAction::Add { .. }, Some(_)) => refused(LeaseOutcome::Conflict),
+            (LeaseAction::Invalidate { .. } | LeaseAction::Remove, None) if self.outcome == LeaseOutcome::Missing => {
+                Some(None)
+            }
+            (LeaseAction::Invalidate { .. }, None) => None,
+            (LeaseAction::Invalidate { expires }, Some(item)) => {
                 let expires = expires || item.expires;
                 store(ModelLease { stale: true, won: false, expires, token: None, ..item.clone() })
             }
             // A delete that was tried again says HD whatever it met the second time.
-            (Action::Remove, _) => {
+            (LeaseAction::Remove, _) => {
                 matches!(self.outcome, LeaseOutcome::Done(_) | LeaseOutcome::InDoubt).then_some(None)
             }
         }
     }
 }
 
-impl Operation {
-    fn read(&self, reader: Reader, item: &Option<ModelLease>) -> Option<Option<ModelLease>> {
+impl LeaseOp {
+    fn read(&self, reader: LeaseRead, item: &Option<ModelLease>) -> Option<Option<ModelLease>> {
         let (before, creates) = match (item, reader) {
             (Some(item), _) => (item.clone(), false),
-            (None, Reader::Creates) => (ModelLease::new(0, None, true), true),
+            (None, LeaseRead::Creates) => (ModelLease::new(0, None, true), true),
             (None, _) => return matches!(self.outcome, LeaseOutcome::Missing | LeaseOutcome::InDoubt).then_some(None),
         };
-        let cause = creates || before.stale || (reader == Reader::Recaches && before.expires);
-        let blind = matches!(reader, Reader::Classic | Reader::Touches);
-        let wins = cause && !before.won && !blind;
-        let expires = before.expires || reader == Reader::Touches;
+        let cause = creates || before.stale || (reader == LeaseRead::Recaches && before.expires);
+        let ignores_marks = matches!(reader, LeaseRead::Classic | LeaseRead::Touches);
+        let wins = cause && !before.won && !ignores_marks;
+        let expires = before.expires || reader == LeaseRead::Touches;
         let after = ModelLease { won: before.won || wins, expires, ..before.clone() };
         match self.outcome {
             LeaseOutcome::InDoubt => Some(Some(after)),
             LeaseOutcome::Saw(saw) => {
-                let marks = if blind { (false, false, false) } else { (wins, before.stale, before.won) };
+                let marks = if ignores_marks { (false, false, false) } else { (wins, before.stale, before.won) };
                 let explained = (saw.number, (saw.won, saw.stale, saw.lost)) == (before.number, marks)
                     && before.token.is_none_or(|token| token == saw.token);
                 explained.then_some(Some(ModelLease { token: Some(saw.token), ..after }))
@@ -234,36 +236,37 @@ impl Operation {
     }
 }
 
-impl OnEvictableKey for Operation {
+impl OnEvictableKey for LeaseOp {
     fn is_read_miss(&self) -> bool {
-        matches!(self.action, Action::Read(reader) if reader != Reader::Touches)
+        matches!(self.action, LeaseAction::Read(reader) if reader != LeaseRead::Touches)
             && self.outcome == LeaseOutcome::Missing
     }
 
     fn changes_or_creates(&self) -> bool {
-        self.action == Action::Read(Reader::Creates)
+        self.action == LeaseAction::Read(LeaseRead::Creates)
     }
 }
 
 /// Some order of each key's operations explains what its clients were told. Also how many keys could not be judged, since
 /// too many of their operations are in doubt.
-pub fn check_leases(history: &[Operation], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
+pub fn check_leases(history: &[LeaseOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {
         by_key[operation.key].push(operation.clone());
     }
     let (mut violations, mut unknown) = (Vec::new(), 0);
     for (key, operations) in by_key.iter().enumerate() {
-        match judge_in(memory, operations) {
-            OrderVerdict::Explained => {}
+        match check_order_with(memory, operations) {
+            OrderVerdict::Valid => {}
             OrderVerdict::Unknown => unknown += 1,
-            OrderVerdict::Unexplained(stuck) => {
-                let near: Vec<String> = operations
+            OrderVerdict::Invalid(stuck) => {
+                let preceding: Vec<String> = operations
                     .iter()
-                    .filter(|other| other.begun_us <= stuck.ended_us)
+                    .filter(|other| other.start_us <= stuck.end_us)
                     .map(|other| format!("\n    {other:?}"))
                     .collect();
-                let text = format!("lease {key}: no order of operations explains {stuck:?}; so far: {}", near.concat());
+                let text =
+                    format!("lease {key}: no order of operations explains {stuck:?}; so far: {}", preceding.concat());
                 violations.push(Violation(text));
             }
         }

@@ -10,12 +10,12 @@
 //!
 //! Must not know where a history comes from.
 
-pub mod checks;
 pub mod evictable;
 pub mod flushes;
 pub mod key_order;
 pub mod lease_order;
 pub mod order;
+pub mod registers;
 
 /// One operation of one client.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,9 +27,9 @@ pub struct Operation<Action, Outcome> {
     /// The node asked.
     pub node: usize,
     /// When it began.
-    pub begun_us: u64,
+    pub start_us: u64,
     /// When it ended; `u64::MAX` if its end is not known.
-    pub ended_us: u64,
+    pub end_us: u64,
     /// What came of it.
     pub outcome: Outcome,
 }

@@ -15,13 +15,13 @@ pub trait Linearizable: Clone {
     type State: Clone + Ord + Default;
 
     /// When it began.
-    fn begun_us(&self) -> u64;
+    fn start_us(&self) -> u64;
 
     /// When it ended; `u64::MAX` if it never did, or its fate is not known.
-    fn ended_us(&self) -> u64;
+    fn end_us(&self) -> u64;
 
     /// Whether its fate is not known.
-    fn is_doubtful(&self) -> bool;
+    fn is_in_doubt(&self) -> bool;
 
     /// Whether what the client was told says that it changed nothing.
     fn changed_nothing(&self) -> bool;
@@ -30,7 +30,7 @@ pub trait Linearizable: Clone {
     fn retry(&self) -> Option<Self>;
 
     /// How often that may have been.
-    fn repeats_max(&self) -> usize {
+    fn retries_max(&self) -> usize {
         1
     }
 
@@ -42,9 +42,9 @@ pub trait Linearizable: Clone {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OrderVerdict<T> {
     /// Some order explains everything.
-    Explained,
+    Valid,
     /// Nothing explains this operation.
-    Unexplained(T),
+    Invalid(T),
     /// There are too many states to follow.
     Unknown,
 }
@@ -75,7 +75,7 @@ impl OpSet {
         Self(std::array::from_fn(|word| with(self.0[word], other.0[word])))
     }
 
-    fn is_within(self, other: Self) -> bool {
+    fn is_subset(self, other: Self) -> bool {
         self.zip(other, |mine, others| mine & !others) == Self::default()
     }
 }
@@ -86,36 +86,36 @@ type SearchState = (u32, OpSet);
 /// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
 /// since every one makes the search longer.
 pub fn check_order<T: Linearizable>(history: &[T]) -> OrderVerdict<T> {
-    match judge_with(history, 1) {
-        OrderVerdict::Unexplained(_) => judge_with(history, usize::MAX),
+    match search_order(history, 1) {
+        OrderVerdict::Invalid(_) => search_order(history, usize::MAX),
         verdict => verdict,
     }
 }
 
-fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerdict<T> {
+fn search_order<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerdict<T> {
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
     // What is done once more ends with the operation that it is part of.
     let (retries, retry_ends_us): (Vec<T>, Vec<u64>) = history
         .iter()
-        .filter_map(|one| Some(((one.retry()?, one.ended_us()), one.repeats_max().min(retries_max))))
-        .flat_map(|(repeat, count)| std::iter::repeat_n(repeat, count))
+        .filter_map(|one| Some(((one.retry()?, one.end_us()), one.retries_max().min(retries_max))))
+        .flat_map(|(retry, count)| std::iter::repeat_n(retry, count))
         .unzip();
     let operations: Vec<&T> = history.iter().chain(&retries).collect();
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
-        events.push((operation.begun_us(), BEGINS, index));
-        let (ended_us, event) = match index.checked_sub(history.len()) {
-            None => (operation.ended_us(), ENDS),
-            Some(repeat) => (retry_ends_us[repeat], RETRY_ENDS),
+        events.push((operation.start_us(), BEGINS, index));
+        let (end_us, event) = match index.checked_sub(history.len()) {
+            None => (operation.end_us(), ENDS),
+            Some(retry) => (retry_ends_us[retry], RETRY_ENDS),
         };
-        if ended_us != u64::MAX {
-            events.push((ended_us, event, index));
+        if end_us != u64::MAX {
+            events.push((end_us, event, index));
         }
     }
     events.sort_unstable();
-    let mut search = Search::new(operations);
+    let mut search = OrderSearch::new(operations);
     let mut states: BTreeSet<SearchState> = [(0, OpSet::default())].into();
     for (_, event, index) in events {
         if event == BEGINS {
@@ -126,34 +126,34 @@ fn judge_with<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerdic
         }
         let bit = search.end(index);
         if event == ENDS {
-            let Some(explained) = search.explain(states, (index, bit)) else { return OrderVerdict::Unknown };
-            states = explained;
+            let Some(linearized) = search.linearize(states, (index, bit)) else { return OrderVerdict::Unknown };
+            states = linearized;
             if states.is_empty() {
-                return OrderVerdict::Unexplained(search.operations[index].clone());
+                return OrderVerdict::Invalid(search.operations[index].clone());
             }
         } else {
             states = states.into_iter().map(|(state, done)| (state, done.without(bit))).collect();
         }
     }
-    OrderVerdict::Explained
+    OrderVerdict::Valid
 }
 
 /// The operations of a history, and the states that were met, each with what every operation makes of it.
-struct Search<'a, T: Linearizable> {
+struct OrderSearch<'a, T: Linearizable> {
     operations: Vec<&'a T>,
     /// Those that are open, each with its place.
     open: BTreeMap<usize, usize>,
     /// The places of those whose fate is not known.
-    doubtful: OpSet,
+    in_doubt: OpSet,
     free: BTreeSet<usize>,
     states: Vec<T::State>,
     numbers: BTreeMap<T::State, u32>,
-    effects: Vec<Vec<Effect>>,
+    effects: Vec<Vec<Transition>>,
 }
 
 /// What an operation makes of a state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
+enum Transition {
     /// Nobody has asked yet.
     NotComputed,
     /// It cannot take effect there.
@@ -162,12 +162,12 @@ enum Effect {
     To(u32),
 }
 
-impl<'a, T: Linearizable> Search<'a, T> {
+impl<'a, T: Linearizable> OrderSearch<'a, T> {
     fn new(operations: Vec<&'a T>) -> Self {
         let mut search = Self {
             operations,
             open: BTreeMap::new(),
-            doubtful: OpSet::default(),
+            in_doubt: OpSet::default(),
             free: (0..BITS).collect(),
             states: Vec::new(),
             numbers: BTreeMap::new(),
@@ -181,9 +181,9 @@ impl<'a, T: Linearizable> Search<'a, T> {
     fn begin(&mut self, index: usize) -> bool {
         let Some(bit) = self.free.pop_first() else { return false };
         self.open.insert(index, bit);
-        self.doubtful = match self.operations[index].is_doubtful() {
-            true => self.doubtful.with(bit),
-            false => self.doubtful.without(bit),
+        self.in_doubt = match self.operations[index].is_in_doubt() {
+            true => self.in_doubt.with(bit),
+            false => self.in_doubt.without(bit),
         };
         true
     }
@@ -202,19 +202,19 @@ impl<'a, T: Linearizable> Search<'a, T> {
         let number = self.states.len() as u32;
         self.states.push(state.clone());
         self.numbers.insert(state, number);
-        self.effects.push(vec![Effect::NotComputed; self.operations.len()]);
+        self.effects.push(vec![Transition::NotComputed; self.operations.len()]);
         number
     }
 
     fn effect(&mut self, state: u32, index: usize) -> Option<u32> {
-        if self.effects[state as usize][index] == Effect::NotComputed {
+        if self.effects[state as usize][index] == Transition::NotComputed {
             let after = self.operations[index].effect(&self.states[state as usize]);
-            let effect = after.map_or(Effect::None, |after| Effect::To(self.intern(after)));
+            let effect = after.map_or(Transition::None, |after| Transition::To(self.intern(after)));
             self.effects[state as usize][index] = effect;
         }
         match self.effects[state as usize][index] {
-            Effect::To(after) => Some(after),
-            Effect::NotComputed | Effect::None => None,
+            Transition::To(after) => Some(after),
+            Transition::NotComputed | Transition::None => None,
         }
     }
 
@@ -230,9 +230,9 @@ impl<'a, T: Linearizable> Search<'a, T> {
 
     /// The states in which the operation that ends has taken effect; none if nothing explains it. `None`: too many to
     /// follow.
-    fn explain(&mut self, states: BTreeSet<SearchState>, ending: (usize, usize)) -> Option<BTreeSet<SearchState>> {
+    fn linearize(&mut self, states: BTreeSet<SearchState>, ending: (usize, usize)) -> Option<BTreeSet<SearchState>> {
         let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
-        let mut ended = Minimal { doubtful: self.doubtful, known: BTreeMap::new() };
+        let mut ended = MinimalStates { in_doubt: self.in_doubt, known: BTreeMap::new() };
         let mut seen: BTreeSet<SearchState> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
         let mut unexplored: Vec<SearchState> = seen.iter().copied().collect();
         while let Some((state, done)) = unexplored.pop() {
@@ -242,7 +242,7 @@ impl<'a, T: Linearizable> Search<'a, T> {
             }
             for (index, bit) in open.iter().filter(|(_, bit)| !done.contains(*bit)) {
                 let Some(after) = self.effect(state, *index) else { continue };
-                if self.doubtful.contains(*bit) && after == state {
+                if self.in_doubt.contains(*bit) && after == state {
                     continue;
                 }
                 let reached = self.apply_no_ops(&open, (after, done.with(*bit)));
@@ -259,26 +259,26 @@ impl<'a, T: Linearizable> Search<'a, T> {
 }
 
 /// States of which none has used more operations in doubt than another that is the same otherwise.
-struct Minimal {
-    doubtful: OpSet,
+struct MinimalStates {
+    in_doubt: OpSet,
     /// For a state, and what has taken effect for certain: what else has.
     known: BTreeMap<SearchState, Vec<OpSet>>,
 }
 
-impl Minimal {
+impl MinimalStates {
     fn insert(&mut self, state: u32, done: OpSet) {
-        let in_doubt = done.zip(self.doubtful, |done, doubtful| done & doubtful);
-        let certain = done.zip(self.doubtful, |done, doubtful| done & !doubtful);
+        let used = done.zip(self.in_doubt, |done, in_doubt| done & in_doubt);
+        let certain = done.zip(self.in_doubt, |done, in_doubt| done & !in_doubt);
         let known = self.known.entry((state, certain)).or_default();
-        if !known.iter().any(|fewer| fewer.is_within(in_doubt)) {
-            known.retain(|more| !in_doubt.is_within(*more));
-            known.push(in_doubt);
+        if !known.iter().any(|fewer| fewer.is_subset(used)) {
+            known.retain(|more| !used.is_subset(*more));
+            known.push(used);
         }
     }
 
     fn states(self) -> BTreeSet<SearchState> {
         let with = |((state, certain), all): (SearchState, Vec<OpSet>)| {
-            all.into_iter().map(move |in_doubt| (state, certain.zip(in_doubt, |one, other| one | other)))
+            all.into_iter().map(move |used| (state, certain.zip(used, |one, other| one | other)))
         };
         self.known.into_iter().flat_map(with).collect()
     }

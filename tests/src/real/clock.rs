@@ -14,7 +14,7 @@ impl Deadline {
     }
 
     /// Whether it is over.
-    pub fn is_over(self) -> bool {
+    pub fn has_passed(self) -> bool {
         now_us() >= self.0
     }
 }
@@ -43,7 +43,7 @@ pub fn wait_for<T>(timeout: Duration, mut poll: impl FnMut() -> Result<T, String
     loop {
         match poll() {
             Ok(answer) => return Ok(answer),
-            Err(why) if deadline.is_over() => return Err(format!("not within {} s: {why}", timeout.as_secs())),
+            Err(why) if deadline.has_passed() => return Err(format!("not within {} s: {why}", timeout.as_secs())),
             Err(_) => pause(Duration::from_millis(20)),
         }
     }

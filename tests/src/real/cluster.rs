@@ -15,13 +15,13 @@ use super::node::NodeProcess;
 pub const NODES: usize = 3;
 
 /// How long a start or a return may take until every node sees all of them whole.
-const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// Ports of one node from the ports of the one before it.
-const PORTS_A_NODE: u16 = 10;
+const PORTS_PER_NODE: u16 = 10;
 
 /// Before a command: the kernel ends it with the thread that starts it, even while it is stopped.
-pub const ENDS_WITH_US: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
+pub const KILL_WITH_PARENT: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
 
 /// Where nodes live.
 #[derive(Clone, Copy, Debug)]
@@ -71,9 +71,9 @@ impl RealCluster {
         };
         let ports: Vec<u16> = match networking {
             Networking::Namespaces(_) => vec![base; NODES],
-            _ => (0..NODES as u16).map(|node| base + PORTS_A_NODE * node).collect(),
+            _ => (0..NODES as u16).map(|node| base + PORTS_PER_NODE * node).collect(),
         };
-        let advertised: Vec<IpAddr> = (0..NODES).map(|node| known_address(networking, node)).collect();
+        let advertised: Vec<IpAddr> = (0..NODES).map(|node| advertised_address(networking, node)).collect();
         let join: Vec<String> = advertised.iter().zip(&ports).map(|(ip, port)| format!("{ip}:{}", port + 1)).collect();
         let mut nodes = Vec::new();
         for (number, port) in ports.iter().copied().enumerate() {
@@ -96,7 +96,7 @@ impl RealCluster {
     pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut NodeProcess, String> {
         let after = self.nodes.iter().map(|node| node.client.port()).max().unwrap_or_default();
         let is_free = |port: &u16| (*port..port + 3).all(|port| is_free_on(Ipv4Addr::LOCALHOST, port));
-        let mut ports = (1..100).map(|number| after + PORTS_A_NODE * number);
+        let mut ports = (1..100).map(|number| after + PORTS_PER_NODE * number);
         let port = ports.find(is_free).ok_or("no free ports found")?;
         let join: Vec<String> = self.peer_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let here = IpAddr::from(Ipv4Addr::LOCALHOST);
@@ -111,7 +111,7 @@ impl RealCluster {
         for node in &mut self.nodes {
             node.start()?;
         }
-        self.wait_whole()
+        self.wait_healthy()
     }
 
     /// Where clients find the nodes.
@@ -120,12 +120,12 @@ impl RealCluster {
     }
 
     /// Waits until every node sees all of them alive and holding all that they should.
-    pub fn wait_whole(&mut self) -> Result<(), String> {
-        wait_for(WHOLE_WITHIN, || {
-            if let Some(node) = self.nodes.iter_mut().find_map(|node| node.has_died().then(|| node.name.clone())) {
+    pub fn wait_healthy(&mut self) -> Result<(), String> {
+        wait_for(HEALTHY_WITHIN, || {
+            if let Some(node) = self.nodes.iter_mut().find_map(|node| node.has_exited().then(|| node.name.clone())) {
                 return Err(format!("{node} has ended by itself"));
             }
-            self.nodes.iter().try_for_each(|node| sees_all_whole(node, self.nodes.len()))
+            self.nodes.iter().try_for_each(|node| sees_all_healthy(node, self.nodes.len()))
         })
         .map_err(|why| format!("the cluster is not whole {why}"))
     }
@@ -164,7 +164,7 @@ impl NodeAddresses {
             ("--join", join.join(",")),
             ("--expect", NODES.to_string()),
         ];
-        command.extend([&ENDS_WITH_US[..], &[program, "serve"]].concat().into_iter().map(str::to_owned));
+        command.extend([&KILL_WITH_PARENT[..], &[program, "serve"]].concat().into_iter().map(str::to_owned));
         command.extend(options.into_iter().flat_map(|(option, value)| [option.to_owned(), value]));
         command.extend(extra_args.iter().map(|&word| word.to_owned()));
         let (client, admin) = (SocketAddr::new(self.client, port), SocketAddr::new(self.peer, port + 2));
@@ -172,7 +172,7 @@ impl NodeAddresses {
     }
 }
 
-fn known_address(networking: Networking<'_>, node: usize) -> IpAddr {
+fn advertised_address(networking: Networking<'_>, node: usize) -> IpAddr {
     match networking {
         Networking::Loopback => Ipv4Addr::LOCALHOST.into(),
         Networking::Relayed => relay_address(node).into(),
@@ -181,7 +181,7 @@ fn known_address(networking: Networking<'_>, node: usize) -> IpAddr {
 }
 
 /// Whether a node sees so many alive and whole, by its admin port.
-pub(super) fn sees_all_whole(node: &NodeProcess, count: usize) -> Result<(), String> {
+pub(super) fn sees_all_healthy(node: &NodeProcess, count: usize) -> Result<(), String> {
     let (_, body) = node.admin("/api/cluster")?;
     let view: serde_json::Value = serde_json::from_str(&body).map_err(|error| format!("{}: {error}", node.name))?;
     let members = view["members"].as_array().ok_or_else(|| format!("{} lists no members", node.name))?;
@@ -202,7 +202,7 @@ fn free_base_port(random: &mut StdRng) -> Result<u16, String> {
     };
     for _ in 0..100 {
         let base = random.random_range(1200..3000) * 10;
-        let mut ports = (0..NODES as u16).flat_map(|node| (0..3).map(move |port| base + PORTS_A_NODE * node + port));
+        let mut ports = (0..NODES as u16).flat_map(|node| (0..3).map(move |port| base + PORTS_PER_NODE * node + port));
         if ports.all(is_free) {
             return Ok(base);
         }

@@ -8,26 +8,26 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::clock::{now_us, pause};
-use super::context::{ClientContext, Unmet};
+use super::context::{ClientContext, UnmetReply};
 use super::wire::{Framing, Wire, WireReply};
-use crate::check::key_order::{Action, KeyOutcome, Operation};
-use crate::sim::contention::{classic, meta, meta_outcome, mixed};
-use crate::sim::meta::MetaAnswer;
+use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome};
+use crate::sim::contention::{classic, meta, meta_outcome, random_action};
+use crate::sim::meta::MetaReply;
 
 /// Clients.
-pub const RIVALS: usize = 5;
+pub const CONTENDERS: usize = 5;
 
 /// Keys in use at a time.
 const KEYS: usize = 2;
 
 /// A key gives way to a new one after so many operations …
-const OPERATIONS_A_KEY: usize = 60;
+const OPERATIONS_PER_KEY: usize = 60;
 
 /// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
-const DOUBTS_A_KEY: usize = 2;
+const IN_DOUBT_PER_KEY: usize = 2;
 
 /// So many tokens of a key are remembered, to be compared with.
-const TOKENS_A_KEY: usize = 3;
+const TOKENS_PER_KEY: usize = 3;
 
 /// How long a client waits before it tries a node again that did not take its connection.
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
@@ -36,7 +36,7 @@ const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 struct ContendedKey {
     number: usize,
     operations: usize,
-    doubts: usize,
+    in_doubt: usize,
     tokens: Vec<u64>,
 }
 
@@ -66,59 +66,59 @@ impl ContendedKeys {
     }
 
     /// The history of one rival, who works until the scene is over.
-    pub fn work(&self, ctx: &ClientContext, contender: usize) -> Vec<Operation> {
+    pub fn run(&self, ctx: &ClientContext, contender: usize) -> Vec<KeyOp> {
         let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ contender as u64);
-        let mut wires: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
+        let mut conns: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
         let mut history = Vec::new();
-        while !ctx.is_over() {
-            let node = random.random_range(0..wires.len());
-            let Ok(mut wire) = wires[node].take().map_or_else(|| Wire::connect(ctx.clients[node]), Ok) else {
+        while !ctx.is_done() {
+            let node = random.random_range(0..conns.len());
+            let Ok(mut conn) = conns[node].take().map_or_else(|| Wire::connect(ctx.clients[node]), Ok) else {
                 pause(RETRY_AFTER);
                 continue;
             };
             let (slot, key, action) = self.choose(&mut random);
-            let begun_us = now_us();
-            let reply = request(&mut wire, &format!("contest-{key}"), action, random.random_bool(0.5));
+            let start_us = now_us();
+            let reply = request(&mut conn, &format!("contest-{key}"), action, random.random_bool(0.5));
             let mut outcome = reply.as_ref().map_or(KeyOutcome::InDoubt, |reply| outcome_of(action, reply));
             if reply.is_ok() {
-                wires[node] = Some(wire);
+                conns[node] = Some(conn);
             }
             // `mg` touches, too.
-            let may_miss = matches!(action, Action::Read | Action::ReadAndTouch | Action::Touch);
-            if may_miss && outcome == KeyOutcome::Missing && ctx.unmet == Unmet::Miss {
+            let may_miss = matches!(action, KeyAction::Read | KeyAction::ReadAndTouch | KeyAction::Touch);
+            if may_miss && outcome == KeyOutcome::Missing && ctx.unmet == UnmetReply::Miss {
                 outcome = KeyOutcome::InDoubt;
             }
-            let ended_us = if outcome == KeyOutcome::InDoubt { u64::MAX } else { now_us() };
-            let operation = Operation { key, action, node, begun_us, ended_us, outcome };
+            let end_us = if outcome == KeyOutcome::InDoubt { u64::MAX } else { now_us() };
+            let operation = KeyOp { key, action, node, start_us, end_us, outcome };
             self.record(slot, &operation);
             history.push(operation);
         }
         history
     }
 
-    fn choose(&self, random: &mut StdRng) -> (usize, usize, Action) {
+    fn choose(&self, random: &mut StdRng) -> (usize, usize, KeyAction) {
         let mut pool = self.0.lock();
         pool.numbers += 1;
         let (slot, number) = (random.random_range(0..KEYS), pool.numbers);
         let key = &mut pool.keys[slot];
         key.operations += 1;
-        let token = key.tokens.get(random.random_range(0..TOKENS_A_KEY)).or(key.tokens.last()).copied();
-        (slot, key.number, mixed(random, number, token))
+        let token = key.tokens.get(random.random_range(0..TOKENS_PER_KEY)).or(key.tokens.last()).copied();
+        (slot, key.number, random_action(random, number, token))
     }
 
-    fn record(&self, slot: usize, operation: &Operation) {
+    fn record(&self, slot: usize, operation: &KeyOp) {
         let pool = &mut *self.0.lock();
         let key = &mut pool.keys[slot];
         if key.number != operation.key {
             return;
         }
-        key.doubts += usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != Action::Read);
+        key.in_doubt += usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != KeyAction::Read);
         if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
             key.tokens.push(token);
-            let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
+            let surplus = key.tokens.len().saturating_sub(TOKENS_PER_KEY);
             key.tokens.drain(..surplus);
         }
-        if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
+        if key.operations >= OPERATIONS_PER_KEY || key.in_doubt >= IN_DOUBT_PER_KEY {
             *key = ContendedKey { number: pool.created, ..ContendedKey::default() };
             pool.created += 1;
         }
@@ -126,13 +126,13 @@ impl ContendedKeys {
 }
 
 /// Readers use meta commands alone: `gets` does not say whether an item ends.
-fn request(wire: &mut Wire, key: &str, action: Action, is_meta: bool) -> std::io::Result<WireReply> {
-    let reads = matches!(action, Action::Read | Action::ReadAndTouch);
-    let request = if is_meta || reads { meta(key, action) } else { classic(key, action) };
-    wire.request(&request, Framing::AtOnce)
+fn request(conn: &mut Wire, key: &str, action: KeyAction, is_meta: bool) -> std::io::Result<WireReply> {
+    let reads = matches!(action, KeyAction::Read | KeyAction::ReadAndTouch);
+    let line = if is_meta || reads { meta(key, action) } else { classic(key, action) };
+    conn.request(&line, Framing::Single)
 }
 
-fn outcome_of(action: Action, reply: &WireReply) -> KeyOutcome {
+fn outcome_of(action: KeyAction, reply: &WireReply) -> KeyOutcome {
     let number = reply.line.parse::<u64>();
     match (reply.line.as_str(), number) {
         (line, _) if line.starts_with("SERVER_ERROR") => KeyOutcome::InDoubt,
@@ -144,7 +144,7 @@ fn outcome_of(action: Action, reply: &WireReply) -> KeyOutcome {
         (_, Ok(number)) => KeyOutcome::Counted(number, None),
         (line, _) => {
             let response = Response::Meta(MetaLine::from_slice(line.as_bytes()), reply.block.clone().map(Bytes::from));
-            MetaAnswer::parse(&response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer))
+            MetaReply::parse(&response).map_or(KeyOutcome::Unexpected, |answer| meta_outcome(action, &answer))
         }
     }
 }

@@ -11,7 +11,7 @@ const RECENT: usize = 512;
 
 /// How a read is answered that too few copies answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unmet {
+pub enum UnmetReply {
     /// As a miss, which is the default: a miss may be no news.
     Miss,
     /// As an error: a miss says that nothing is there.
@@ -24,7 +24,7 @@ pub struct ClientContext {
     /// Where clients find the nodes.
     pub clients: Vec<SocketAddr>,
     /// What a miss says.
-    pub unmet: Unmet,
+    pub unmet: UnmetReply,
     /// Whether keys may be evicted.
     pub memory: Memory,
     /// From which all choices follow.
@@ -36,17 +36,17 @@ pub struct ClientContext {
     /// Writes a second of all clients together; 0 for as many as they can.
     pace: u64,
     begin_us: u64,
-    is_over: AtomicBool,
+    is_done: AtomicBool,
     recent: Vec<AtomicUsize>,
     recent_at: AtomicUsize,
 }
 
 impl ClientContext {
     /// A scene with nodes at these addresses.
-    pub fn new(clients: Vec<SocketAddr>, unmet: Unmet, seed: u64) -> Self {
+    pub fn new(clients: Vec<SocketAddr>, unmet: UnmetReply, seed: u64) -> Self {
         let recent = (0..RECENT).map(|_| AtomicUsize::new(0)).collect();
         let [acknowledged, in_doubt] = [(); 2].map(|()| AtomicU64::new(0));
-        let (is_over, recent_at) = (AtomicBool::new(false), AtomicUsize::new(0));
+        let (is_done, recent_at) = (AtomicBool::new(false), AtomicUsize::new(0));
         let (pace, begin_us) = (0, now_us());
         Self {
             clients,
@@ -57,7 +57,7 @@ impl ClientContext {
             in_doubt,
             pace,
             begin_us,
-            is_over,
+            is_done,
             recent,
             recent_at,
         }
@@ -80,22 +80,22 @@ impl ClientContext {
 
     /// Clients end what they are at, and stop.
     pub fn stop(&self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.is_done.store(true, Ordering::Relaxed);
     }
 
     /// Whether they are to.
-    pub fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Relaxed)
+    pub fn is_done(&self) -> bool {
+        self.is_done.load(Ordering::Relaxed)
     }
 
     /// A key has been written.
-    pub(crate) fn note_written(&self, key: usize) {
+    pub(crate) fn record_write(&self, key: usize) {
         let at = self.recent_at.fetch_add(1, Ordering::Relaxed) % RECENT;
         self.recent[at].store(key, Ordering::Relaxed);
     }
 
     /// One that was written of late.
-    pub(crate) fn written_lately(&self, choice: usize) -> usize {
+    pub(crate) fn recent_key(&self, choice: usize) -> usize {
         self.recent[choice % RECENT].load(Ordering::Relaxed)
     }
 }

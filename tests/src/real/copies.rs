@@ -8,8 +8,8 @@ use super::clock::{now_us, pause, seconds_since};
 use super::history::counters;
 use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
 use super::wire::{Framing, Wire, WireReply};
-use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
+use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// How long after a fault all copies must be equal.
 pub const EQUAL_WITHIN: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ const PIPELINE: usize = 256;
 
 /// Copies that have become equal.
 #[derive(Debug)]
-pub struct Equal {
+pub struct Convergence {
     /// Seconds that it took, from when it was first looked at.
     pub seconds: f64,
     /// Items of each node.
@@ -35,7 +35,7 @@ pub struct Equal {
 }
 
 /// Waits until all nodes list the same items with the same cas tokens, expiries and sizes. With full memory a node may lack any.
-pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String> {
+pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Convergence, String> {
     let within = if memory == Memory::Free { EQUAL_WITHIN } else { EQUAL_WITHIN + COMPARED_WITHIN };
     let (begin_us, mut differed) = (now_us(), None);
     loop {
@@ -46,7 +46,7 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Equal, String>
             .flat_map(|(one, other)| differing(&listings[one], &listings[other], memory))
             .collect();
         if differing.is_empty() {
-            return Ok(Equal { seconds, items: listings[0].len(), differed: differed.unwrap_or_default() });
+            return Ok(Convergence { seconds, items: listings[0].len(), differed: differed.unwrap_or_default() });
         }
         if seconds > within.as_secs_f64() {
             let (count, some) = (differing.len(), &differing[..differing.len().min(5)]);
@@ -61,7 +61,7 @@ type ItemListing = BTreeMap<String, String>;
 
 /// What a node itself holds: by key its expiry, cas token and size.
 fn listing(node: SocketAddr) -> Result<ItemListing, String> {
-    let lines = Wire::connect(node).and_then(|mut wire| wire.lines("lru_crawler metadump all"));
+    let lines = Wire::connect(node).and_then(|mut conn| conn.lines("lru_crawler metadump all"));
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
     let names = ["exp=", "cas=", "size="];
     let row = |line: &String| {
@@ -100,17 +100,24 @@ pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize,
 pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
     let mut seen = ClientLog::default();
     for (number, node) in nodes.iter().enumerate() {
-        let begun_us = now_us();
+        let start_us = now_us();
         for (key, reply) in read(*node, 0..counters().end, "v f")?.iter().enumerate() {
             let outcome = outcome_of_read(key, reply).unwrap_or_else(|torn| {
                 seen.torn.push(torn);
-                RegisterOutcome::Unread
+                RegisterOutcome::ReadFailed
             });
-            if outcome == RegisterOutcome::Unread {
-                seen.odd.push(format!("a calm cluster answered a read of {}: {}", key_name(key), reply.line));
+            if outcome == RegisterOutcome::ReadFailed {
+                seen.unexpected.push(format!("a calm cluster answered a read of {}: {}", key_name(key), reply.line));
             }
-            let ended_us = now_us();
-            seen.history.push(Operation { key, action: Action::Read, node: number, begun_us, ended_us, outcome });
+            let end_us = now_us();
+            seen.history.push(RegisterOp {
+                key,
+                action: RegisterAction::Read,
+                node: number,
+                start_us,
+                end_us,
+                outcome,
+            });
         }
     }
     Ok(seen)
@@ -118,14 +125,14 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
 
 fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<WireReply>, String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
-    let mut wire = Wire::connect(node).map_err(describe)?;
+    let mut conn = Wire::connect(node).map_err(describe)?;
     let mut replies = Vec::with_capacity(keys.len());
     let keys: Vec<usize> = keys.collect();
     for some in keys.chunks(PIPELINE) {
         let requests: String = some.iter().map(|key| format!("mg {} {flags}\r\n", key_name(*key))).collect();
-        wire.send(requests.as_bytes()).map_err(describe)?;
+        conn.send(requests.as_bytes()).map_err(describe)?;
         for _ in some {
-            replies.push(wire.read(Framing::AtOnce).map_err(describe)?);
+            replies.push(conn.read(Framing::Single).map_err(describe)?);
         }
     }
     Ok(replies)
@@ -134,9 +141,9 @@ fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<V
 /// Creates the counters at 0.
 pub fn create_counters(node: SocketAddr) -> Result<(), String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
-    let mut wire = Wire::connect(node).map_err(describe)?;
+    let mut conn = Wire::connect(node).map_err(describe)?;
     for key in REGISTERS..counters().end {
-        let reply = wire.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::AtOnce).map_err(describe)?;
+        let reply = conn.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::Single).map_err(describe)?;
         if reply.line != "STORED" {
             return Err(format!("a calm cluster answered a set: {}", reply.line));
         }

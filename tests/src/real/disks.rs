@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::clock::{Deadline, now_us, pause};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::context::Unmet;
+use super::context::UnmetReply;
 use super::history::HistoryReport;
 use super::registers::{ClientLog, key_name};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
-use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
+use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// With [`VALUE_BYTES`]: sixteen times what a node's memory holds of its share.
 const KEYS: usize = 10_000;
@@ -27,7 +27,7 @@ const CHANGED: usize = 25;
 const DOWNTIME: Duration = Duration::from_secs(10);
 
 /// Two copies mean level one: a write is on both after this time.
-const SPREAD: Duration = Duration::from_secs(1);
+const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
 /// See the top of the file.
 pub fn disks(options: &FaultOptions) -> Result<(), String> {
@@ -50,8 +50,8 @@ pub fn disks(options: &FaultOptions) -> Result<(), String> {
 fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start()?;
     let mut client = DiskClient { nodes: cluster.clients(), seen: ClientLog::default() };
-    client.run(0, (0..KEYS).map(|key| (key, Action::Write(1))))?;
-    pause(SPREAD);
+    client.perform(0, (0..KEYS).map(|key| (key, RegisterAction::Write(1))))?;
+    pause(REPLICATION_DELAY);
     for (round, how) in ["SIGTERM", "kill -9"].into_iter().enumerate() {
         let node = &mut cluster.nodes[2];
         let on_disk = node.stats()?["extstore_bytes_used"];
@@ -62,15 +62,19 @@ fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Err
         }
         let (back, first) = (Deadline::after(DOWNTIME), 2 * round * CHANGED);
         client.read_all(0)?;
-        client.run(0, (first..first + 2 * CHANGED).map(|key| (key, [Action::Write(2), Action::Delete(2)][key % 2])))?;
-        pause(SPREAD);
+        client.perform(
+            0,
+            (first..first + 2 * CHANGED)
+                .map(|key| (key, [RegisterAction::Write(2), RegisterAction::Delete(2)][key % 2])),
+        )?;
+        pause(REPLICATION_DELAY);
         client.read_all(1)?;
-        while !back.is_over() {
-            pause(SPREAD / 10);
+        while !back.has_passed() {
+            pause(REPLICATION_DELAY / 10);
         }
         node.start()?;
         client.read_all(0)?;
-        cluster.wait_whole()?;
+        cluster.wait_healthy()?;
         client.read_all(2)?;
         let stats = cluster.nodes[2].stats()?;
         let repaired: u64 =
@@ -82,7 +86,7 @@ fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Err
             return Err("more than a hundredth was fetched".into());
         }
     }
-    let found = HistoryReport::check(vec![client.seen], &[], 0, (Unmet::Miss, Memory::Free), u64::MAX);
+    let found = HistoryReport::check(vec![client.seen], &[], 0, (UnmetReply::Miss, Memory::Free), u64::MAX);
     let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
     println!("disks: hits {hits:.2} %; {found}");
     if hits < 99.0 || found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }
@@ -95,19 +99,19 @@ struct DiskClient {
 
 impl DiskClient {
     fn read_all(&mut self, node: usize) -> io::Result<()> {
-        self.run(node, (0..KEYS).map(|key| (key, Action::Read)))
+        self.perform(node, (0..KEYS).map(|key| (key, RegisterAction::Read)))
     }
 
-    fn run(&mut self, node: usize, actions: impl Iterator<Item = (usize, Action)>) -> io::Result<()> {
-        let mut wire = Wire::connect(self.nodes[node])?;
+    fn perform(&mut self, node: usize, actions: impl Iterator<Item = (usize, RegisterAction)>) -> io::Result<()> {
+        let mut conn = Wire::connect(self.nodes[node])?;
         for (key, action) in actions {
-            let (name, begun_us) = (key_name(key), now_us());
+            let (name, start_us) = (key_name(key), now_us());
             let request = match action {
-                Action::Write(number) => format!("ms {name} {VALUE_BYTES}\r\n{}", value_of(key, number)),
-                Action::Delete(_) => format!("md {name}"),
-                Action::Read | Action::Increment => format!("mg {name} v"),
+                RegisterAction::Write(number) => format!("ms {name} {VALUE_BYTES}\r\n{}", value_of(key, number)),
+                RegisterAction::Delete(_) => format!("md {name}"),
+                RegisterAction::Read | RegisterAction::Increment => format!("mg {name} v"),
             };
-            let reply = wire.request(&request, Framing::AtOnce)?;
+            let reply = conn.request(&request, Framing::Single)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
                 ("HD" | "NF", _) => RegisterOutcome::Acknowledged,
                 ("EN", _) => RegisterOutcome::Saw(None),
@@ -117,7 +121,7 @@ impl DiskClient {
                 }
                 (line, None) => return Err(io::Error::other(format!("{name}: {line}"))),
             };
-            self.seen.history.push(Operation { key, action, node, begun_us, ended_us: now_us(), outcome });
+            self.seen.history.push(RegisterOp { key, action, node, start_us, end_us: now_us(), outcome });
         }
         Ok(())
     }

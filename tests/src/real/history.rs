@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use super::context::Unmet;
+use super::context::UnmetReply;
 use super::registers::{COUNTERS, ClientLog, REGISTERS, key_name};
-use crate::check::checks::{
-    Action, Operation, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
-};
 use crate::check::evictable::Memory;
-use crate::check::key_order::{Operation as Contested, check_keys};
+use crate::check::key_order::{KeyOp as Contested, check_keys};
+use crate::check::registers::{
+    RegisterAction, RegisterOp, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
+};
 
 /// Details of so many violations are told.
 const DETAILS_MAX: usize = 8;
@@ -38,17 +38,17 @@ pub struct HistoryReport {
     /// Values that nobody has written.
     pub torn: usize,
     /// Answers that cannot be true.
-    pub odd: usize,
+    pub unexpected: usize,
     /// Counters outside their bounds.
     pub miscounted: usize,
     /// Contested keys.
-    pub contested: usize,
+    pub contended: usize,
     /// Operations on them.
-    pub rivalries: usize,
+    pub contended_ops: usize,
     /// Those with a history that no order explains.
-    pub disordered: usize,
+    pub non_linearizable: usize,
     /// Those with too many doubts to be judged.
-    pub unjudged: usize,
+    pub unchecked: usize,
     /// The first violations.
     pub details: Vec<String>,
 }
@@ -57,18 +57,18 @@ impl HistoryReport {
     /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
     pub fn check(
         seen: Vec<ClientLog>,
-        contested: &[Contested],
+        contended: &[Contested],
         keys: usize,
-        (unmet, memory): (Unmet, Memory),
-        calm_us: u64,
+        (unmet, memory): (UnmetReply, Memory),
+        stable_us: u64,
     ) -> Self {
-        let mut report = Self { contested: keys, rivalries: contested.len(), ..Self::default() };
+        let mut report = Self { contended: keys, contended_ops: contended.len(), ..Self::default() };
         let mut history = Vec::new();
         for seen in seen {
             report.torn += seen.torn.len();
-            report.odd += seen.odd.len();
+            report.unexpected += seen.unexpected.len();
             report.details.extend(seen.torn.into_iter().map(|text| format!("torn: {text}")));
-            report.details.extend(seen.odd.into_iter().map(|text| format!("odd: {text}")));
+            report.details.extend(seen.unexpected.into_iter().map(|text| format!("odd: {text}")));
             history.extend(seen.history);
         }
         history.retain(|operation| memory == Memory::Free || operation.outcome != RegisterOutcome::Saw(None));
@@ -76,13 +76,13 @@ impl HistoryReport {
         for key_ops in history.chunk_by(|one, other| one.key == other.key) {
             report.count(key_ops);
             if key_ops[0].key < REGISTERS {
-                report.judge_register(key_ops, unmet, calm_us);
+                report.verify_register(key_ops, unmet, stable_us);
             } else {
-                report.judge_counter(key_ops, calm_us);
+                report.verify_counter(key_ops, stable_us);
             }
         }
-        let (disorder, unjudged) = check_keys(contested, keys, memory);
-        (report.disordered, report.unjudged) = (disorder.len(), unjudged);
+        let (disorder, unchecked) = check_keys(contended, keys, memory);
+        (report.non_linearizable, report.unchecked) = (disorder.len(), unchecked);
         report.details.extend(disorder.into_iter().map(|violation| violation.0));
         report
     }
@@ -90,7 +90,7 @@ impl HistoryReport {
     /// Promises broken; misses that unmet reads may explain are not among them.
     pub fn violations(&self) -> usize {
         let of_registers = self.lost + self.stale + self.resurrected + self.backward + self.torn;
-        of_registers + self.odd + self.miscounted + self.disordered
+        of_registers + self.unexpected + self.miscounted + self.non_linearizable
     }
 
     /// The first of them.
@@ -98,19 +98,21 @@ impl HistoryReport {
         self.details.iter().take(DETAILS_MAX).map(|detail| format!("  {detail}\n")).collect()
     }
 
-    fn count(&mut self, key_ops: &[Operation]) {
+    fn count(&mut self, key_ops: &[RegisterOp]) {
         for operation in key_ops {
             match (operation.action, operation.outcome) {
                 (_, RegisterOutcome::Saw(_)) => self.reads += 1,
-                (Action::Write(_) | Action::Delete(_), RegisterOutcome::Acknowledged) => self.writes += 1,
-                (Action::Write(_) | Action::Delete(_), _) => self.in_doubt += 1,
+                (RegisterAction::Write(_) | RegisterAction::Delete(_), RegisterOutcome::Acknowledged) => {
+                    self.writes += 1
+                }
+                (RegisterAction::Write(_) | RegisterAction::Delete(_), _) => self.in_doubt += 1,
                 _ => {}
             }
         }
     }
 
-    fn judge_register(&mut self, key_ops: &[Operation], unmet: Unmet, calm_us: u64) {
-        let (name, history) = (key_name(key_ops[0].key), first_key(key_ops));
+    fn verify_register(&mut self, key_ops: &[RegisterOp], unmet: UnmetReply, stable_us: u64) {
+        let (name, history) = (key_name(key_ops[0].key), renumbered(key_ops));
         for violation in check_monotonic(&history, 1) {
             self.backward += 1;
             self.details.push(format!("back in time: {name}: {}", violation.0));
@@ -118,18 +120,18 @@ impl HistoryReport {
         if check_registers(&history, 1).is_empty() {
             return;
         }
-        let is_read = |operation: &&Operation| matches!(operation.outcome, RegisterOutcome::Saw(_));
-        let writes: Vec<Operation> = history.iter().filter(|operation| !is_read(operation)).cloned().collect();
+        let is_read = |operation: &&RegisterOp| matches!(operation.outcome, RegisterOutcome::Saw(_));
+        let writes: Vec<RegisterOp> = history.iter().filter(|operation| !is_read(operation)).cloned().collect();
         for read in history.iter().filter(is_read) {
-            let with_it = [writes.clone(), vec![read.clone()]].concat();
-            let Some(violation) = check_registers(&with_it, 1).into_iter().next() else { continue };
+            let writes_and_read = [writes.clone(), vec![read.clone()]].concat();
+            let Some(violation) = check_registers(&writes_and_read, 1).into_iter().next() else { continue };
             let kind = if read.outcome != RegisterOutcome::Saw(None) {
-                let newest = newest_before(&writes, read.begun_us);
-                let deleted = newest.is_some_and(|write| matches!(write.action, Action::Delete(_)));
+                let newest = newest_before(&writes, read.start_us);
+                let deleted = newest.is_some_and(|write| matches!(write.action, RegisterAction::Delete(_)));
                 let count = if deleted { &mut self.resurrected } else { &mut self.stale };
                 *count += 1;
                 if deleted { "resurrected" } else { "stale" }
-            } else if unmet == Unmet::Miss && read.begun_us < calm_us {
+            } else if unmet == UnmetReply::Miss && read.start_us < stable_us {
                 self.misses += 1;
                 continue;
             } else {
@@ -140,11 +142,11 @@ impl HistoryReport {
         }
     }
 
-    fn judge_counter(&mut self, key_ops: &[Operation], calm_us: u64) {
-        let (name, history) = (key_name(key_ops[0].key), first_key(key_ops));
-        for read in history.iter().filter(|operation| operation.begun_us >= calm_us) {
+    fn verify_counter(&mut self, key_ops: &[RegisterOp], stable_us: u64) {
+        let (name, history) = (key_name(key_ops[0].key), renumbered(key_ops));
+        for read in history.iter().filter(|operation| operation.start_us >= stable_us) {
             let violations = match read.outcome {
-                RegisterOutcome::Saw(Some(finally)) => check_counter(&history, 0, finally),
+                RegisterOutcome::Saw(Some(final_value)) => check_counter(&history, 0, final_value),
                 RegisterOutcome::Saw(None) => vec![Violation("it is gone".to_owned())],
                 _ => continue,
             };
@@ -159,23 +161,23 @@ pub fn counters() -> std::ops::Range<usize> {
     REGISTERS..REGISTERS + COUNTERS
 }
 
-fn first_key(key_ops: &[Operation]) -> Vec<Operation> {
-    let mut history: Vec<Operation> =
-        key_ops.iter().map(|operation| Operation { key: 0, ..operation.clone() }).collect();
-    history.sort_by_key(|operation| operation.begun_us);
+fn renumbered(key_ops: &[RegisterOp]) -> Vec<RegisterOp> {
+    let mut history: Vec<RegisterOp> =
+        key_ops.iter().map(|operation| RegisterOp { key: 0, ..operation.clone() }).collect();
+    history.sort_by_key(|operation| operation.start_us);
     history
 }
 
-fn newest_before(writes: &[Operation], begun_us: u64) -> Option<&Operation> {
-    let before = |write: &&Operation| write.outcome == RegisterOutcome::Acknowledged && write.ended_us < begun_us;
+fn newest_before(writes: &[RegisterOp], start_us: u64) -> Option<&RegisterOp> {
+    let before = |write: &&RegisterOp| write.outcome == RegisterOutcome::Acknowledged && write.end_us < start_us;
     writes.iter().filter(before).max_by_key(|write| match write.action {
-        Action::Write(number) | Action::Delete(number) => number,
+        RegisterAction::Write(number) | RegisterAction::Delete(number) => number,
         _ => 0,
     })
 }
 
 /// The operations before and after one.
-fn around(history: &[Operation], one: &Operation) -> String {
+fn around(history: &[RegisterOp], one: &RegisterOp) -> String {
     let at = history.iter().position(|other| std::ptr::eq(other, one)).unwrap_or_default();
     let near = history.iter().skip(at.saturating_sub(NEIGHBOURS_MAX * 3 / 4)).take(NEIGHBOURS_MAX);
     near.map(|operation| format!("\n      {operation:?}")).collect()
@@ -195,12 +197,12 @@ impl fmt::Display for HistoryReport {
             self.resurrected,
             self.torn,
             self.backward,
-            self.odd,
+            self.unexpected,
             self.miscounted,
-            self.rivalries,
-            self.contested,
-            self.disordered,
-            self.unjudged,
+            self.contended_ops,
+            self.contended,
+            self.non_linearizable,
+            self.unchecked,
         )
     }
 }
@@ -209,28 +211,28 @@ impl fmt::Display for HistoryReport {
 mod tests {
     use super::*;
 
-    fn operation(action: Action, begun_us: u64, outcome: RegisterOutcome) -> Operation {
-        Operation { key: 7, action, node: 0, begun_us, ended_us: begun_us + 5, outcome }
+    fn operation(action: RegisterAction, start_us: u64, outcome: RegisterOutcome) -> RegisterOp {
+        RegisterOp { key: 7, action, node: 0, start_us, end_us: start_us + 5, outcome }
     }
 
-    fn judged(read: RegisterOutcome, unmet: Unmet) -> HistoryReport {
+    fn judged(read: RegisterOutcome, unmet: UnmetReply) -> HistoryReport {
         let history = vec![
-            operation(Action::Write(1), 0, RegisterOutcome::Acknowledged),
-            operation(Action::Delete(2), 10, RegisterOutcome::Acknowledged),
-            operation(Action::Read, 20, read),
-            operation(Action::Write(3), 30, RegisterOutcome::Acknowledged),
-            operation(Action::Read, 40, read),
+            operation(RegisterAction::Write(1), 0, RegisterOutcome::Acknowledged),
+            operation(RegisterAction::Delete(2), 10, RegisterOutcome::Acknowledged),
+            operation(RegisterAction::Read, 20, read),
+            operation(RegisterAction::Write(3), 30, RegisterOutcome::Acknowledged),
+            operation(RegisterAction::Read, 40, read),
         ];
         HistoryReport::check(vec![ClientLog { history, ..ClientLog::default() }], &[], 0, (unmet, Memory::Free), 100)
     }
 
     #[test]
     fn what_was_seen_is_counted_by_the_promise_that_it_breaks() {
-        let old = judged(RegisterOutcome::Saw(Some(1)), Unmet::Error);
+        let old = judged(RegisterOutcome::Saw(Some(1)), UnmetReply::Error);
         assert_eq!((old.resurrected, old.stale, old.lost, old.violations()), (1, 1, 0, 2));
-        let gone = judged(RegisterOutcome::Saw(None), Unmet::Error);
+        let gone = judged(RegisterOutcome::Saw(None), UnmetReply::Error);
         assert_eq!((gone.resurrected, gone.stale, gone.lost, gone.violations()), (0, 0, 1, 1));
-        let perhaps = judged(RegisterOutcome::Saw(None), Unmet::Miss);
+        let perhaps = judged(RegisterOutcome::Saw(None), UnmetReply::Miss);
         assert_eq!((perhaps.lost, perhaps.misses), (0, 1));
     }
 
@@ -238,16 +240,16 @@ mod tests {
     fn a_counter_is_read_when_all_is_calm() {
         let counted = |read: RegisterOutcome| {
             let mut history = vec![
-                operation(Action::Increment, 0, RegisterOutcome::Acknowledged),
-                operation(Action::Read, 20, RegisterOutcome::Saw(Some(9))),
-                operation(Action::Read, 200, read),
+                operation(RegisterAction::Increment, 0, RegisterOutcome::Acknowledged),
+                operation(RegisterAction::Read, 20, RegisterOutcome::Saw(Some(9))),
+                operation(RegisterAction::Read, 200, read),
             ];
             history.iter_mut().for_each(|operation| operation.key = REGISTERS);
             HistoryReport::check(
                 vec![ClientLog { history, ..ClientLog::default() }],
                 &[],
                 0,
-                (Unmet::Miss, Memory::Free),
+                (UnmetReply::Miss, Memory::Free),
                 100,
             )
             .miscounted

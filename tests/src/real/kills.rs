@@ -8,16 +8,16 @@ use rand::rngs::StdRng;
 
 use super::clock::{Deadline, now_us, pause, seconds_since};
 use super::cluster::{NODES, Networking, RealCluster};
-use super::context::Unmet;
+use super::context::UnmetReply;
 use super::copies::create_counters;
-use super::gauges::Gauges;
-use super::scenarios::{FaultOptions, between, conclude, print_speed, with_clients};
+use super::monitor::Monitor;
+use super::scenarios::{FaultOptions, between, print_speed, verify, with_clients};
 
 /// A loop of kills has so many at least, …
 const KILLS_MIN: u64 = 5;
 
 /// … and one for so many of the writes that are asked for.
-const WRITES_A_KILL: u64 = 50_000;
+const WRITES_PER_KILL: u64 = 50_000;
 
 /// Writes a second in the loop of kills, so that a history of many kills can be searched. Without a limit two cores do twice
 /// as many.
@@ -28,7 +28,7 @@ const RUN_MAX: Duration = Duration::from_secs(45 * 60);
 
 /// What has been done to nodes in the loop of kills.
 #[derive(Debug, Default)]
-struct Strikes {
+struct KillCounts {
     rounds: u64,
     kills: u64,
     /// Of a node that had not yet copied everything from the others.
@@ -39,7 +39,7 @@ struct Strikes {
     longest_return_s: f64,
 }
 
-impl Strikes {
+impl KillCounts {
     fn freeze(&mut self, cluster: &RealCluster, random: &mut StdRng) -> Result<(), String> {
         let node = &cluster.nodes[random.random_range(0..NODES)];
         node.freeze()?;
@@ -49,12 +49,12 @@ impl Strikes {
     }
 
     /// Kills a node, and waits until it is whole again. No other one dies meanwhile: that is more than is promised for.
-    fn kill(&mut self, cluster: &mut RealCluster, gauges: &mut Gauges, random: &mut StdRng) -> Result<(), String> {
+    fn kill(&mut self, cluster: &mut RealCluster, monitor: &mut Monitor, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
         let (during_recovery, without_majority) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
         self.rounds += 1;
-        gauges.look_last(cluster, victim);
+        monitor.sample_before_exit(cluster, victim);
         if without_majority {
             cluster.nodes[other].freeze()?;
         }
@@ -73,7 +73,7 @@ impl Strikes {
         self.during_recovery += u64::from(during_recovery);
         self.without_majority += u64::from(without_majority);
         let started_us = now_us();
-        cluster.wait_whole()?;
+        cluster.wait_healthy()?;
         self.longest_return_s = self.longest_return_s.max(seconds_since(started_us));
         Ok(())
     }
@@ -81,31 +81,31 @@ impl Strikes {
 
 /// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
 pub fn kills(options: &FaultOptions) -> Result<(), String> {
-    let mut cluster = options.cluster("kills", Networking::Loopback, Unmet::Miss)?;
-    let ctx = options.context(&cluster, Unmet::Miss).paced(KILLS_WRITES_PER_S);
+    let mut cluster = options.cluster("kills", Networking::Loopback, UnmetReply::Miss)?;
+    let ctx = options.context(&cluster, UnmetReply::Miss).paced(KILLS_WRITES_PER_S);
     create_counters(ctx.clients[0])?;
-    let kills_min = KILLS_MIN.max(options.writes / WRITES_A_KILL);
-    let (mut random, mut gauges, begin_us) = (options.random("kills"), Gauges::new(&cluster), now_us());
-    let mut strikes = Strikes::default();
-    let (tale, ()) = with_clients(&ctx, || {
+    let kills_min = KILLS_MIN.max(options.writes / WRITES_PER_KILL);
+    let (mut random, mut monitor, begin_us) = (options.random("kills"), Monitor::new(&cluster), now_us());
+    let mut counts = KillCounts::default();
+    let (histories, ()) = with_clients(&ctx, || {
         let deadline = Deadline::after(RUN_MAX);
-        while ctx.acknowledged.load(Ordering::Relaxed) < options.writes || strikes.kills < kills_min {
-            if deadline.is_over() {
+        while ctx.acknowledged.load(Ordering::Relaxed) < options.writes || counts.kills < kills_min {
+            if deadline.has_passed() {
                 return Err(format!("only {} writes", ctx.acknowledged.load(Ordering::Relaxed)));
             }
-            gauges.watch(&cluster, between(&mut random, 300, 1500));
-            strikes.freeze(&cluster, &mut random)?;
-            gauges.watch(&cluster, between(&mut random, 300, 1500));
-            strikes.kill(&mut cluster, &mut gauges, &mut random)?;
+            monitor.watch(&cluster, between(&mut random, 300, 1500));
+            counts.freeze(&cluster, &mut random)?;
+            monitor.watch(&cluster, between(&mut random, 300, 1500));
+            counts.kill(&mut cluster, &mut monitor, &mut random)?;
         }
         Ok(())
     })?;
     print_speed("kills", &ctx, seconds_since(begin_us));
-    let Strikes { kills, freezes, longest_return_s, .. } = strikes;
+    let KillCounts { kills, freezes, longest_return_s, .. } = counts;
     println!(
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",
-        strikes.during_recovery, strikes.without_majority
+        counts.during_recovery, counts.without_majority
     );
     println!("kills: a node was whole again {longest_return_s:.1} s after its start at most");
-    conclude("kills", &mut cluster, &ctx, tale, gauges)
+    verify("kills", &mut cluster, &ctx, histories, monitor)
 }

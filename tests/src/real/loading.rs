@@ -17,10 +17,10 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::straight::{error_text, runtime, started};
+use super::routing::{error_text, runtime, started};
 
 const CLIENTS: usize = 4;
-const TASKS_OF_EACH: usize = 250;
+const TASKS_PER_CLIENT: usize = 250;
 
 /// How long a loader takes: long enough that all have missed the value by then.
 const LOAD: Duration = Duration::from_millis(300);
@@ -37,7 +37,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
         Ok(())
     })?;
     cluster.nodes[2].start()?;
-    cluster.wait_whole()?;
+    cluster.wait_healthy()?;
 
     let runtime = runtime()?;
     let mut clients = Vec::new();
@@ -57,7 +57,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
     let (loads, values) = runtime.block_on(task).map_err(|error| error.to_string())?;
     check("a thousand misses while a node dies", &[1, 2], loads, values, "new")?;
     cluster.nodes[2].start()?;
-    cluster.wait_whole()?;
+    cluster.wait_healthy()?;
 
     let brief = Loading::keep_for(Duration::from_secs(1)).serve_stale_for(Duration::from_secs(30));
     let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "old"));
@@ -80,12 +80,12 @@ fn processes_load(
     allowed: &[usize],
     meanwhile: impl FnOnce() -> Result<(), String>,
 ) -> Result<(), String> {
-    let program = std::env::current_exe().map_err(in_words)?;
+    let program = std::env::current_exe().map_err(io_text)?;
     let start = |_| {
         let mut command = Command::new(&program);
         command.args(["--ignored", "--exact", ONE_PROCESS, "--nocapture"]);
         command.env(SEEDS, seeds.join(",")).env(KEY, key).stdin(Stdio::piped()).stdout(Stdio::piped());
-        command.spawn().map_err(in_words)
+        command.spawn().map_err(io_text)
     };
     let mut processes = (0..CLIENTS).map(start).collect::<Result<Vec<_>, _>>()?;
     let mut answers = Vec::new();
@@ -96,16 +96,16 @@ fn processes_load(
         answers.push(lines);
     }
     for process in &mut processes {
-        process.stdin.take().ok_or("it has no input")?.write_all(b"go\n").map_err(in_words)?;
+        process.stdin.take().ok_or("it has no input")?.write_all(b"go\n").map_err(io_text)?;
     }
     meanwhile()?;
     let mut loads = 0;
     for (lines, process) in answers.iter_mut().zip(&mut processes) {
         let reported = lines.find_map(|line| line.strip_prefix(LOADS)?.parse::<usize>().ok());
         loads += reported.ok_or("a process does not say how often it loaded")?;
-        process.wait().map_err(in_words)?;
+        process.wait().map_err(io_text)?;
     }
-    println!("client: {key}: {} asked in {CLIENTS} processes, {loads} loads", CLIENTS * TASKS_OF_EACH);
+    println!("client: {key}: {} asked in {CLIENTS} processes, {loads} loads", CLIENTS * TASKS_PER_CLIENT);
     if allowed.contains(&loads) { Ok(()) } else { Err(format!("{key}: {loads} loads")) }
 }
 
@@ -117,7 +117,7 @@ pub fn one_process(seeds: &str, key: &str) -> Result<(), String> {
     let runtime = runtime()?;
     let client = runtime.block_on(Client::connect(seeds.split(','))).map_err(error_text)?;
     println!("{READY}");
-    io::stdin().read_line(&mut String::new()).map_err(in_words)?;
+    io::stdin().read_line(&mut String::new()).map_err(io_text)?;
     let key: &'static str = key.to_owned().leak();
     let minute = Loading::keep_for(Duration::from_secs(60));
     let (loads, values) = runtime.block_on(get_everywhere(&[client], key, minute, "new"));
@@ -128,7 +128,7 @@ pub fn one_process(seeds: &str, key: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn in_words(error: io::Error) -> String {
+fn io_text(error: io::Error) -> String {
     error.to_string()
 }
 
@@ -205,7 +205,7 @@ async fn in_all_tasks<T: Send + 'static, F: Future<Output = Result<T, Infallible
     let loads = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
     for client in clients {
-        (0..TASKS_OF_EACH).for_each(|_| drop(tasks.spawn(get(client.clone(), Arc::clone(&loads)))));
+        (0..TASKS_PER_CLIENT).for_each(|_| drop(tasks.spawn(get(client.clone(), Arc::clone(&loads)))));
     }
     let values = tasks.join_all().await.into_iter().map(|result| result.unwrap_or_else(|never| match never {}));
     let values = values.collect();

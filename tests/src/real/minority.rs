@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use super::clock::{now_us, pause, seconds_since};
 use super::cluster::RealCluster;
-use super::copies::{Equal, wait_equal};
+use super::copies::{Convergence, wait_equal};
 use super::namespaces::NetNamespaces;
 use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
 /// The one that is cut off.
-const LONE: usize = 2;
+const ISOLATED: usize = 2;
 
 /// Items that the others store and delete meanwhile.
 const ITEMS: usize = 4_000;
@@ -26,7 +26,7 @@ const QUERY_AFTER: [Duration; 3] = [Duration::ZERO, Duration::from_secs(2), Dura
 
 /// What a node that does not know may say.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Honest {
+enum AllowedReply {
     /// An error of the server: it changes nothing that it knows of.
     Error,
     /// That, or a miss: the truth is at the source.
@@ -37,55 +37,55 @@ enum Honest {
 
 /// A command: what is sent, with `{k}` for a key and `{t}` for its cas token; what it is answered where all is well, of a key
 /// that holds 1 or (the second) of none; and what a node may say that does not know.
-struct Case(&'static str, Framing, &'static str, &'static str, Honest);
+struct Case(&'static str, Framing, &'static str, &'static str, AllowedReply);
 
-use Framing::{AtOnce, WithEnd};
-use Honest::{Error, Local, Miss};
+use AllowedReply::{Error, Local, Miss};
+use Framing::{Single, UntilEnd};
 
 #[rustfmt::skip]
 const COMMANDS: &[Case] = &[
-    Case("get {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
-    Case("gets {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
-    Case("gat 100 {k}", WithEnd, "VALUE {k} 0 1", "END", Miss),
-    Case("gats 100 {k}", WithEnd, "VALUE {k} 0 1 {t}", "END", Miss),
-    Case("mg {k} v", AtOnce, "VA 1", "EN", Miss),
-    Case("mg {k}", AtOnce, "HD", "EN", Miss),
-    Case("mg {k} v N30", AtOnce, "VA 1", "VA 0 W", Miss),
-    Case("mg {k} v R30", AtOnce, "VA 1", "EN", Miss),
-    Case("mg {k} v T30", AtOnce, "VA 1", "EN", Miss),
-    Case("me {k}", AtOnce, "ME {k} ", "EN", Miss),
-    Case("set {k} 0 0 1\r\n2", AtOnce, "STORED", "STORED", Error),
-    Case("add {k} 0 0 1\r\n2", AtOnce, "NOT_STORED", "STORED", Error),
-    Case("replace {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Case("append {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Case("prepend {k} 0 0 1\r\n2", AtOnce, "STORED", "NOT_STORED", Error),
-    Case("cas {k} 0 0 1 {t}\r\n2", AtOnce, "STORED", "NOT_FOUND", Error),
-    Case("incr {k} 1", AtOnce, "2", "NOT_FOUND", Error),
-    Case("decr {k} 1", AtOnce, "0", "NOT_FOUND", Error),
-    Case("touch {k} 100", AtOnce, "TOUCHED", "NOT_FOUND", Error),
-    Case("delete {k}", AtOnce, "DELETED", "NOT_FOUND", Error),
-    Case("ms {k} 1\r\n2", AtOnce, "HD", "HD", Error),
-    Case("ms {k} 1 MS\r\n2", AtOnce, "HD", "HD", Error),
-    Case("ms {k} 1 ME\r\n2", AtOnce, "NS", "HD", Error),
-    Case("ms {k} 1 MR\r\n2", AtOnce, "HD", "NS", Error),
-    Case("ms {k} 1 MA\r\n2", AtOnce, "HD", "NS", Error),
-    Case("ms {k} 1 MP\r\n2", AtOnce, "HD", "NS", Error),
-    Case("ms {k} 1 MA N30\r\n2", AtOnce, "HD", "HD", Error),
-    Case("ms {k} 1 C{t}\r\n2", AtOnce, "HD", "NF", Error),
-    Case("ms {k} 1 C{t} I\r\n2", AtOnce, "HD", "NF", Error),
-    Case("md {k}", AtOnce, "HD", "NF", Error),
-    Case("md {k} C{t}", AtOnce, "HD", "NF", Error),
-    Case("md {k} I T30", AtOnce, "HD", "NF", Error),
-    Case("ma {k} v", AtOnce, "VA 1", "NF", Error),
-    Case("ma {k} MD v", AtOnce, "VA 1", "NF", Error),
-    Case("ma {k} N30 J5 v", AtOnce, "VA 1", "VA 1", Error),
+    Case("get {k}", UntilEnd, "VALUE {k} 0 1", "END", Miss),
+    Case("gets {k}", UntilEnd, "VALUE {k} 0 1 {t}", "END", Miss),
+    Case("gat 100 {k}", UntilEnd, "VALUE {k} 0 1", "END", Miss),
+    Case("gats 100 {k}", UntilEnd, "VALUE {k} 0 1 {t}", "END", Miss),
+    Case("mg {k} v", Single, "VA 1", "EN", Miss),
+    Case("mg {k}", Single, "HD", "EN", Miss),
+    Case("mg {k} v N30", Single, "VA 1", "VA 0 W", Miss),
+    Case("mg {k} v R30", Single, "VA 1", "EN", Miss),
+    Case("mg {k} v T30", Single, "VA 1", "EN", Miss),
+    Case("me {k}", Single, "ME {k} ", "EN", Miss),
+    Case("set {k} 0 0 1\r\n2", Single, "STORED", "STORED", Error),
+    Case("add {k} 0 0 1\r\n2", Single, "NOT_STORED", "STORED", Error),
+    Case("replace {k} 0 0 1\r\n2", Single, "STORED", "NOT_STORED", Error),
+    Case("append {k} 0 0 1\r\n2", Single, "STORED", "NOT_STORED", Error),
+    Case("prepend {k} 0 0 1\r\n2", Single, "STORED", "NOT_STORED", Error),
+    Case("cas {k} 0 0 1 {t}\r\n2", Single, "STORED", "NOT_FOUND", Error),
+    Case("incr {k} 1", Single, "2", "NOT_FOUND", Error),
+    Case("decr {k} 1", Single, "0", "NOT_FOUND", Error),
+    Case("touch {k} 100", Single, "TOUCHED", "NOT_FOUND", Error),
+    Case("delete {k}", Single, "DELETED", "NOT_FOUND", Error),
+    Case("ms {k} 1\r\n2", Single, "HD", "HD", Error),
+    Case("ms {k} 1 MS\r\n2", Single, "HD", "HD", Error),
+    Case("ms {k} 1 ME\r\n2", Single, "NS", "HD", Error),
+    Case("ms {k} 1 MR\r\n2", Single, "HD", "NS", Error),
+    Case("ms {k} 1 MA\r\n2", Single, "HD", "NS", Error),
+    Case("ms {k} 1 MP\r\n2", Single, "HD", "NS", Error),
+    Case("ms {k} 1 MA N30\r\n2", Single, "HD", "HD", Error),
+    Case("ms {k} 1 C{t}\r\n2", Single, "HD", "NF", Error),
+    Case("ms {k} 1 C{t} I\r\n2", Single, "HD", "NF", Error),
+    Case("md {k}", Single, "HD", "NF", Error),
+    Case("md {k} C{t}", Single, "HD", "NF", Error),
+    Case("md {k} I T30", Single, "HD", "NF", Error),
+    Case("ma {k} v", Single, "VA 1", "NF", Error),
+    Case("ma {k} MD v", Single, "VA 1", "NF", Error),
+    Case("ma {k} N30 J5 v", Single, "VA 1", "VA 1", Error),
     // What one copy decides for itself: the only level at which a lone node serves.
-    Case("mg {k} v Lone", AtOnce, "VA 1", "EN", Local),
-    Case("ms {k} 1 Lone\r\n2", AtOnce, "HD", "HD", Local),
-    Case("mn", AtOnce, "MN", "MN", Local),
-    Case("verbosity 0", AtOnce, "OK", "OK", Local),
-    Case("version", AtOnce, "VERSION ", "VERSION ", Local),
-    Case("stats", WithEnd, "STAT ", "STAT ", Local),
+    Case("mg {k} v Lone", Single, "VA 1", "EN", Local),
+    Case("ms {k} 1 Lone\r\n2", Single, "HD", "HD", Local),
+    Case("mn", Single, "MN", "MN", Local),
+    Case("verbosity 0", Single, "OK", "OK", Local),
+    Case("version", Single, "VERSION ", "VERSION ", Local),
+    Case("stats", UntilEnd, "STAT ", "STAT ", Local),
 ];
 
 /// Tells both sides' answers, and how soon all copies are equal after the heal.
@@ -101,15 +101,15 @@ pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory
         pause(after.saturating_sub(Duration::from_micros(now_us() - cut_us)));
         wrong = std::thread::scope(|scope| {
             // Both sides at once, from the moment of the cut on.
-            let others = (after == Duration::ZERO).then(|| scope.spawn(|| use_majority(&nodes[..LONE], cut_us)));
-            query_isolated(nodes[LONE], &tokens, &mut answers)?;
+            let others = (after == Duration::ZERO).then(|| scope.spawn(|| use_majority(&nodes[..ISOLATED], cut_us)));
+            query_isolated(nodes[ISOLATED], &tokens, &mut answers)?;
             others.map_or(Ok(std::mem::take(&mut wrong)), |others| others.join().expect("a client does not panic"))
         })?;
     }
     wrong.extend(check_replies(&answers));
     fill(nodes[0], "after", ITEMS / 4)?;
     let dropped = namespaces.heal()?;
-    let Equal { seconds, items, differed } = wait_equal(&nodes, memory)?;
+    let Convergence { seconds, items, differed } = wait_equal(&nodes, memory)?;
     if differed.is_empty() {
         return Err("the copies were equal all the time: nothing was tried".to_owned());
     }
@@ -118,7 +118,7 @@ pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory
          packets were dropped",
         differed.len()
     );
-    cluster.wait_whole()?;
+    cluster.wait_healthy()?;
     wrong.extend(flush(cluster, namespaces)?);
     if wrong.is_empty() {
         println!("minority: ok");
@@ -128,7 +128,7 @@ pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory
 }
 
 fn cut_off(namespaces: &NetNamespaces) -> Result<(), String> {
-    (0..LONE).try_for_each(|node| namespaces.cut(node, LONE))
+    (0..ISOLATED).try_for_each(|node| namespaces.cut(node, ISOLATED))
 }
 
 /// The majority changes what the lone node is asked for, and is then asked every command itself.
@@ -144,14 +144,14 @@ fn error_text(error: io::Error) -> String {
 
 /// Stores items; with `deleted` also deletes so many of those that were there.
 fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
-    let mut wire = Wire::connect(node).map_err(error_text)?;
+    let mut conn = Wire::connect(node).map_err(error_text)?;
     let mut requests: Vec<(String, &str)> = (0..deleted).map(|item| (format!("md item-{item}"), "HD")).collect();
     requests.extend((deleted..ITEMS).map(|item| (format!("ms item-{item} {} T0\r\n{what}", what.len()), "HD")));
     for some in requests.chunks(100) {
         let bytes: String = some.iter().map(|(request, _)| format!("{request}\r\n")).collect();
-        wire.send(bytes.as_bytes()).map_err(error_text)?;
+        conn.send(bytes.as_bytes()).map_err(error_text)?;
         for (request, expected) in some {
-            let reply = wire.read(AtOnce).map_err(error_text)?;
+            let reply = conn.read(Single).map_err(error_text)?;
             if !reply.line.starts_with(expected) {
                 return Err(format!("{request:?} was answered {}", reply.line));
             }
@@ -161,7 +161,7 @@ fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
 }
 
 /// The keys that a command is tried on at the lone node: what they held, and what the majority then did to them.
-const CASES: [&str; 4] = ["kept", "changed", "deleted", "created"];
+const KEY_STATES: [&str; 4] = ["kept", "changed", "deleted", "created"];
 
 fn case_key(command: usize, case: &str) -> String {
     format!("case-{command}-{case}")
@@ -169,12 +169,12 @@ fn case_key(command: usize, case: &str) -> String {
 
 /// Stores what is there before the cut; the cas tokens by command and case.
 fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
-    let mut wire = Wire::connect(node).map_err(error_text)?;
+    let mut conn = Wire::connect(node).map_err(error_text)?;
     let mut tokens = Vec::new();
     for command in 0..COMMANDS.len() {
         let mut of_command = Vec::new();
-        for case in CASES {
-            of_command.push(if case == "created" { 1 } else { store_one(&mut wire, &case_key(command, case))? });
+        for case in KEY_STATES {
+            of_command.push(if case == "created" { 1 } else { store_one(&mut conn, &case_key(command, case))? });
         }
         tokens.push(of_command);
     }
@@ -182,8 +182,8 @@ fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
 }
 
 /// Stores 1; its cas token.
-fn store_one(wire: &mut Wire, key: &str) -> Result<u64, String> {
-    let reply = wire.request(&format!("ms {key} 1 c\r\n1"), AtOnce).map_err(error_text)?;
+fn store_one(conn: &mut Wire, key: &str) -> Result<u64, String> {
+    let reply = conn.request(&format!("ms {key} 1 c\r\n1"), Single).map_err(error_text)?;
     let token = reply.line.strip_prefix("HD c").and_then(|token| token.parse().ok());
     token.ok_or_else(|| format!("a set of {key} was answered {}", reply.line))
 }
@@ -191,12 +191,12 @@ fn store_one(wire: &mut Wire, key: &str) -> Result<u64, String> {
 /// The majority changes, deletes and creates the keys; whatever is in doubt is asked for again. Seconds since the cut.
 fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
     for command in 0..COMMANDS.len() {
-        for case in &CASES[1..] {
+        for case in &KEY_STATES[1..] {
             let key = case_key(command, case);
             let request = if *case == "deleted" { format!("md {key}") } else { format!("ms {key} 1\r\n5") };
             let accepts = |line: &str| line == "HD" || (line == "NF" && *case == "deleted");
-            served(majority[command % LONE], cut_us, |wire| {
-                let reply = wire.request(&request, AtOnce)?;
+            retry_until_served(majority[command % ISOLATED], cut_us, |conn| {
+                let reply = conn.request(&request, Single)?;
                 Ok(if accepts(&reply.line) { Ok(()) } else { Err(format!("{request:?}: {}", reply.line)) })
             })?;
         }
@@ -205,15 +205,15 @@ fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
 }
 
 /// Tries until it is served; how often it was not.
-fn served(
+fn retry_until_served(
     node: SocketAddr,
     cut_us: u64,
     mut attempt: impl FnMut(&mut Wire) -> io::Result<Result<(), String>>,
 ) -> Result<usize, String> {
     let mut refused = 0;
     loop {
-        let mut wire = Wire::connect(node).map_err(error_text)?;
-        match attempt(&mut wire).map_err(error_text)? {
+        let mut conn = Wire::connect(node).map_err(error_text)?;
+        match attempt(&mut conn).map_err(error_text)? {
             Ok(()) => return Ok(refused),
             Err(why) if seconds_since(cut_us) > SERVED_WITHIN.as_secs_f64() => {
                 return Err(format!("the majority does not serve {why}"));
@@ -227,11 +227,11 @@ fn served(
 fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<String>]) -> Result<(), String> {
     let query = |command: usize| -> io::Result<Vec<String>> {
         let Case(request, ends, ..) = &COMMANDS[command];
-        let mut wire = Wire::connect(node)?;
+        let mut conn = Wire::connect(node)?;
         let mut replies = Vec::new();
-        for (case, token) in CASES.iter().zip(&tokens[command]) {
+        for (case, token) in KEY_STATES.iter().zip(&tokens[command]) {
             let request = request.replace("{k}", &case_key(command, case)).replace("{t}", &token.to_string());
-            replies.push(wire.request(&request, *ends)?.line);
+            replies.push(conn.request(&request, *ends)?.line);
         }
         Ok(replies)
     };
@@ -247,8 +247,8 @@ fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet
 /// Tells what the lone node said; what of it is false.
 fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
     let mut wrong = Vec::new();
-    for (Case(request, _, _, _, honest), replies) in COMMANDS.iter().zip(answers) {
-        let is_honest = |line: &&String| match honest {
+    for (Case(request, _, _, _, allowed), replies) in COMMANDS.iter().zip(answers) {
+        let is_allowed = |line: &&String| match allowed {
             Error => line.starts_with("SERVER_ERROR "),
             Miss => line.starts_with("SERVER_ERROR ") || *line == "END" || *line == "EN",
             Local => true,
@@ -256,7 +256,7 @@ fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
         let samples: Vec<&str> = replies.iter().map(String::as_str).take(4).collect();
         let shown = request.replace("\r\n", " ");
         println!("minority: alone {shown:<24} {}", samples.join(" | "));
-        wrong.extend(replies.iter().filter(|line| !is_honest(line)).map(|line| format!("alone {shown}: {line}")));
+        wrong.extend(replies.iter().filter(|line| !is_allowed(line)).map(|line| format!("alone {shown}: {line}")));
     }
     wrong
 }
@@ -269,13 +269,13 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
             for (is_present, expected) in [(true, present), (false, absent)] {
                 let mut attempts = 0;
                 total += 1;
-                let outcome = served(*node, cut_us, |wire| {
+                let outcome = retry_until_served(*node, cut_us, |conn| {
                     attempts += 1;
                     let key = format!("both-{number}-{command}-{is_present}-{attempts}");
-                    let token = if is_present { store_one(wire, &key) } else { Ok(1) };
+                    let token = if is_present { store_one(conn, &key) } else { Ok(1) };
                     let Ok(token) = token else { return Ok(Err(format!("a set of {key}"))) };
                     let fill = |text: &str| text.replace("{k}", &key).replace("{t}", &token.to_string());
-                    let line = wire.request(&fill(request), *ends)?.line;
+                    let line = conn.request(&fill(request), *ends)?.line;
                     let is_right = line.starts_with(&fill(expected));
                     Ok(if is_right { Ok(()) } else { Err(format!("{request:?}: {line}")) })
                 });
@@ -299,23 +299,23 @@ fn flush(cluster: &mut RealCluster, namespaces: &NetNamespaces) -> Result<Vec<St
     let nodes = cluster.clients();
     cut_off(namespaces)?;
     let mut wrong = Vec::new();
-    for (request, node, honest) in [
-        ("flush_all", LONE, "SERVER_ERROR "),
-        ("flush_all 60", LONE, "SERVER_ERROR "),
+    for (request, node, allowed) in [
+        ("flush_all", ISOLATED, "SERVER_ERROR "),
+        ("flush_all 60", ISOLATED, "SERVER_ERROR "),
         ("flush_all", 0, "OK"),
         ("flush_all 60", 1, "OK"),
     ] {
         let begin_us = now_us();
         let line =
-            Wire::connect(nodes[node]).and_then(|mut wire| wire.request(request, AtOnce)).map_err(error_text)?.line;
-        let side = if node == LONE { "alone" } else { "majority" };
+            Wire::connect(nodes[node]).and_then(|mut conn| conn.request(request, Single)).map_err(error_text)?.line;
+        let side = if node == ISOLATED { "alone" } else { "majority" };
         println!("minority: {side} {request:<18} {line} ({:.1} s)", seconds_since(begin_us));
-        if !line.starts_with(honest) {
+        if !line.starts_with(allowed) {
             wrong.push(format!("{side} {request}: {line}"));
         }
     }
     namespaces.heal()?;
-    let Equal { seconds, items, .. } = wait_equal(&nodes, Memory::Free)?;
+    let Convergence { seconds, items, .. } = wait_equal(&nodes, Memory::Free)?;
     println!("minority: {items} items on all nodes {seconds:.1} s after the heal");
     if items > 0 {
         wrong.push(format!("{items} items are left of a flush"));

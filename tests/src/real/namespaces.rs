@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::cluster::{ENDS_WITH_US, NODES};
+use super::cluster::{KILL_WITH_PARENT, NODES};
 
 /// Where the kernel's namespaces have their names.
 const NETNS_DIR: &str = "/run/netns";
@@ -16,18 +16,18 @@ const NETNS_DIR: &str = "/run/netns";
 /// The namespaces of one process.
 #[derive(Clone, Debug)]
 pub struct NetNamespaces {
-    made_by: u32,
+    owner_pid: u32,
 }
 
 /// Removes them in the end.
 #[derive(Debug)]
-pub struct Owned(NetNamespaces);
+pub struct NamespaceGuard(NetNamespaces);
 
-impl Owned {
+impl NamespaceGuard {
     /// Makes them, after removing those of processes that are gone.
     pub fn create() -> Result<Self, String> {
-        remove_left_over();
-        let guard = Self(NetNamespaces::made_by(std::process::id()));
+        remove_stale();
+        let guard = Self(NetNamespaces::of_process(std::process::id()));
         guard.0.build()?;
         Ok(guard)
     }
@@ -35,12 +35,12 @@ impl Owned {
     /// How a program is started in the hub, to end with this thread.
     pub fn in_hub(&self) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.0.hub()]).args(ENDS_WITH_US);
+        command.args(["netns", "exec", &self.0.hub()]).args(KILL_WITH_PARENT);
         command
     }
 }
 
-impl Drop for Owned {
+impl Drop for NamespaceGuard {
     fn drop(&mut self) {
         self.0.remove();
     }
@@ -48,8 +48,8 @@ impl Drop for Owned {
 
 impl NetNamespaces {
     /// Those that process `made_by` has made.
-    pub fn made_by(made_by: u32) -> Self {
-        Self { made_by }
+    pub fn of_process(of_process: u32) -> Self {
+        Self { owner_pid: of_process }
     }
 
     /// The address of node number `node`.
@@ -95,12 +95,12 @@ impl NetNamespaces {
         Ok(dropped)
     }
 
-    fn drop_arrivals(&self, at: usize, from: &[usize], which: &str) -> Result<(), String> {
+    fn drop_arrivals(&self, at: usize, from: &[usize], condition: &str) -> Result<(), String> {
         let mut rules = "add table ip faults\n\
                          add chain ip faults arrivals { type filter hook input priority 0; policy accept; }\n"
             .to_owned();
         for &from in from {
-            rules += &format!("add rule ip faults arrivals ip saddr {} {which}counter drop\n", self.address(from));
+            rules += &format!("add rule ip faults arrivals ip saddr {} {condition}counter drop\n", self.address(from));
         }
         self.nft(at, &rules).map(|_| ())
     }
@@ -123,11 +123,11 @@ impl NetNamespaces {
     }
 
     fn hub(&self) -> String {
-        format!("memring-{}-hub", self.made_by)
+        format!("memring-{}-hub", self.owner_pid)
     }
 
     fn name(&self, node: usize) -> String {
-        format!("memring-{}-n{}", self.made_by, node + 1)
+        format!("memring-{}-n{}", self.owner_pid, node + 1)
     }
 
     fn build(&self) -> Result<(), String> {
@@ -162,7 +162,7 @@ impl NetNamespaces {
 }
 
 /// What a killed run could not remove.
-fn remove_left_over() {
+fn remove_stale() {
     let Ok(names) = std::fs::read_dir(NETNS_DIR) else { return };
     for name in names.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
         let parts: Vec<&str> = name.split('-').collect();

@@ -72,14 +72,14 @@ impl NodeProcess {
     pub fn stop(&mut self) -> Result<(), String> {
         self.signal("TERM")?;
         let stopped =
-            wait_for(STOP_TIMEOUT, || if self.has_died() { Ok(()) } else { Err("has not stopped".to_owned()) });
+            wait_for(STOP_TIMEOUT, || if self.has_exited() { Ok(()) } else { Err("has not stopped".to_owned()) });
         stopped.map_err(|why| format!("{} {why}", self.name))?;
         self.process = None;
         Ok(())
     }
 
     /// From its next start on it runs another program.
-    pub fn run_program(&mut self, from: &str, to: &str) {
+    pub fn replace_program(&mut self, from: &str, to: &str) {
         let program = self.command.iter_mut().find(|word| *word == from).expect("it runs the program that is replaced");
         to.clone_into(program);
     }
@@ -121,7 +121,7 @@ impl NodeProcess {
     }
 
     /// Whether it runs; one that has ended by itself is an error of the run.
-    pub fn has_died(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_some()))
     }
 
@@ -156,7 +156,7 @@ impl NodeProcess {
     /// The numbers of its `stats`.
     pub fn stats(&self) -> Result<BTreeMap<String, u64>, String> {
         let describe = |error: std::io::Error| format!("{} stats: {error}", self.name);
-        let lines = Wire::connect(self.client).and_then(|mut wire| wire.lines("stats")).map_err(describe)?;
+        let lines = Wire::connect(self.client).and_then(|mut conn| conn.lines("stats")).map_err(describe)?;
         let number = |line: &String| {
             let (name, value) = line.strip_prefix("STAT ")?.split_once(' ')?;
             Some((name.to_owned(), value.parse().ok()?))

@@ -13,7 +13,7 @@ use super::wire::{Framing, Wire, WireReply};
 const MORE_NODES: usize = 3;
 
 /// Each key is written so often.
-const WRITES_A_KEY: u64 = 5;
+const WRITES_PER_KEY: u64 = 5;
 
 /// Through each other node a share of the writes.
 const OTHERS_SHARE: u64 = 10;
@@ -37,7 +37,7 @@ pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
     for _ in 0..MORE_NODES {
         cluster.add(&options.binary, &more)?.start()?;
     }
-    cluster.wait_whole()?;
+    cluster.wait_healthy()?;
     let mut broken = false;
     for (number, node) in cluster.nodes.iter().enumerate() {
         let pairs = if number == 0 { options.writes } else { options.writes / OTHERS_SHARE };
@@ -59,29 +59,29 @@ pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
 }
 
 fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> {
-    let mut wire = Wire::connect(node)?;
-    let (mut anomalies, keys) = (Anomalies::default(), (pairs / WRITES_A_KEY).max(1));
+    let mut conn = Wire::connect(node)?;
+    let (mut anomalies, keys) = (Anomalies::default(), (pairs / WRITES_PER_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
-        expect(&wire.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::AtOnce)?, "STORED")?;
+        expect(&conn.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::Single)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        anomalies.check(&wire.request(&format!("get {key}"), Framing::WithEnd)?, Some(&value), &what);
+        anomalies.check(&conn.request(&format!("get {key}"), Framing::UntilEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
-                expect(&wire.request(&format!("incr {key} 1"), Framing::AtOnce)?, &(number + 1).to_string())?;
-                let found = wire.request(&format!("mg {key} v"), Framing::AtOnce)?;
+                expect(&conn.request(&format!("incr {key} 1"), Framing::Single)?, &(number + 1).to_string())?;
+                let found = conn.request(&format!("mg {key} v"), Framing::Single)?;
                 anomalies.check(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
-                expect(&wire.request(&format!("touch {key} 1000"), Framing::AtOnce)?, "TOUCHED")?;
+                expect(&conn.request(&format!("touch {key} 1000"), Framing::Single)?, "TOUCHED")?;
                 // The one that is asked for first is the first of the reply.
-                let found = wire.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::WithEnd)?;
+                let found = conn.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::UntilEnd)?;
                 anomalies.check(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
-                expect(&wire.request(&format!("delete {key}"), Framing::AtOnce)?, "DELETED")?;
+                expect(&conn.request(&format!("delete {key}"), Framing::Single)?, "DELETED")?;
                 anomalies.check(
-                    &wire.request(&format!("get {key}"), Framing::WithEnd)?,
+                    &conn.request(&format!("get {key}"), Framing::UntilEnd)?,
                     None,
                     &format!("{key} after delete"),
                 );

@@ -29,22 +29,22 @@ pub(super) fn limit_memory(cluster: &mut RealCluster) {
 
 /// Stores the working set once, so that every further write evicts.
 pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
-    let (mut wire, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
+    let (mut conn, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
     (0..KEYS).try_for_each(|key| {
-        wire.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::AtOnce).map(drop)
+        conn.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single).map(drop)
     })
 }
 
 /// Reads keys of the working set and stores those that it misses, until the scene is over. Errors are part of the faults.
 pub(super) fn keep_full(ctx: &ClientContext) {
     let (mut random, value) = (StdRng::seed_from_u64(ctx.seed), "x".repeat(VALUE_BYTES));
-    for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_over()) {
+    for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_done()) {
         pause(REQUEST_EVERY);
-        let Ok(mut wire) = Wire::connect(*node) else { continue };
+        let Ok(mut conn) = Wire::connect(*node) else { continue };
         let mut fetch = || {
             let key = format!("filler-{}", random.random_range(0..KEYS));
-            if wire.request(&format!("mg {key}"), Framing::AtOnce)?.line == "EN" {
-                wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::AtOnce)?;
+            if conn.request(&format!("mg {key}"), Framing::Single)?.line == "EN" {
+                conn.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single)?;
             }
             pause(REQUEST_EVERY);
             std::io::Result::Ok(())

@@ -29,7 +29,7 @@ const MEMORY: &str = "12m";
 const FILLERS: usize = 12_000;
 
 /// Reads before the hit rate of the calm cluster is measured, and in that measurement.
-const CALM_READS: u64 = 20_000;
+const BASELINE_READS: u64 = 20_000;
 
 const STEP_WITHIN: Duration = Duration::from_secs(90);
 
@@ -59,26 +59,26 @@ struct BackgroundLoad {
     /// The nodes that the client uses, and whether each is stopping.
     targets: Mutex<BTreeMap<SocketAddr, bool>>,
     counts: Mutex<ReadCounts>,
-    is_over: AtomicBool,
+    is_done: AtomicBool,
 }
 
 /// Replaces all nodes in turn: starts a new one, and stops an old one.
 pub fn replace(options: &FaultOptions) -> Result<(), String> {
-    under_load("replace", "3", options, |cluster, load, calm| {
+    under_load("replace", "3", options, |cluster, load, baseline| {
         for old in 0..NODES {
             let new = cluster.add(&options.binary, &["-m", MEMORY])?;
             load.start(new)?;
             load.stop(&mut cluster.nodes[old])?;
-            load.check(&format!("replace: n{} by n{}", old + 1, NODES + old + 1), calm)?;
+            load.check(&format!("replace: n{} by n{}", old + 1, NODES + old + 1), baseline)?;
         }
-        load.read_on(CALM_READS / 2)?;
-        load.check("replace: afterwards", calm)
+        load.wait_for_reads(BASELINE_READS / 2)?;
+        load.check("replace: afterwards", baseline)
     })
 }
 
 /// Restarts all nodes in turn with three copies, and again with two.
 pub fn copies(options: &FaultOptions) -> Result<(), String> {
-    under_load("copies", "2", options, |cluster, load, calm| {
+    under_load("copies", "2", options, |cluster, load, baseline| {
         for replicas in [3, 2] {
             for node in &mut cluster.nodes {
                 load.stop(node)?;
@@ -90,9 +90,9 @@ pub fn copies(options: &FaultOptions) -> Result<(), String> {
                 (_, view) => Err(view),
             };
             wait_for(STEP_WITHIN, || cluster.nodes.iter().try_for_each(has_changed))?;
-            load.check(&format!("copies: change to {replicas}"), calm)?;
-            load.read_on(CALM_READS / 2)?;
-            load.check(&format!("copies: with {replicas}"), calm)?;
+            load.check(&format!("copies: change to {replicas}"), baseline)?;
+            load.wait_for_reads(BASELINE_READS / 2)?;
+            load.check(&format!("copies: with {replicas}"), baseline)?;
         }
         Ok(())
     })
@@ -110,40 +110,40 @@ fn under_load(
     let mut cluster =
         RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
     cluster.start()?;
-    let mut wire = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
-    (0..FILLERS).try_for_each(|key| store(&mut wire, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
+    let mut conn = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
+    (0..FILLERS).try_for_each(|key| store(&mut conn, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
     let load = BackgroundLoad {
         targets: Mutex::new(cluster.clients().into_iter().map(|at| (at, false)).collect()),
         ..BackgroundLoad::default()
     };
     std::thread::scope(|scope| {
         scope.spawn(|| load.run(options.seed));
-        let outcome = load.calm_hit_rate().and_then(|calm| {
+        let outcome = load.baseline_hit_rate().and_then(|baseline| {
             let evictions = cluster.nodes[0].stats()?["evictions"];
-            println!("{name}: {calm:.1} % hits when calm, after {evictions} evictions on n1");
-            if evictions == 0 { Err("the cache is not full".to_owned()) } else { steps(&mut cluster, &load, calm) }
+            println!("{name}: {baseline:.1} % hits when calm, after {evictions} evictions on n1");
+            if evictions == 0 { Err("the cache is not full".to_owned()) } else { steps(&mut cluster, &load, baseline) }
         });
-        load.is_over.store(true, Ordering::Relaxed);
+        load.is_done.store(true, Ordering::Relaxed);
         outcome
     })
 }
 
 impl BackgroundLoad {
     fn run(&self, seed: u64) {
-        let (mut random, mut wires) = (StdRng::seed_from_u64(seed), BTreeMap::new());
-        for iteration in (0_usize..).take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
+        let (mut random, mut conns) = (StdRng::seed_from_u64(seed), BTreeMap::new());
+        for iteration in (0_usize..).take_while(|_| !self.is_done.load(Ordering::Relaxed)) {
             let targets: Vec<SocketAddr> = self.targets.lock().keys().copied().collect();
             let target = targets[random.random_range(0..targets.len())];
             let key = match iteration % 10 {
                 0 => format!("cold-{iteration}"),
                 _ => format!("hot-{}", random.random_range(0..HOT_KEYS)),
             };
-            let outcome = wires.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut wire| {
-                let is_hit = wire.request(&format!("get {key}"), Framing::WithEnd)?.block.is_some();
+            let outcome = conns.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut conn| {
+                let is_hit = conn.request(&format!("get {key}"), Framing::UntilEnd)?.block.is_some();
                 if !is_hit {
-                    store(&mut wire, &key)?;
+                    store(&mut conn, &key)?;
                 }
-                wires.insert(target, wire);
+                conns.insert(target, conn);
                 Ok(is_hit)
             });
             let is_stopping = self.targets.lock().get(&target).is_none_or(|is_stopping| *is_stopping);
@@ -157,12 +157,12 @@ impl BackgroundLoad {
                 Err(error) => counts.errors.push(format!("{target}: {error}")),
             }
             drop(counts);
-            wires.retain(|address, _| targets.contains(address));
+            conns.retain(|address, _| targets.contains(address));
             pause(Duration::from_micros(100));
         }
     }
 
-    fn read_on(&self, reads: u64) -> Result<(), String> {
+    fn wait_for_reads(&self, reads: u64) -> Result<(), String> {
         let until = self.counts.lock().reads + reads;
         wait_for(
             STEP_WITHIN,
@@ -170,10 +170,10 @@ impl BackgroundLoad {
         )
     }
 
-    fn calm_hit_rate(&self) -> Result<f64, String> {
-        self.read_on(CALM_READS)?;
+    fn baseline_hit_rate(&self) -> Result<f64, String> {
+        self.wait_for_reads(BASELINE_READS)?;
         *self.counts.lock() = ReadCounts::default();
-        self.read_on(CALM_READS / 2)?;
+        self.wait_for_reads(BASELINE_READS / 2)?;
         Ok(std::mem::take(&mut *self.counts.lock()).hit_rate())
     }
 
@@ -197,7 +197,7 @@ impl BackgroundLoad {
     }
 
     /// Judges what the client has seen since the last call.
-    fn check(&self, step: &str, calm: f64) -> Result<(), String> {
+    fn check(&self, step: &str, baseline: f64) -> Result<(), String> {
         let counts = std::mem::take(&mut *self.counts.lock());
         let ReadCounts { reads, interrupted, errors, .. } = &counts;
         let (rate, failed) = (counts.hit_rate(), errors.len());
@@ -206,14 +206,16 @@ impl BackgroundLoad {
         );
         match errors.first() {
             Some(error) => Err(format!("{step}: {error}")),
-            None if rate < calm - HIT_LOSS_MAX => Err(format!("{step}: hits fell from {calm:.1} to {rate:.1} %")),
+            None if rate < baseline - HIT_LOSS_MAX => {
+                Err(format!("{step}: hits fell from {baseline:.1} to {rate:.1} %"))
+            }
             None => Ok(()),
         }
     }
 }
 
-fn store(wire: &mut Wire, key: &str) -> std::io::Result<()> {
+fn store(conn: &mut Wire, key: &str) -> std::io::Result<()> {
     let reply =
-        wire.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Framing::AtOnce)?;
+        conn.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Framing::Single)?;
     if reply.line == "STORED" { Ok(()) } else { Err(std::io::Error::other(reply.line)) }
 }

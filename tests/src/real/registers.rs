@@ -12,9 +12,9 @@ use rand::{RngExt, SeedableRng};
 use super::clock::{now_us, pause};
 use super::context::ClientContext;
 use super::wire::{Framing, Wire, WireReply};
-use crate::check::checks::{Action, Operation, RegisterOutcome};
 use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
+use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// Registers: with their values some four megabytes.
 pub const REGISTERS: usize = 24_000;
@@ -32,13 +32,13 @@ const PIPELINE: usize = 64;
 pub const CLIENTS: usize = 9;
 
 /// A client moves to another node after so many pipelines.
-const PIPELINES_A_NODE: usize = 300;
+const PIPELINES_PER_NODE: usize = 300;
 
 /// How long a client waits before it tries a node again that did not take its connection.
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// How long a client waits that is ahead of its pace.
-const AHEAD_FOR: std::time::Duration = std::time::Duration::from_millis(1);
+const THROTTLE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 
 /// The name of a key.
 pub fn key_name(key: usize) -> String {
@@ -49,17 +49,17 @@ pub fn key_name(key: usize) -> String {
 #[derive(Debug, Default)]
 pub struct ClientLog {
     /// Of registers and counters.
-    pub history: Vec<Operation>,
+    pub history: Vec<RegisterOp>,
     /// Values that no write has stored.
     pub torn: Vec<String>,
     /// Answers that cannot be true, or that the command does not have.
-    pub odd: Vec<String>,
+    pub unexpected: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
 struct PlannedOp {
     key: usize,
-    action: Action,
+    action: RegisterAction,
     is_meta: bool,
 }
 
@@ -69,7 +69,7 @@ pub struct RegisterClient<'a> {
     number: usize,
     random: StdRng,
     node: usize,
-    wire: Option<Wire>,
+    conn: Option<Wire>,
     /// By register of this client: the number of its last write, and whether something must be there.
     written: Vec<(u64, bool)>,
     log: ClientLog,
@@ -80,43 +80,45 @@ impl<'a> RegisterClient<'a> {
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
         let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
-        Self { ctx, number, random, node, wire: None, written, log: ClientLog::default() }
+        Self { ctx, number, random, node, conn: None, written, log: ClientLog::default() }
     }
 
     /// Works until the scene is over.
-    pub fn work(mut self) -> ClientLog {
+    pub fn run(mut self) -> ClientLog {
         let (mut pipelines, mut writes) = (0, 0);
-        while !self.ctx.is_over() {
+        while !self.ctx.is_done() {
             if self.ctx.is_ahead(writes, CLIENTS as u64) {
-                pause(AHEAD_FOR);
+                pause(THROTTLE_PAUSE);
                 continue;
             }
             pipelines += 1;
-            if pipelines % PIPELINES_A_NODE == 0 {
-                self.move_on();
+            if pipelines % PIPELINES_PER_NODE == 0 {
+                self.next_node();
             }
             let node = self.node % self.ctx.clients.len();
-            let mut wire = match self.wire.take().map_or_else(|| Wire::connect(self.ctx.clients[node]), Ok) {
-                Ok(wire) => wire,
+            let mut conn = match self.conn.take().map_or_else(|| Wire::connect(self.ctx.clients[node]), Ok) {
+                Ok(conn) => conn,
                 Err(_) => {
                     pause(RETRY_AFTER);
-                    self.move_on();
+                    self.next_node();
                     continue;
                 }
             };
             let planned = self.choose();
-            writes +=
-                planned.iter().filter(|one| matches!(one.action, Action::Write(_) | Action::Delete(_))).count() as u64;
-            if self.run(&mut wire, node, &planned).is_ok() {
-                self.wire = Some(wire);
+            writes += planned
+                .iter()
+                .filter(|op| matches!(op.action, RegisterAction::Write(_) | RegisterAction::Delete(_)))
+                .count() as u64;
+            if self.send_pipeline(&mut conn, node, &planned).is_ok() {
+                self.conn = Some(conn);
             }
         }
         self.log
     }
 
-    fn move_on(&mut self) {
+    fn next_node(&mut self) {
         self.node += 1;
-        self.wire = None;
+        self.conn = None;
     }
 
     fn choose(&mut self) -> Vec<PlannedOp> {
@@ -126,16 +128,23 @@ impl<'a> RegisterClient<'a> {
             let (key, action) = match self.random.random_range(0..100) {
                 0..64 => {
                     let key = self.own_key();
-                    if planned.iter().any(|other| other.key == key && other.action != Action::Read) {
+                    if planned.iter().any(|other| other.key == key && other.action != RegisterAction::Read) {
                         continue;
                     }
                     let (number, _) = &mut self.written[key / CLIENTS];
                     *number += 1;
                     let number = *number;
-                    (key, if self.random.random_bool(0.1) { Action::Delete(number) } else { Action::Write(number) })
+                    (
+                        key,
+                        if self.random.random_bool(0.1) {
+                            RegisterAction::Delete(number)
+                        } else {
+                            RegisterAction::Write(number)
+                        },
+                    )
                 }
-                64..98 => (self.any_key(), Action::Read),
-                _ => (REGISTERS + self.random.random_range(0..COUNTERS), Action::Increment),
+                64..98 => (self.any_key(), RegisterAction::Read),
+                _ => (REGISTERS + self.random.random_range(0..COUNTERS), RegisterAction::Increment),
             };
             planned.push(PlannedOp { key, action, is_meta });
         }
@@ -150,81 +159,97 @@ impl<'a> RegisterClient<'a> {
 
     fn any_key(&mut self) -> usize {
         match self.random.random_range(0..10) {
-            0..5 => self.ctx.written_lately(self.random.random_range(0..usize::MAX)),
+            0..5 => self.ctx.recent_key(self.random.random_range(0..usize::MAX)),
             5..8 => self.random.random_range(0..HOT),
             _ => self.random.random_range(0..REGISTERS),
         }
     }
 
-    fn run(&mut self, wire: &mut Wire, node: usize, planned: &[PlannedOp]) -> io::Result<()> {
+    fn send_pipeline(&mut self, conn: &mut Wire, node: usize, planned: &[PlannedOp]) -> io::Result<()> {
         let mut requests = Vec::with_capacity(PIPELINE * 200);
-        for one in planned {
-            put_request(&mut requests, one, self.number);
+        for op in planned {
+            put_request(&mut requests, op, self.number);
         }
-        let begun_us = now_us();
-        let mut state = wire.send(&requests);
-        for &one in planned {
+        let start_us = now_us();
+        let mut state = conn.send(&requests);
+        for &op in planned {
             let reply = match state {
                 Ok(()) => {
-                    let ends =
-                        if one.action == Action::Read && !one.is_meta { Framing::WithEnd } else { Framing::AtOnce };
-                    wire.read(ends)
+                    let ends = if op.action == RegisterAction::Read && !op.is_meta {
+                        Framing::UntilEnd
+                    } else {
+                        Framing::Single
+                    };
+                    conn.read(ends)
                 }
                 Err(error) => Err(error),
             };
             let outcome = match &reply {
-                Ok(reply) => self.outcome_of(one, reply),
-                Err(_) if one.action == Action::Read => RegisterOutcome::Unread,
+                Ok(reply) => self.outcome_of(op, reply),
+                Err(_) if op.action == RegisterAction::Read => RegisterOutcome::ReadFailed,
                 Err(_) => RegisterOutcome::InDoubt,
             };
             state = reply.map(|_| ());
-            self.record(one, node, begun_us, outcome);
+            self.record(op, node, start_us, outcome);
         }
         state
     }
 
-    fn record(&mut self, one: PlannedOp, node: usize, begun_us: u64, outcome: RegisterOutcome) {
-        let is_known = !matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread);
-        if matches!(one.action, Action::Write(_) | Action::Delete(_)) {
+    fn record(&mut self, op: PlannedOp, node: usize, start_us: u64, outcome: RegisterOutcome) {
+        let is_known = !matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
+        if matches!(op.action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
             let count = if is_known { &self.ctx.acknowledged } else { &self.ctx.in_doubt };
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            self.written[one.key / CLIENTS].1 = is_known && matches!(one.action, Action::Write(_));
+            self.written[op.key / CLIENTS].1 = is_known && matches!(op.action, RegisterAction::Write(_));
             if is_known {
-                self.ctx.note_written(one.key);
+                self.ctx.record_write(op.key);
             }
         }
-        let ended_us = if is_known { now_us() } else { u64::MAX };
-        let PlannedOp { key, action, .. } = one;
-        self.log.history.push(Operation { key, action, node, begun_us, ended_us, outcome });
+        let end_us = if is_known { now_us() } else { u64::MAX };
+        let PlannedOp { key, action, .. } = op;
+        self.log.history.push(RegisterOp { key, action, node, start_us, end_us, outcome });
     }
 
-    fn outcome_of(&mut self, one: PlannedOp, reply: &WireReply) -> RegisterOutcome {
-        if reply.is_doubtful() {
-            return if one.action == Action::Read { RegisterOutcome::Unread } else { RegisterOutcome::InDoubt };
+    fn outcome_of(&mut self, op: PlannedOp, reply: &WireReply) -> RegisterOutcome {
+        if reply.is_in_doubt() {
+            return if op.action == RegisterAction::Read {
+                RegisterOutcome::ReadFailed
+            } else {
+                RegisterOutcome::InDoubt
+            };
         }
         let word = reply.words().next().unwrap_or_default();
-        match (one.action, word, &reply.block) {
-            (Action::Read, ..) => read_outcome(one.key, reply).unwrap_or_else(|torn| {
+        match (op.action, word, &reply.block) {
+            (RegisterAction::Read, ..) => read_outcome(op.key, reply).unwrap_or_else(|torn| {
                 self.log.torn.push(torn);
-                RegisterOutcome::Unread
+                RegisterOutcome::ReadFailed
             }),
-            (Action::Write(_), "STORED" | "HD", _) | (Action::Delete(_), "DELETED" | "HD", _) => {
+            (RegisterAction::Write(_), "STORED" | "HD", _) | (RegisterAction::Delete(_), "DELETED" | "HD", _) => {
                 RegisterOutcome::Acknowledged
             }
-            (Action::Delete(number), "NOT_FOUND" | "NF", _) => {
-                if self.written[one.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
-                    let name = key_name(one.key);
-                    self.log.odd.push(format!("{name}: delete {number} was told {word} of what was stored before"));
+            (RegisterAction::Delete(number), "NOT_FOUND" | "NF", _) => {
+                if self.written[op.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
+                    let name = key_name(op.key);
+                    self.log
+                        .unexpected
+                        .push(format!("{name}: delete {number} was told {word} of what was stored before"));
                 }
                 RegisterOutcome::Acknowledged
             }
-            (Action::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => {
+            (RegisterAction::Increment, number, _) if number == "HD" || number.parse::<u64>().is_ok() => {
                 RegisterOutcome::Acknowledged
             }
             // The counter was evicted.
-            (Action::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => RegisterOutcome::InDoubt,
+            (RegisterAction::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => {
+                RegisterOutcome::InDoubt
+            }
             _ => {
-                self.log.odd.push(format!("{}: {:?} was answered {:?}", key_name(one.key), one.action, reply.line));
+                self.log.unexpected.push(format!(
+                    "{}: {:?} was answered {:?}",
+                    key_name(op.key),
+                    op.action,
+                    reply.line
+                ));
                 RegisterOutcome::InDoubt
             }
         }
@@ -234,7 +259,7 @@ impl<'a> RegisterClient<'a> {
 fn put_request(requests: &mut Vec<u8>, op: &PlannedOp, writer: usize) {
     let name = key_name(op.key);
     let line = match (op.action, op.is_meta) {
-        (Action::Write(number), is_meta) => {
+        (RegisterAction::Write(number), is_meta) => {
             let (value, flags) = (value_of(op.key, number, writer), flags_of(number));
             let line = if is_meta {
                 format!("ms {name} {} F{flags}\r\n", value.len())
@@ -245,12 +270,12 @@ fn put_request(requests: &mut Vec<u8>, op: &PlannedOp, writer: usize) {
             requests.extend_from_slice(value.as_bytes());
             "\r\n".to_owned()
         }
-        (Action::Delete(_), true) => format!("md {name}\r\n"),
-        (Action::Delete(_), false) => format!("delete {name}\r\n"),
-        (Action::Read, true) => format!("mg {name} v f\r\n"),
-        (Action::Read, false) => format!("gets {name}\r\n"),
-        (Action::Increment, true) => format!("ma {name}\r\n"),
-        (Action::Increment, false) => format!("incr {name} 1\r\n"),
+        (RegisterAction::Delete(_), true) => format!("md {name}\r\n"),
+        (RegisterAction::Delete(_), false) => format!("delete {name}\r\n"),
+        (RegisterAction::Read, true) => format!("mg {name} v f\r\n"),
+        (RegisterAction::Read, false) => format!("gets {name}\r\n"),
+        (RegisterAction::Increment, true) => format!("ma {name}\r\n"),
+        (RegisterAction::Increment, false) => format!("incr {name} 1\r\n"),
     };
     requests.extend_from_slice(line.as_bytes());
 }
@@ -291,7 +316,7 @@ fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String
 
 /// What a reader of a register or counter saw.
 pub fn outcome_of_read(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
-    if reply.is_doubtful() { Ok(RegisterOutcome::Unread) } else { read_outcome(key, reply) }
+    if reply.is_in_doubt() { Ok(RegisterOutcome::ReadFailed) } else { read_outcome(key, reply) }
 }
 
 fn number_of(key: usize, block: &[u8]) -> Option<u64> {
@@ -318,12 +343,12 @@ mod tests {
 
     #[test]
     fn a_value_made_of_two_writes_is_torn() {
-        let (one, two) = (value_of(5, 8, 2), value_of(5, 9, 2));
-        assert_eq!(read_outcome(5, &shown(5, 8, &one)), Ok(RegisterOutcome::Saw(Some(8))));
-        assert!(read_outcome(6, &shown(6, 8, &one)).is_err(), "another key's value");
-        assert!(read_outcome(5, &shown(5, 9, &one)).is_err(), "flags of another write");
-        let mixed = format!("{}{}", &one[..20], &two[20..]);
+        let (op, two) = (value_of(5, 8, 2), value_of(5, 9, 2));
+        assert_eq!(read_outcome(5, &shown(5, 8, &op)), Ok(RegisterOutcome::Saw(Some(8))));
+        assert!(read_outcome(6, &shown(6, 8, &op)).is_err(), "another key's value");
+        assert!(read_outcome(5, &shown(5, 9, &op)).is_err(), "flags of another write");
+        let mixed = format!("{}{}", &op[..20], &two[20..]);
         assert!(read_outcome(5, &shown(5, 8, &mixed)).is_err());
-        assert!(read_outcome(5, &shown(5, 8, &one[..one.len() - 1])).is_err());
+        assert!(read_outcome(5, &shown(5, 8, &op[..op.len() - 1])).is_err());
     }
 }

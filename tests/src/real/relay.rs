@@ -35,13 +35,13 @@ const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
 
 /// What happens on the way.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Weather {
+pub struct RelayConditions {
     /// Everything takes so long at least …
     pub delay: Duration,
     /// … and up to so much longer, each chunk and datagram for itself.
     pub jitter: Duration,
     /// Of a hundred datagrams so many arrive twice, …
-    pub doubled_percent: u8,
+    pub duplicated_percent: u8,
     /// … and so many are held back for long, behind those that come later.
     pub held_back_percent: u8,
 }
@@ -51,7 +51,7 @@ const HELD_BACK: Duration = Duration::from_millis(150);
 
 /// What the relay has done, and whether it passes things on.
 #[derive(Debug)]
-pub struct Switch {
+pub struct RelayState {
     /// Nothing is passed on to this node, of connections and datagrams.
     silent: Vec<AtomicBool>,
     /// Bytes of connections.
@@ -59,18 +59,18 @@ pub struct Switch {
     /// Datagrams passed on, …
     pub datagrams: AtomicU64,
     /// … those passed on twice, …
-    pub doubled: AtomicU64,
+    pub duplicated: AtomicU64,
     /// … and those held back.
     pub held_back: AtomicU64,
-    under_way: AtomicU64,
+    in_flight: AtomicU64,
 }
 
-impl Switch {
+impl RelayState {
     /// A switch for so many nodes, all of which are reached.
     pub fn new(nodes: usize) -> Self {
-        let [bytes, datagrams, doubled, held_back, under_way] = [(); 5].map(|()| AtomicU64::new(0));
+        let [bytes, datagrams, duplicated, held_back, in_flight] = [(); 5].map(|()| AtomicU64::new(0));
         let silent = (0..nodes).map(|_| AtomicBool::new(false)).collect();
-        Self { silent, bytes, datagrams, doubled, held_back, under_way }
+        Self { silent, bytes, datagrams, duplicated, held_back, in_flight }
     }
 
     /// Nothing arrives at the node any more, or everything again. What it sends goes on arriving.
@@ -88,10 +88,10 @@ impl Switch {
 /// Relays until `is_over`; fails if the relay's addresses cannot be had. Tells `ready` once they are.
 pub fn run(
     ports: &[u16],
-    weather: Weather,
+    conditions: RelayConditions,
     seed: u64,
-    switch: &Arc<Switch>,
-    is_over: &AtomicBool,
+    relay: &Arc<RelayState>,
+    is_done: &AtomicBool,
     ready: impl FnOnce(),
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -101,7 +101,7 @@ pub fn run(
             sockets.push(Arc::new(UdpSocket::bind((relay_address(node), *port)).await?));
             let listener = TcpListener::bind((relay_address(node), *port)).await?;
             let to = SocketAddr::new(peer_address(node).into(), *port);
-            let route = Route { node, to, weather, seed: seed ^ ((node as u64) << 32), switch: Arc::clone(switch) };
+            let route = TcpRoute { node, to, conditions, seed: seed ^ ((node as u64) << 32), relay: Arc::clone(relay) };
             tokio::spawn(route.accept(listener));
         }
         let known: BTreeMap<SocketAddr, usize> =
@@ -109,11 +109,11 @@ pub fn run(
         for (node, port) in ports.iter().enumerate() {
             let to = SocketAddr::new(peer_address(node).into(), *port);
             let seed = seed ^ 0x7564_7000 ^ node as u64;
-            let post = Post { node, to, weather, sockets: sockets.clone(), known: known.clone() };
-            tokio::spawn(post.carry(StdRng::seed_from_u64(seed), Arc::clone(switch)));
+            let route = UdpRoute { node, to, conditions, sockets: sockets.clone(), known: known.clone() };
+            tokio::spawn(route.forward(StdRng::seed_from_u64(seed), Arc::clone(relay)));
         }
         ready();
-        while !is_over.load(Ordering::Relaxed) {
+        while !is_done.load(Ordering::Relaxed) {
             sleep(Duration::from_millis(50)).await;
         }
         Ok(())
@@ -121,15 +121,15 @@ pub fn run(
 }
 
 /// Connections to one node.
-struct Route {
+struct TcpRoute {
     node: usize,
     to: SocketAddr,
-    weather: Weather,
+    conditions: RelayConditions,
     seed: u64,
-    switch: Arc<Switch>,
+    relay: Arc<RelayState>,
 }
 
-impl Route {
+impl TcpRoute {
     async fn accept(self, listener: TcpListener) {
         let mut count = 0;
         loop {
@@ -138,8 +138,8 @@ impl Route {
                 continue;
             };
             count += 1;
-            let (weather, node, to) = (self.weather, self.node, self.to);
-            let (seed, switch) = (self.seed ^ (count << 8), Arc::clone(&self.switch));
+            let (conditions, node, to) = (self.conditions, self.node, self.to);
+            let (seed, relay) = (self.seed ^ (count << 8), Arc::clone(&self.relay));
             tokio::spawn(async move {
                 // The dialler sees a connection that ends at once if the node is not there.
                 let Ok(far) = TcpStream::connect(to).await else { return };
@@ -148,12 +148,12 @@ impl Route {
                     return;
                 }
                 let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-                let inbound = Lane { weather, seed, node: Some(node), switch };
-                let outbound = Lane { seed: !seed, node: None, ..inbound.clone() };
+                let inbound = TcpPipe { conditions, seed, node: Some(node), relay };
+                let outbound = TcpPipe { seed: !seed, node: None, ..inbound.clone() };
                 // Whichever direction ends first ends both: a peer that is gone is gone for good.
                 tokio::select! {
-                    () = inbound.carry(near_in, far_out) => {}
-                    () = outbound.carry(far_in, near_out) => {}
+                    () = inbound.forward(near_in, far_out) => {}
+                    () = outbound.forward(far_in, near_out) => {}
                 }
             });
         }
@@ -162,23 +162,23 @@ impl Route {
 
 /// One direction of a connection.
 #[derive(Clone)]
-struct Lane {
-    weather: Weather,
+struct TcpPipe {
+    conditions: RelayConditions,
     seed: u64,
     /// The node that it leads to, if that can be silenced.
     node: Option<usize>,
-    switch: Arc<Switch>,
+    relay: Arc<RelayState>,
 }
 
-impl Lane {
-    async fn carry(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+impl TcpPipe {
+    async fn forward(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
         let mut random = StdRng::seed_from_u64(self.seed);
         let (push, mut pull) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
-        let (switch, node) = (Arc::clone(&self.switch), self.node);
+        let (relay, node) = (Arc::clone(&self.relay), self.node);
         let reading = async {
             let mut chunk = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut chunk).await {
-                let due = Instant::now() + random_delay(&self.weather, &mut random);
+                let due = Instant::now() + random_delay(&self.conditions, &mut random);
                 if push.send((due, chunk[..length].to_vec())).await.is_err() {
                     return;
                 }
@@ -187,11 +187,11 @@ impl Lane {
         let writing = async {
             while let Some((due, bytes)) = pull.recv().await {
                 sleep_until(due).await;
-                switch.wait_until_passing(node).await;
+                relay.wait_until_passing(node).await;
                 if to.write_all(&bytes).await.is_err() {
                     return;
                 }
-                switch.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+                relay.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
             }
         };
         // An end of the stream overtakes what is being delayed, as a reset does.
@@ -203,51 +203,51 @@ impl Lane {
 }
 
 /// Datagrams to one node.
-struct Post {
+struct UdpRoute {
     node: usize,
     to: SocketAddr,
-    weather: Weather,
+    conditions: RelayConditions,
     sockets: Vec<Arc<UdpSocket>>,
     known: BTreeMap<SocketAddr, usize>,
 }
 
-impl Post {
-    async fn carry(self, mut random: StdRng, switch: Arc<Switch>) {
+impl UdpRoute {
+    async fn forward(self, mut random: StdRng, relay: Arc<RelayState>) {
         let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
         loop {
             // A node that is not there answers so; its datagram is lost.
             let Ok((length, from)) = self.sockets[self.node].recv_from(&mut datagram).await else { continue };
             let Some(&sender) = self.known.get(&from) else { continue };
-            if switch.silent[self.node].load(Ordering::Relaxed) {
+            if relay.silent[self.node].load(Ordering::Relaxed) {
                 continue;
             }
-            let doubled = random.random_range(0..100) < self.weather.doubled_percent;
-            switch.doubled.fetch_add(u64::from(doubled), Ordering::Relaxed);
-            for _ in 0..=usize::from(doubled) {
-                let mut delay = random_delay(&self.weather, &mut random);
-                if random.random_range(0..100) < self.weather.held_back_percent {
-                    switch.held_back.fetch_add(1, Ordering::Relaxed);
+            let duplicated = random.random_range(0..100) < self.conditions.duplicated_percent;
+            relay.duplicated.fetch_add(u64::from(duplicated), Ordering::Relaxed);
+            for _ in 0..=usize::from(duplicated) {
+                let mut delay = random_delay(&self.conditions, &mut random);
+                if random.random_range(0..100) < self.conditions.held_back_percent {
+                    relay.held_back.fetch_add(1, Ordering::Relaxed);
                     delay += HELD_BACK;
                 }
-                if switch.under_way.fetch_add(1, Ordering::Relaxed) >= DATAGRAMS_MAX {
-                    switch.under_way.fetch_sub(1, Ordering::Relaxed);
+                if relay.in_flight.fetch_add(1, Ordering::Relaxed) >= DATAGRAMS_MAX {
+                    relay.in_flight.fetch_sub(1, Ordering::Relaxed);
                     continue;
                 }
                 // It comes from where the receiver thinks that the sender is.
                 let (socket, to) = (Arc::clone(&self.sockets[sender]), self.to);
-                let (bytes, switch) = (datagram[..length].to_vec(), Arc::clone(&switch));
+                let (bytes, relay) = (datagram[..length].to_vec(), Arc::clone(&relay));
                 tokio::spawn(async move {
                     sleep(delay).await;
                     if socket.send_to(&bytes, to).await.is_ok() {
-                        switch.datagrams.fetch_add(1, Ordering::Relaxed);
+                        relay.datagrams.fetch_add(1, Ordering::Relaxed);
                     }
-                    switch.under_way.fetch_sub(1, Ordering::Relaxed);
+                    relay.in_flight.fetch_sub(1, Ordering::Relaxed);
                 });
             }
         }
     }
 }
 
-fn random_delay(weather: &Weather, random: &mut StdRng) -> Duration {
-    weather.delay + weather.jitter.mul_f64(random.random())
+fn random_delay(conditions: &RelayConditions, random: &mut StdRng) -> Duration {
+    conditions.delay + conditions.jitter.mul_f64(random.random())
 }

@@ -15,7 +15,7 @@ const ITEMS: usize = 200_000;
 const VALUE_BYTES: usize = 1024;
 
 /// Requests that are sent before their replies are read.
-const TOGETHER: usize = 500;
+const PIPELINE: usize = 500;
 
 /// How long a node may take to take its share back.
 const RETURNS_WITHIN: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ const RETURNS_WITHIN: Duration = Duration::from_secs(60);
 const MIN_STOP_WAIT: Duration = Duration::from_millis(500);
 
 /// And ends so soon when it is told again.
-const AT_ONCE: Duration = Duration::from_secs(3);
+const FORCED_STOP_WITHIN: Duration = Duration::from_secs(3);
 
 /// The share of items in thousandths that must be there after each node has been restarted.
 const KEPT_PERMILLE: usize = 900;
@@ -44,7 +44,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
         let node = &mut cluster.nodes[number];
         node.stop()?;
         let stopped = seconds_since(began);
-        let away = kept(other).map_err(|error| format!("reading while {} is away: {error}", node.name))?;
+        let kept_meanwhile = kept(other).map_err(|error| format!("reading while {} is away: {error}", node.name))?;
         let began = now_us();
         node.start()?;
         wait_for(RETURNS_WITHIN, || match node.admin("/startupz")? {
@@ -53,7 +53,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
         })?;
         let back = seconds_since(began);
         println!(
-            "restarts: {} stopped after {stopped:.1} s, {away} of {ITEMS} held meanwhile, back after {back:.1} s",
+            "restarts: {} stopped after {stopped:.1} s, {kept_meanwhile} of {ITEMS} held meanwhile, back after {back:.1} s",
             node.name
         );
     }
@@ -78,22 +78,22 @@ fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
     let node = &mut cluster.nodes[0];
     node.terminate()?;
     pause(MIN_STOP_WAIT);
-    if node.has_died() {
+    if node.has_exited() {
         return Err(format!("{} did not wait for its share to be lent", node.name));
     }
     node.terminate()?;
-    let exited = || if node.has_died() { Ok(()) } else { Err("it goes on".to_owned()) };
-    wait_for(AT_ONCE, exited).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
+    let exited = || if node.has_exited() { Ok(()) } else { Err("it goes on".to_owned()) };
+    wait_for(FORCED_STOP_WITHIN, exited).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
 }
 
 fn fill(node: SocketAddr) -> std::io::Result<()> {
-    let mut wire = Wire::connect(node)?;
+    let mut conn = Wire::connect(node)?;
     let value = "x".repeat(VALUE_BYTES);
-    for first in (0..ITEMS).step_by(TOGETHER) {
+    for first in (0..ITEMS).step_by(PIPELINE) {
         let set = |item: usize| format!("set item-{item} 0 0 {VALUE_BYTES}\r\n{value}\r\n");
-        wire.send((first..first + TOGETHER).map(set).collect::<String>().as_bytes())?;
-        for _ in 0..TOGETHER {
-            let reply = wire.read(Framing::AtOnce)?;
+        conn.send((first..first + PIPELINE).map(set).collect::<String>().as_bytes())?;
+        for _ in 0..PIPELINE {
+            let reply = conn.read(Framing::Single)?;
             if reply.line != "STORED" {
                 return Err(std::io::Error::other(reply.line));
             }
@@ -104,12 +104,12 @@ fn fill(node: SocketAddr) -> std::io::Result<()> {
 
 /// How many items are there.
 fn kept(node: SocketAddr) -> std::io::Result<usize> {
-    let mut wire = Wire::connect(node)?;
+    let mut conn = Wire::connect(node)?;
     let mut found = 0;
-    for first in (0..ITEMS).step_by(TOGETHER) {
-        wire.send((first..first + TOGETHER).map(|item| format!("get item-{item}\r\n")).collect::<String>().as_bytes())?;
-        for _ in 0..TOGETHER {
-            let reply = wire.read(Framing::WithEnd)?;
+    for first in (0..ITEMS).step_by(PIPELINE) {
+        conn.send((first..first + PIPELINE).map(|item| format!("get item-{item}\r\n")).collect::<String>().as_bytes())?;
+        for _ in 0..PIPELINE {
+            let reply = conn.read(Framing::UntilEnd)?;
             found += usize::from(reply.block.is_some_and(|block| block.len() == VALUE_BYTES));
         }
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::clock::{now_us, seconds_since};
 use super::cluster::{NODES, Networking};
-use super::context::Unmet;
+use super::context::UnmetReply;
 use super::copies::create_counters;
-use super::gauges::Gauges;
-use super::scenarios::{FaultOptions, conclude, print_speed, with_clients};
+use super::monitor::Monitor;
+use super::scenarios::{FaultOptions, print_speed, verify, with_clients};
 
 /// Writes a second, so that the history can be searched.
 const WRITES_PER_S: u64 = 10_000;
@@ -35,24 +35,24 @@ pub fn upgrade(options: &FaultOptions) -> Result<(), String> {
 
 fn replace(options: &FaultOptions, name: &str, (from, to): (&str, &str), order: &[usize]) -> Result<(), String> {
     let all_from = FaultOptions { binary: from.to_owned(), older: None, ..options.clone() };
-    let mut cluster = all_from.cluster(name, Networking::Loopback, Unmet::Miss)?;
-    let ctx = options.context(&cluster, Unmet::Miss).paced(WRITES_PER_S);
+    let mut cluster = all_from.cluster(name, Networking::Loopback, UnmetReply::Miss)?;
+    let ctx = options.context(&cluster, UnmetReply::Miss).paced(WRITES_PER_S);
     create_counters(ctx.clients[0])?;
-    let (mut gauges, begin_us) = (Gauges::new(&cluster), now_us());
-    let (tale, ()) = with_clients(&ctx, || {
+    let (mut monitor, begin_us) = (Monitor::new(&cluster), now_us());
+    let (histories, ()) = with_clients(&ctx, || {
         for node in order {
-            gauges.watch(&cluster, MIXED_FOR);
-            gauges.look_last(&cluster, *node);
+            monitor.watch(&cluster, MIXED_FOR);
+            monitor.sample_before_exit(&cluster, *node);
             cluster.nodes[*node].stop()?;
-            cluster.nodes[*node].run_program(from, to);
+            cluster.nodes[*node].replace_program(from, to);
             cluster.nodes[*node].start()?;
-            cluster.wait_whole()?;
+            cluster.wait_healthy()?;
         }
-        gauges.watch(&cluster, MIXED_FOR);
+        monitor.watch(&cluster, MIXED_FOR);
         Ok(())
     })?;
     print_speed(name, &ctx, seconds_since(begin_us));
-    conclude(name, &mut cluster, &ctx, tale, gauges)
+    verify(name, &mut cluster, &ctx, histories, monitor)
 }
 
 fn version(program: &str) -> Result<String, String> {

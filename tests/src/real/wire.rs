@@ -17,9 +17,9 @@ const LINE_BYTES_MAX: u64 = 64 * 1024;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Framing {
     /// After one line, and its block if it has one.
-    AtOnce,
+    Single,
     /// With the line END, or an error.
-    WithEnd,
+    UntilEnd,
 }
 
 /// A reply: its first line, and the block behind it.
@@ -38,7 +38,7 @@ impl WireReply {
     }
 
     /// Whether it is an error of the server: nobody knows what became of the command.
-    pub fn is_doubtful(&self) -> bool {
+    pub fn is_in_doubt(&self) -> bool {
         self.line.starts_with("SERVER_ERROR")
     }
 }
@@ -63,16 +63,16 @@ impl Wire {
     }
 
     /// Sends one request and reads its reply.
-    pub fn request(&mut self, request: &str, framing: Framing) -> io::Result<WireReply> {
-        self.send(format!("{request}\r\n").as_bytes())?;
+    pub fn request(&mut self, line: &str, framing: Framing) -> io::Result<WireReply> {
+        self.send(format!("{line}\r\n").as_bytes())?;
         self.read(framing)
     }
 
     /// The next reply. Of several values the first.
     pub fn read(&mut self, framing: Framing) -> io::Result<WireReply> {
         let first = self.read_one()?;
-        if framing == Framing::WithEnd && is_followed(&first) {
-            while is_followed(&self.read_one()?) {}
+        if framing == Framing::UntilEnd && has_more(&first) {
+            while has_more(&self.read_one()?) {}
         }
         Ok(first)
     }
@@ -83,7 +83,7 @@ impl Wire {
         let mut lines = Vec::new();
         loop {
             let line = self.line()?;
-            if !is_followed(&WireReply { line: line.clone(), block: None }) {
+            if !has_more(&WireReply { line: line.clone(), block: None }) {
                 return if line == "END" { Ok(lines) } else { Err(io::Error::other(format!("{request}: {line}"))) };
             }
             lines.push(line);
@@ -119,7 +119,7 @@ impl Wire {
 }
 
 /// Whether more lines of the same reply follow.
-fn is_followed(reply: &WireReply) -> bool {
+fn has_more(reply: &WireReply) -> bool {
     let errors = ["SERVER_ERROR", "CLIENT_ERROR", "ERROR", "BUSY"];
     reply.line != "END" && !errors.iter().any(|error| reply.line.starts_with(error))
 }

@@ -12,7 +12,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
-use memring_engine::state::{Admission, Namespace, Settings, Shared, Unmet};
+use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
 use memring_engine::store::{DiskRead, LoadOutcome};
 use memring_engine::worker::Worker;
 use memring_protocol::entry::{Expiry, Item, ItemMarks, UnixMillis};
@@ -27,11 +27,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::data_dir::DataDir;
-use super::disk::Disk;
-use super::network::{Delivery, Network};
-use super::pressure::{self, Pressure};
+use super::disk::SimHintDisk;
+use super::network::{Delivery, SimNetwork};
+use super::pressure::{self, MemoryPressure};
 use super::trace;
-use super::value_disk::{ValueDisk, ValueFile};
+use super::value_disk::{SimValueDisk, SimValueFile};
 use crate::check::evictable::Memory;
 
 /// The wall clock when a simulation begins: 2026-01-01.
@@ -49,7 +49,7 @@ const PAGE_ITEMS: usize = 1000;
 
 /// How often a node that is to stop looks whether it may, in microseconds; and how long it serves once it has said goodbye.
 const STOP_POLL_US: u64 = 20_000;
-const FAREWELL_US: u64 = 100_000;
+const LINGER_US: u64 = 100_000;
 
 /// How often a node reads its wall clock, in microseconds.
 const CLOCK_READ_US: u64 = 1_000_000;
@@ -105,9 +105,9 @@ impl Default for ClusterOptions {
     }
 }
 
-struct Running {
+struct SimProcess {
     shared: Arc<Shared>,
-    values: Option<ValueDisk>,
+    values: Option<SimValueDisk>,
     control: Control,
     workers: Vec<Worker>,
     started_us: u64,
@@ -116,7 +116,7 @@ struct Running {
     drift_ppm: i64,
 }
 
-impl Running {
+impl SimProcess {
     /// Its monotonic clock.
     fn mono(&self, now_us: u64) -> Mono {
         let elapsed = (now_us - self.started_us) as i64;
@@ -132,7 +132,7 @@ impl Running {
 
 struct SimHost {
     generation: u64,
-    running: Option<Running>,
+    running: Option<SimProcess>,
     paused: bool,
     /// Frozen: what reaches it is lost, not only late.
     frozen: bool,
@@ -141,25 +141,25 @@ struct SimHost {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Thread {
+struct ThreadAddr {
     node: usize,
     generation: u64,
     thread: usize,
 }
 
-enum Event {
+enum SimEvent {
     Wake { node: usize, generation: u64 },
-    Frame { link: LinkId, from: Thread, ring: Option<LinkRing>, to: usize, to_generation: u64, bytes: BytesMut },
-    Answer { to: Thread, from: usize, bytes: BytesMut },
+    Frame { link: LinkId, from: ThreadAddr, ring: Option<LinkRing>, to: usize, to_generation: u64, bytes: BytesMut },
+    Answer { to: ThreadAddr, from: usize, bytes: BytesMut },
     Packet { from: usize, to: usize, bytes: Vec<u8> },
-    Lost { to: Thread, peer: usize },
+    LinkLost { to: ThreadAddr, peer: usize },
     Join { node: usize, generation: u64 },
     Clock { node: usize, generation: u64 },
     HintDisk { node: usize, generation: u64, answer: HintDiskResult },
-    DiskRead { to: Thread, read: DiskRead, loaded: LoadOutcome },
+    DiskRead { to: ThreadAddr, read: DiskRead, loaded: LoadOutcome },
     Depart { node: usize, generation: u64 },
     Exit { node: usize, generation: u64 },
-    GiveWay { node: usize, generation: u64 },
+    NameLost { node: usize, generation: u64 },
     Pressure,
 }
 
@@ -179,12 +179,12 @@ pub struct Cluster {
     options: ClusterOptions,
     now_us: u64,
     sequence: u64,
-    queue: BTreeMap<(u64, u64), Event>,
+    queue: BTreeMap<(u64, u64), SimEvent>,
     hosts: Vec<SimHost>,
-    links: BTreeMap<Thread, LinkId>,
-    link_owners: BTreeMap<LinkId, Thread>,
+    links: BTreeMap<ThreadAddr, LinkId>,
+    link_owners: BTreeMap<LinkId, ThreadAddr>,
     /// The network, for faults to play with.
-    pub network: Network,
+    pub network: SimNetwork,
     random: StdRng,
     answers: Vec<ClientReply>,
     calls: u64,
@@ -199,31 +199,31 @@ pub struct Cluster {
     /// How far each node's wall clock is off, in milliseconds. A node that runs notices within a second.
     pub skew_ms: Vec<i64>,
     /// Which nodes know of no milliseconds in frames, as those of earlier releases.
-    pub in_seconds: Vec<bool>,
+    pub is_old_release: Vec<bool>,
     /// How much faster than time each node's monotonic clock goes, in millionths, from its next start on.
     pub drift_ppm: Vec<i64>,
     /// Which network each node is in, from its next start on: a part of its address.
-    pub moves: Vec<u8>,
+    pub subnets: Vec<u8>,
     /// Each node's `-m` in bytes, from its next start on.
     pub memory_bytes: Vec<usize>,
     /// The load that keeps memory full, if there is one.
-    pub(super) pressure: Option<Pressure>,
+    pub(super) pressure: Option<MemoryPressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
     pub weights: Vec<u32>,
     /// Each node's `--replicas`, if it is given one, from its next start on.
     pub given_replicas: Vec<Option<u8>>,
     /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
-    pub disks: Vec<Option<Disk>>,
+    pub disks: Vec<Option<SimHintDisk>>,
     /// Their snapshots.
     pub data_dirs: Vec<DataDir>,
     /// Their files for values.
-    pub value_files: Vec<Arc<ValueFile>>,
+    pub value_files: Vec<Arc<SimValueFile>>,
     /// The number in each place's name: two places may run processes of one name.
     pub names: Vec<usize>,
     /// Places that no client reaches.
     pub unreachable: BTreeSet<usize>,
     /// Processes that ended by themselves, since another one had their name: their places, and when.
-    pub gave_way: Vec<(usize, u64)>,
+    pub lost_name: Vec<(usize, u64)>,
 }
 
 fn address(node: usize, network: u8) -> SocketAddr {
@@ -248,7 +248,7 @@ impl Cluster {
             hosts: (0..options.nodes).map(|_| host()).collect(),
             links: BTreeMap::new(),
             link_owners: BTreeMap::new(),
-            network: Network::new(seed ^ 0x006e_6574),
+            network: SimNetwork::new(seed ^ 0x006e_6574),
             random: StdRng::seed_from_u64(seed),
             answers: Vec::new(),
             calls: 0,
@@ -259,19 +259,19 @@ impl Cluster {
             gossip: (0, 0),
             arrivals: None,
             skew_ms: vec![0; options.nodes],
-            in_seconds: vec![false; options.nodes],
+            is_old_release: vec![false; options.nodes],
             drift_ppm: vec![0; options.nodes],
-            moves: vec![0; options.nodes],
+            subnets: vec![0; options.nodes],
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
             pressure: None,
             weights: vec![100; options.nodes],
             given_replicas: vec![None; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
             data_dirs: vec![DataDir::default(); options.nodes],
-            value_files: (0..options.nodes as u64).map(|node| ValueFile::new(seed << 8 | node)).collect(),
+            value_files: (0..options.nodes as u64).map(|node| SimValueFile::new(seed << 8 | node)).collect(),
             names: (1..=options.nodes).collect(),
             unreachable: BTreeSet::new(),
-            gave_way: Vec::new(),
+            lost_name: Vec::new(),
             options,
         }
     }
@@ -284,7 +284,7 @@ impl Cluster {
     /// The same, with free or with full memory.
     pub fn started_with(options: ClusterOptions, memory: Memory, seed: u64) -> Self {
         let mut cluster = Self::new(options, seed);
-        Pressure::prepare(&mut cluster, memory, seed);
+        MemoryPressure::prepare(&mut cluster, memory, seed);
         for node in 0..cluster.hosts.len() {
             cluster.start(node);
         }
@@ -293,7 +293,7 @@ impl Cluster {
             cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
             "no whole ring at the start"
         );
-        Pressure::begin(&mut cluster);
+        MemoryPressure::begin(&mut cluster);
         cluster
     }
 
@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     pub(super) fn schedule_pressure(&mut self) {
-        self.push(pressure::STEP_US, Event::Pressure);
+        self.push(pressure::STEP_US, SimEvent::Pressure);
     }
 
     fn on_pressure(&mut self) {
@@ -331,7 +331,7 @@ impl Cluster {
 
     /// Where peers reach a node.
     pub fn address_of(&self, node: usize) -> SocketAddr {
-        address(node, self.moves[node])
+        address(node, self.subnets[node])
     }
 
     /// Starts a node, empty.
@@ -350,15 +350,16 @@ impl Cluster {
         let host = &mut self.hosts[node];
         let time = ClusterTime::of_base(wall_ms);
         let (now, file) = (Now { mono: Mono(0), cluster: UnixMillis(wall_ms) }, &self.value_files[node]);
-        let values = self.options.value_segments.map(|segments| ValueDisk::open(now, &shared, file, segments));
+        let values = self.options.value_segments.map(|segments| SimValueDisk::open(now, &shared, file, segments));
         self.data_dirs[node].load(&shared);
         let control = Control::new(Arc::clone(&shared));
-        host.running = Some(Running { shared, values, control, workers, started_us: now_us, time, drift_ppm });
+        host.running = Some(SimProcess { shared, values, control, workers, started_us: now_us, time, drift_ppm });
         let generation = host.generation;
-        self.push(CLOCK_READ_US, Event::Clock { node, generation });
+        self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         let until_names = (self.options.names_after.as_micros() as u64).saturating_sub(self.now_us);
-        let until_look = if until_names == 0 { 0 } else { until_names + self.random.random_range(0..LOOK_UP_EVERY_US) };
-        self.push(until_look, Event::Join { node, generation });
+        let until_lookup =
+            if until_names == 0 { 0 } else { until_names + self.random.random_range(0..LOOK_UP_EVERY_US) };
+        self.push(until_lookup, SimEvent::Join { node, generation });
         self.wake(node, now_us);
     }
 
@@ -386,7 +387,7 @@ impl Cluster {
                     ..Namespace::default()
                 })
                 .into(),
-            unmet: Unmet::Error,
+            unmet: UnmetPolicy::Error,
             memory_limit_bytes: self.memory_bytes[node],
             item_bytes_max: 10 * 1024,
             joining: true,
@@ -416,7 +417,7 @@ impl Cluster {
     /// Has a node leave all values on its disk.
     pub fn move_to_disk(&mut self, node: usize) {
         let now = self.node_now(node);
-        if let Some(Running { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
+        if let Some(SimProcess { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
             shared.move_to_disk(now.cluster);
             disk.write(now);
         }
@@ -425,8 +426,8 @@ impl Cluster {
     /// Ends a node that was told to stop: what it would lose goes to its disk first, if it has one.
     pub fn shut_down(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.save_hints(now, effects);
             }
         });
@@ -448,11 +449,11 @@ impl Cluster {
     }
 
     fn reset_links_to(&mut self, node: usize) {
-        let threads: Vec<Thread> = self.links.keys().copied().filter(|thread| thread.node != node).collect();
+        let threads: Vec<ThreadAddr> = self.links.keys().copied().filter(|thread| thread.node != node).collect();
         for to in threads {
             if self.network.hears(node, to.node) {
                 let delay = self.network.delay();
-                self.push(delay, Event::Lost { to, peer: node });
+                self.push(delay, SimEvent::LinkLost { to, peer: node });
             }
         }
     }
@@ -466,7 +467,7 @@ impl Cluster {
     /// Gives it back: none of its own links has outlived that.
     pub fn thaw(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
-        let threads: Vec<Thread> = self
+        let threads: Vec<ThreadAddr> = self
             .links
             .keys()
             .copied()
@@ -474,7 +475,7 @@ impl Cluster {
             .collect();
         for to in threads {
             for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {
-                self.push(0, Event::Lost { to, peer });
+                self.push(0, SimEvent::LinkLost { to, peer });
             }
         }
         self.hosts[node].frozen = false;
@@ -495,8 +496,8 @@ impl Cluster {
     /// Tells a node that it will be stopped: it says so to the others.
     pub fn stop(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.stop(now, effects);
             }
         });
@@ -506,12 +507,12 @@ impl Cluster {
     /// ends.
     pub fn terminate(&mut self, node: usize, wait: Duration) {
         let generation = self.hosts[node].generation;
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.depart(now, wait, effects);
             }
         });
-        self.push(0, Event::Depart { node, generation });
+        self.push(0, SimEvent::Depart { node, generation });
     }
 
     fn on_depart(&mut self, node: usize, generation: u64) {
@@ -519,23 +520,23 @@ impl Cluster {
             return;
         }
         if !self.shared(node).is_some_and(|shared| shared.may_stop()) {
-            return self.push(STOP_POLL_US, Event::Depart { node, generation });
+            return self.push(STOP_POLL_US, SimEvent::Depart { node, generation });
         }
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.stop(now, effects);
             }
         });
-        self.push(FAREWELL_US, Event::Exit { node, generation });
+        self.push(LINGER_US, SimEvent::Exit { node, generation });
     }
 
     /// Gives a node the result of a lookup of its `--join`, unless it is paused.
     pub fn set_join(&mut self, node: usize, list: &JoinList) {
         if self.is_up(node) {
             self.on_thread(
-                Thread { node, generation: self.hosts[node].generation, thread: CONTROL },
+                ThreadAddr { node, generation: self.hosts[node].generation, thread: CONTROL },
                 |machine, now, effects| {
-                    if let Machine::Control(control) = machine {
+                    if let ThreadMachine::Control(control) = machine {
                         control.set_join(now, list, effects);
                     }
                 },
@@ -546,8 +547,8 @@ impl Cluster {
     /// Asks a node to leave the ring.
     pub fn drain(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.drain(now, effects);
             }
         });
@@ -560,8 +561,8 @@ impl Cluster {
         action: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
     ) -> Option<T> {
         let (generation, mut result) = (self.hosts[node].generation, None);
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 result = Some(action(control, now, effects));
             }
         });
@@ -665,7 +666,7 @@ impl Cluster {
             let generation = self.hosts[node].generation;
             let threads = std::iter::once(CONTROL).chain(0..self.options.workers);
             for thread in threads {
-                self.happen(Event::Lost { to: Thread { node, generation, thread }, peer });
+                self.dispatch(SimEvent::LinkLost { to: ThreadAddr { node, generation, thread }, peer });
             }
         }
     }
@@ -776,7 +777,7 @@ impl Cluster {
     }
 
     /// Counts from now on how often each version of a key comes to a node.
-    pub fn note_arrivals(&mut self) {
+    pub fn count_arrivals(&mut self) {
         self.arrivals = Some(BTreeMap::new());
     }
 
@@ -841,74 +842,75 @@ impl Cluster {
         }
         let ((at, _), event) = self.queue.pop_first().expect("just looked at");
         self.now_us = self.now_us.max(at);
-        trace::note_time(self.now_us);
-        self.happen(event);
+        trace::set_time(self.now_us);
+        self.dispatch(event);
         true
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: SimEvent) {
         let receiver = match &event {
-            Event::Pressure => return self.on_pressure(),
-            Event::Wake { node, .. }
-            | Event::Join { node, .. }
-            | Event::Clock { node, .. }
-            | Event::HintDisk { node, .. }
-            | Event::Depart { node, .. }
-            | Event::GiveWay { node, .. }
-            | Event::Exit { node, .. } => *node,
-            Event::Frame { to, .. } | Event::Packet { to, .. } => *to,
-            Event::Answer { to, .. } | Event::Lost { to, .. } | Event::DiskRead { to, .. } => to.node,
+            SimEvent::Pressure => return self.on_pressure(),
+            SimEvent::Wake { node, .. }
+            | SimEvent::Join { node, .. }
+            | SimEvent::Clock { node, .. }
+            | SimEvent::HintDisk { node, .. }
+            | SimEvent::Depart { node, .. }
+            | SimEvent::NameLost { node, .. }
+            | SimEvent::Exit { node, .. } => *node,
+            SimEvent::Frame { to, .. } | SimEvent::Packet { to, .. } => *to,
+            SimEvent::Answer { to, .. } | SimEvent::LinkLost { to, .. } | SimEvent::DiskRead { to, .. } => to.node,
         };
         if self.hosts[receiver].paused {
-            if matches!(event, Event::Clock { .. }) {
+            if matches!(event, SimEvent::Clock { .. }) {
                 self.push(CLOCK_READ_US, event);
-            } else if !self.hosts[receiver].frozen && !matches!(event, Event::Wake { .. } | Event::Packet { .. }) {
+            } else if !self.hosts[receiver].frozen && !matches!(event, SimEvent::Wake { .. } | SimEvent::Packet { .. })
+            {
                 self.push(5_000, event);
             }
             return;
         }
         match event {
-            Event::Wake { node, generation } => self.on_wake(node, generation),
-            Event::Join { node, generation } => self.on_join(node, generation),
-            Event::Clock { node, generation } => self.on_clock(node, generation),
-            Event::HintDisk { node, generation, answer } => {
-                self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-                    if let Machine::Control(control) = machine {
+            SimEvent::Wake { node, generation } => self.on_wake(node, generation),
+            SimEvent::Join { node, generation } => self.on_join(node, generation),
+            SimEvent::Clock { node, generation } => self.on_clock(node, generation),
+            SimEvent::HintDisk { node, generation, answer } => {
+                self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+                    if let ThreadMachine::Control(control) = machine {
                         control.on_hint_disk(now, answer, effects);
                     }
                 });
             }
-            Event::DiskRead { to, read, loaded } => {
+            SimEvent::DiskRead { to, read, loaded } => {
                 self.on_thread(to, |machine, now, effects| match machine {
-                    Machine::Control(control) => control.on_disk_read(now, read, &loaded, effects),
-                    Machine::Worker(node) => node.on_disk_read(now, read, &loaded, effects),
+                    ThreadMachine::Control(control) => control.on_disk_read(now, read, &loaded, effects),
+                    ThreadMachine::Worker(node) => node.on_disk_read(now, read, &loaded, effects),
                 });
             }
-            Event::Depart { node, generation } => self.on_depart(node, generation),
-            Event::Exit { node, generation } if self.hosts[node].generation == generation => self.shut_down(node),
-            Event::GiveWay { node, generation } if self.hosts[node].generation == generation => {
-                self.gave_way.push((node, self.now_us));
+            SimEvent::Depart { node, generation } => self.on_depart(node, generation),
+            SimEvent::Exit { node, generation } if self.hosts[node].generation == generation => self.shut_down(node),
+            SimEvent::NameLost { node, generation } if self.hosts[node].generation == generation => {
+                self.lost_name.push((node, self.now_us));
                 self.crash(node);
             }
-            Event::Exit { .. } | Event::GiveWay { .. } | Event::Pressure => {}
-            Event::Frame { link, from, ring, to, to_generation, bytes } => {
+            SimEvent::Exit { .. } | SimEvent::NameLost { .. } | SimEvent::Pressure => {}
+            SimEvent::Frame { link, from, ring, to, to_generation, bytes } => {
                 self.on_frame(link, (from, ring), to, to_generation, bytes)
             }
-            Event::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
-            Event::Packet { from, to, bytes } => {
-                let thread = Thread { node: to, generation: self.hosts[to].generation, thread: CONTROL };
+            SimEvent::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
+            SimEvent::Packet { from, to, bytes } => {
+                let thread = ThreadAddr { node: to, generation: self.hosts[to].generation, thread: CONTROL };
                 let from = self.address_of(from);
                 self.on_thread(thread, |machine, now, effects| {
-                    if let Machine::Control(control) = machine {
+                    if let ThreadMachine::Control(control) = machine {
                         control.on_packet(now, from, &bytes, effects);
                     }
                 });
             }
-            Event::Lost { to, peer } => {
+            SimEvent::LinkLost { to, peer } => {
                 let peer = self.address_of(peer);
                 self.on_thread(to, |machine, now, effects| match machine {
-                    Machine::Control(control) => control.on_peer_lost(now, peer, effects),
-                    Machine::Worker(node) => node.on_peer_lost(now, peer, effects),
+                    ThreadMachine::Control(control) => control.on_peer_lost(now, peer, effects),
+                    ThreadMachine::Worker(node) => node.on_peer_lost(now, peer, effects),
                 });
             }
         }
@@ -920,13 +922,13 @@ impl Cluster {
         }
         self.hosts[node].wakes_us = u64::MAX;
         for thread in std::iter::once(CONTROL).chain(0..self.options.workers) {
-            self.on_thread(Thread { node, generation, thread }, |machine, now, effects| match machine {
-                Machine::Control(control) => {
+            self.on_thread(ThreadAddr { node, generation, thread }, |machine, now, effects| match machine {
+                ThreadMachine::Control(control) => {
                     if control.next_deadline().is_some_and(|at| at <= now.mono) {
                         control.on_timer(now, effects);
                     }
                 }
-                Machine::Worker(worker) => {
+                ThreadMachine::Worker(worker) => {
                     if worker.next_deadline().is_some_and(|at| at <= now.mono) {
                         worker.on_timer(now, effects);
                     }
@@ -937,8 +939,8 @@ impl Cluster {
 
     fn on_join(&mut self, node: usize, generation: u64) {
         let all: Vec<SocketAddr> = (0..self.hosts.len()).map(|node| self.address_of(node)).collect();
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.join(now, &all, effects);
             }
         });
@@ -946,20 +948,20 @@ impl Cluster {
 
     fn on_clock(&mut self, node: usize, generation: u64) {
         let own = LocalClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.read_clock(now, own, effects);
             }
         });
         if self.hosts[node].generation == generation {
-            self.push(CLOCK_READ_US, Event::Clock { node, generation });
+            self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         }
     }
 
     fn on_frame(
         &mut self,
         link: LinkId,
-        (from, ring): (Thread, Option<LinkRing>),
+        (from, ring): (ThreadAddr, Option<LinkRing>),
         to: usize,
         to_generation: u64,
         mut bytes: BytesMut,
@@ -976,40 +978,47 @@ impl Cluster {
             if let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry) {
                 *arrivals.entry((replicate.key.to_key(), entry.version, to)).or_default() += 1;
             }
-            return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
-                match machine {
-                    Machine::Control(_) => panic!("a control thread replicates nothing"),
-                    Machine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
-                }
-            });
+            return self.on_thread(
+                ThreadAddr { node: to, generation: to_generation, thread },
+                |machine, now, effects| match machine {
+                    ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
+                    ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
+                },
+            );
         }
         if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
             let header = (compare.epoch, compare.is_access);
-            return self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| {
-                match machine {
-                    Machine::Control(_) => panic!("a control thread reads nothing"),
-                    Machine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.versions(), effects),
-                }
-            });
+            return self.on_thread(
+                ThreadAddr { node: to, generation: to_generation, thread },
+                |machine, now, effects| match machine {
+                    ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
+                    ThreadMachine::Worker(node) => {
+                        node.on_peer_compare(now, link, id, header, compare.versions(), effects)
+                    }
+                },
+            );
         }
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
             panic!("a request that does not decode")
         };
-        if self.in_seconds[to]
+        if self.is_old_release[to]
             && (matches!(request, Request::Prefixes(_)) || super::removals::is_refused_by_earlier_releases(&request))
         {
             // The server of an earlier release refuses a kind of request that it does not know.
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
             return self.answer(to, link, &encode(&refused, ExpiryFormat::Seconds));
         }
-        self.on_thread(Thread { node: to, generation: to_generation, thread }, |machine, now, effects| match machine {
-            Machine::Control(control) => control.on_peer_request(now, link, id, request, effects),
-            Machine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
-        });
+        self.on_thread(
+            ThreadAddr { node: to, generation: to_generation, thread },
+            |machine, now, effects| match machine {
+                ThreadMachine::Control(control) => control.on_peer_request(now, link, id, request, effects),
+                ThreadMachine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
+            },
+        );
     }
 
     /// Whether a node takes a frame from a link that names this ring. If it takes none, it ends the link.
-    fn admits_ring(&mut self, node: usize, from: Thread, ring: Option<LinkRing>, frame: &BytesMut) -> bool {
+    fn admits_ring(&mut self, node: usize, from: ThreadAddr, ring: Option<LinkRing>, frame: &BytesMut) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
         match self.shared(node).map_or(Admission::Full, |shared| shared.addresses().admits_ring(&name, Some(at), ring))
         {
@@ -1021,7 +1030,7 @@ impl Cluster {
             Admission::Refused => {
                 if self.network.hears(node, from.node) {
                     let delay = self.network.delay();
-                    self.push(delay, Event::Lost { to: from, peer: node });
+                    self.push(delay, SimEvent::LinkLost { to: from, peer: node });
                 }
                 false
             }
@@ -1029,49 +1038,49 @@ impl Cluster {
     }
 
     /// Whether a node takes the link of this thread's process; if not, it ends the link, as the server does.
-    fn admits(&mut self, node: usize, from: Thread) -> bool {
+    fn admits(&mut self, node: usize, from: ThreadAddr) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
         if self.shared(node).is_none_or(|shared| shared.addresses().admits(&name, Some(at))) {
             return true;
         }
         if self.network.hears(node, from.node) {
             let delay = self.network.delay();
-            self.push(delay, Event::Lost { to: from, peer: node });
+            self.push(delay, SimEvent::LinkLost { to: from, peer: node });
         }
         let generation = self.hosts[node].generation;
-        self.on_thread(Thread { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let Machine::Control(control) = machine {
+        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
+            if let ThreadMachine::Control(control) = machine {
                 control.on_unknown_process(now, at, effects);
             }
         });
         false
     }
 
-    fn on_answer(&mut self, to: Thread, from: usize, mut bytes: BytesMut) {
+    fn on_answer(&mut self, to: ThreadAddr, from: usize, mut bytes: BytesMut) {
         let from = self.address_of(from);
         if let Ok(Some((BorrowedMessage::Acknowledgements(acks), _))) = frame::decode_borrowed(&bytes) {
             return self.on_thread(to, |machine, now, effects| match machine {
-                Machine::Control(_) => panic!("a control thread replicates nothing"),
-                Machine::Worker(node) => node.on_peer_acknowledgements(now, from, acks, effects),
+                ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
+                ThreadMachine::Worker(node) => node.on_peer_acknowledgements(now, from, acks, effects),
             });
         }
         let Ok(Some(Message::Reply(id, reply))) = frame::decode(&mut bytes) else {
             panic!("a reply that does not decode")
         };
         self.on_thread(to, |machine, now, effects| match machine {
-            Machine::Control(control) => control.on_peer_reply(now, from, id, reply, effects),
-            Machine::Worker(node) => node.on_peer_reply(now, from, id, reply, effects),
+            ThreadMachine::Control(control) => control.on_peer_reply(now, from, id, reply, effects),
+            ThreadMachine::Worker(node) => node.on_peer_reply(now, from, id, reply, effects),
         });
     }
 
-    fn on_thread(&mut self, thread: Thread, action: impl FnOnce(Machine<'_>, Now, &mut Vec<Effect>)) {
+    fn on_thread(&mut self, thread: ThreadAddr, action: impl FnOnce(ThreadMachine<'_>, Now, &mut Vec<Effect>)) {
         let now = self.node_now(thread.node);
         let host = &mut self.hosts[thread.node];
         let Some(running) = host.running.as_mut().filter(|_| host.generation == thread.generation) else { return };
         let mut effects = Vec::new();
         match thread.thread {
-            CONTROL => action(Machine::Control(&mut running.control), now, &mut effects),
-            worker => action(Machine::Worker(&mut running.workers[worker]), now, &mut effects),
+            CONTROL => action(ThreadMachine::Control(&mut running.control), now, &mut effects),
+            worker => action(ThreadMachine::Worker(&mut running.workers[worker]), now, &mut effects),
         }
         self.perform(thread.node, thread.thread, effects);
     }
@@ -1087,7 +1096,7 @@ impl Cluster {
 
     fn perform(&mut self, node: usize, thread: usize, effects: Vec<Effect>) {
         let generation = self.hosts[node].generation;
-        let from = Thread { node, generation, thread };
+        let from = ThreadAddr { node, generation, thread };
         for effect in effects {
             match effect {
                 Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
@@ -1116,13 +1125,13 @@ impl Cluster {
                 }
                 Effect::HintDisk(call) => {
                     let disk = self.disks[node].as_mut().expect("a node that was told of no disk asks nothing of it");
-                    let (takes, answer) = disk.perform(call);
-                    self.push(takes, Event::HintDisk { node, generation, answer });
+                    let (latency_us, answer) = disk.perform(call);
+                    self.push(latency_us, SimEvent::HintDisk { node, generation, answer });
                 }
                 Effect::ReadDisk(read) => {
                     let disk = self.hosts[node].running.as_mut().and_then(|running| running.values.as_mut());
-                    let (takes, loaded) = disk.expect("a node without a disk reads none").read(read);
-                    self.push(takes, Event::DiskRead { to: from, read, loaded });
+                    let (latency_us, loaded) = disk.expect("a node without a disk reads none").read(read);
+                    self.push(latency_us, SimEvent::DiskRead { to: from, read, loaded });
                 }
                 Effect::Time(time) => {
                     if let Some(running) = &mut self.hosts[node].running {
@@ -1131,15 +1140,15 @@ impl Cluster {
                 }
                 Effect::Event(event) => panic!("nobody watches, and yet: {event:?}"),
                 Effect::Exit(_) => {
-                    let takes = self.random.random_range(0..5_000);
-                    self.push(takes, Event::GiveWay { node, generation });
+                    let latency_us = self.random.random_range(0..5_000);
+                    self.push(latency_us, SimEvent::NameLost { node, generation });
                 }
                 Effect::Packet(to, bytes) => {
                     self.gossip = (self.gossip.0 + 1, self.gossip.1 + bytes.len() as u64);
                     let Some(to) = node_at(to).filter(|to| *to < self.hosts.len()) else { continue };
                     if let Delivery::Arrives(delays) = self.network.packet(node, to) {
                         for delay in delays {
-                            self.push(delay, Event::Packet { from: node, to, bytes: bytes.clone() });
+                            self.push(delay, SimEvent::Packet { from: node, to, bytes: bytes.clone() });
                         }
                     }
                 }
@@ -1155,15 +1164,15 @@ impl Cluster {
                 for delay in delays {
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    self.push(delay, Event::Answer { to, from: node, bytes: bytes.clone() });
+                    self.push(delay, SimEvent::Answer { to, from: node, bytes: bytes.clone() });
                 }
             }
-            Delivery::Vanishes => {}
-            Delivery::Resets(delay) => self.push(delay, Event::Lost { to, peer: node }),
+            Delivery::Dropped => {}
+            Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to, peer: node }),
         }
     }
 
-    fn send(&mut self, from: Thread, peer: SocketAddr, message: &Message) {
+    fn send(&mut self, from: ThreadAddr, peer: SocketAddr, message: &Message) {
         self.read_messages += u64::from(matches!(message, Message::Request(_, Request::Read(_))));
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
         let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
@@ -1171,9 +1180,9 @@ impl Cluster {
         let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
             // Refused, if the refusal finds its way back.
-            if delivery != Delivery::Vanishes {
+            if delivery != Delivery::Dropped {
                 let delay = self.network.delay();
-                self.push(delay, Event::Lost { to: from, peer: to });
+                self.push(delay, SimEvent::LinkLost { to: from, peer: to });
             }
             return;
         }
@@ -1186,24 +1195,28 @@ impl Cluster {
                     delays.truncate(1);
                 }
                 for delay in delays {
-                    self.network.note_arrival(from.node, to, self.now_us + delay);
+                    self.network.record_arrival(from.node, to, self.now_us + delay);
                     let bytes = encode(message, self.expiry_precision(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    self.push(delay, Event::Frame { link, from, ring, to, to_generation, bytes });
+                    self.push(delay, SimEvent::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }
-            Delivery::Vanishes => {}
-            Delivery::Resets(delay) => self.push(delay, Event::Lost { to: from, peer: to }),
+            Delivery::Dropped => {}
+            Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to: from, peer: to }),
         }
     }
 
     /// How one node tells another when items end.
     fn expiry_precision(&self, from: usize, to: usize) -> ExpiryFormat {
-        if self.in_seconds[from] || self.in_seconds[to] { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
+        if self.is_old_release[from] || self.is_old_release[to] {
+            ExpiryFormat::Seconds
+        } else {
+            ExpiryFormat::Milliseconds
+        }
     }
 
-    fn link(&mut self, from: Thread, _to: usize) -> LinkId {
+    fn link(&mut self, from: ThreadAddr, _to: usize) -> LinkId {
         let next = LinkId(self.links.len() as u64 + 1);
         let link = *self.links.entry(from).or_insert(next);
         self.link_owners.insert(link, from);
@@ -1224,10 +1237,10 @@ impl Cluster {
         let at_us = at_us.max(self.now_us);
         self.hosts[node].wakes_us = at_us;
         let generation = self.hosts[node].generation;
-        self.push(at_us - self.now_us, Event::Wake { node, generation });
+        self.push(at_us - self.now_us, SimEvent::Wake { node, generation });
     }
 
-    fn push(&mut self, delay_us: u64, event: Event) {
+    fn push(&mut self, delay_us: u64, event: SimEvent) {
         self.sequence += 1;
         self.queue.insert((self.now_us + delay_us, self.sequence), event);
     }
@@ -1266,11 +1279,11 @@ fn values_of(mut blocks: Bytes) -> Response {
     Response::Values { with_cas, values }
 }
 
-fn disk(options: &ClusterOptions, seed: u64, node: u64) -> Option<Disk> {
-    (options.hint_disk_bytes > 0).then(|| Disk::new(seed ^ 0x6469_736b ^ node << 48))
+fn disk(options: &ClusterOptions, seed: u64, node: u64) -> Option<SimHintDisk> {
+    (options.hint_disk_bytes > 0).then(|| SimHintDisk::new(seed ^ 0x6469_736b ^ node << 48))
 }
 
-enum Machine<'a> {
+enum ThreadMachine<'a> {
     Control(&'a mut Control),
     Worker(&'a mut Worker),
 }

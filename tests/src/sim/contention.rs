@@ -11,8 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::meta::MetaAnswer;
-use crate::check::key_order::{Action, KeyOutcome, Operation, Saw, affix, expires, flags_of};
+use super::meta::MetaReply;
+use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, affix, expires, flags_of};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -21,13 +21,13 @@ const TIMEOUT_US: u64 = 6_000_000;
 const KEYS: usize = 3;
 
 /// A key gives way to a new one after so many operations …
-const OPERATIONS_A_KEY: usize = 60;
+const OPERATIONS_PER_KEY: usize = 60;
 
 /// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
-const DOUBTS_A_KEY: usize = 2;
+const IN_DOUBT_PER_KEY: usize = 2;
 
 /// So many tokens of a key are remembered, to be compared with.
-const TOKENS_A_KEY: usize = 3;
+const TOKENS_PER_KEY: usize = 3;
 
 /// Operations are numbered from here on, apart from those of other clients.
 const NUMBERED_FROM: u64 = 1 << 40;
@@ -39,7 +39,7 @@ const TTL: &str = "8000";
 struct ActiveKey {
     number: usize,
     operations: usize,
-    doubts: usize,
+    in_doubt: usize,
     tokens: Vec<u64>,
 }
 
@@ -48,10 +48,10 @@ pub struct KeyWorkload {
     random: StdRng,
     next: u64,
     keys: Vec<ActiveKey>,
-    keys_made: usize,
-    open: BTreeMap<u64, Operation>,
+    keys_created: usize,
+    open: BTreeMap<u64, KeyOp>,
     /// All ended operations.
-    pub history: Vec<Operation>,
+    pub history: Vec<KeyOp>,
 }
 
 impl KeyWorkload {
@@ -59,12 +59,12 @@ impl KeyWorkload {
     pub fn new(seed: u64) -> Self {
         let keys = (0..KEYS).map(|number| ActiveKey { number, ..ActiveKey::default() }).collect();
         let random = StdRng::seed_from_u64(seed);
-        Self { random, next: 0, keys, keys_made: KEYS, open: BTreeMap::new(), history: Vec::new() }
+        Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
 
     /// How many keys there have been; they are numbered from 0.
     pub fn keys(&self) -> usize {
-        self.keys_made
+        self.keys_created
     }
 
     /// Several clients at once ask for one key.
@@ -95,9 +95,9 @@ impl KeyWorkload {
 
     /// Reads every key there has been through every node, and waits for the answers.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
-        for key in 0..self.keys_made {
+        for key in 0..self.keys_created {
             for node in 0..cluster.size() {
-                self.start(cluster, key, Action::Read, node);
+                self.start(cluster, key, KeyAction::Read, node);
             }
             cluster.run_for(Duration::from_millis(2));
             self.collect(cluster);
@@ -105,17 +105,17 @@ impl KeyWorkload {
         self.finish(cluster);
     }
 
-    fn choose(&mut self, key: usize) -> Action {
+    fn choose(&mut self, key: usize) -> KeyAction {
         let number = self.next + 1;
         let tokens = &self.keys[key].tokens;
-        let token = tokens.get(self.random.random_range(0..TOKENS_A_KEY)).or(tokens.last()).copied();
-        mixed(&mut self.random, number, token)
+        let token = tokens.get(self.random.random_range(0..TOKENS_PER_KEY)).or(tokens.last()).copied();
+        random_action(&mut self.random, number, token)
     }
 
-    fn start(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize) {
+    fn start(&mut self, cluster: &mut Cluster, key: usize, action: KeyAction, node: usize) {
         self.next += 1;
-        let begun_us = cluster.now_us();
-        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: KeyOutcome::InDoubt };
+        let start_us = cluster.now_us();
+        let operation = KeyOp { key, action, node, start_us, end_us: u64::MAX, outcome: KeyOutcome::InDoubt };
         let name = format!("contest-{key}");
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
         if cluster.request_line(node, NUMBERED_FROM + self.next, &line) {
@@ -129,13 +129,12 @@ impl KeyWorkload {
             let Some(mut operation) = self.open.remove(&(answer.operation - NUMBERED_FROM)) else { continue };
             operation.outcome = outcome_of(operation.action, &answer.response);
             if operation.outcome != KeyOutcome::InDoubt {
-                operation.ended_us = cluster.now_us();
+                operation.end_us = cluster.now_us();
             }
             self.record(operation);
         }
         let now = cluster.now_us();
-        let is_lost =
-            |operation: &Operation| now - operation.begun_us > TIMEOUT_US || !cluster.is_running(operation.node);
+        let is_lost = |operation: &KeyOp| now - operation.start_us > TIMEOUT_US || !cluster.is_running(operation.node);
         let lost: Vec<u64> =
             self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
         for number in lost {
@@ -144,17 +143,18 @@ impl KeyWorkload {
         }
     }
 
-    fn record(&mut self, operation: Operation) {
+    fn record(&mut self, operation: KeyOp) {
         if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.doubts += usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != Action::Read);
+            key.in_doubt +=
+                usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != KeyAction::Read);
             if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
                 key.tokens.push(token);
-                let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
+                let surplus = key.tokens.len().saturating_sub(TOKENS_PER_KEY);
                 key.tokens.drain(..surplus);
             }
-            if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-                *key = ActiveKey { number: self.keys_made, ..ActiveKey::default() };
-                self.keys_made += 1;
+            if key.operations >= OPERATIONS_PER_KEY || key.in_doubt >= IN_DOUBT_PER_KEY {
+                *key = ActiveKey { number: self.keys_created, ..ActiveKey::default() };
+                self.keys_created += 1;
             }
         }
         self.history.push(operation);
@@ -162,20 +162,20 @@ impl KeyWorkload {
 }
 
 /// What a client asks next: it would write this number, and may know a token.
-pub(crate) fn mixed(random: &mut StdRng, number: u64, token: Option<u64>) -> Action {
+pub(crate) fn random_action(random: &mut StdRng, number: u64, token: Option<u64>) -> KeyAction {
     match (random.random_range(0..100), token) {
-        (0..30, _) => Action::Read,
-        (30..44, Some(token)) => Action::Swap { to: number, token },
-        (30..52, _) => Action::Add(number),
-        (52..57, _) => Action::Replace(number),
-        (57..61, _) => Action::Set(number),
-        (61..65, _) => Action::Append(number),
-        (65..69, _) => Action::Prepend(number),
-        (69..78, _) => Action::Increment(1 + number % 9),
-        (78..84, _) => Action::Decrement(1 + number % 9),
-        (84..88, _) => Action::Touch,
-        (88..91, _) => Action::ReadAndTouch,
-        _ => Action::Delete,
+        (0..30, _) => KeyAction::Read,
+        (30..44, Some(token)) => KeyAction::Cas { to: number, token },
+        (30..52, _) => KeyAction::Add(number),
+        (52..57, _) => KeyAction::Replace(number),
+        (57..61, _) => KeyAction::Set(number),
+        (61..65, _) => KeyAction::Append(number),
+        (65..69, _) => KeyAction::Prepend(number),
+        (69..78, _) => KeyAction::Increment(1 + number % 9),
+        (78..84, _) => KeyAction::Decrement(1 + number % 9),
+        (84..88, _) => KeyAction::Touch,
+        (88..91, _) => KeyAction::ReadAndTouch,
+        _ => KeyAction::Delete,
     }
 }
 
@@ -183,83 +183,85 @@ fn ttl(number: u64) -> &'static str {
     if expires(number) { TTL } else { "0" }
 }
 
-pub(crate) fn classic(key: &str, action: Action) -> String {
+pub(crate) fn classic(key: &str, action: KeyAction) -> String {
     let store = |verb: &str, number: u64, value: String, token: &str| {
         format!("{verb} {key} {} {} {}{token}\r\n{value}", flags_of(number), ttl(number), value.len())
     };
     match action {
-        Action::Read => format!("gets {key}"),
-        Action::ReadAndTouch => format!("gats {TTL} {key}"),
-        Action::Set(number) => store("set", number, number.to_string(), ""),
-        Action::Add(number) => store("add", number, number.to_string(), ""),
-        Action::Replace(number) => store("replace", number, number.to_string(), ""),
-        Action::Swap { to, token } => store("cas", to, to.to_string(), &format!(" {token}")),
-        Action::Append(number) => store("append", number, affix(number), ""),
-        Action::Prepend(number) => store("prepend", number, affix(number), ""),
-        Action::Increment(by) => format!("incr {key} {by}"),
-        Action::Decrement(by) => format!("decr {key} {by}"),
-        Action::Touch => format!("touch {key} {TTL}"),
-        Action::Delete => format!("delete {key}"),
+        KeyAction::Read => format!("gets {key}"),
+        KeyAction::ReadAndTouch => format!("gats {TTL} {key}"),
+        KeyAction::Set(number) => store("set", number, number.to_string(), ""),
+        KeyAction::Add(number) => store("add", number, number.to_string(), ""),
+        KeyAction::Replace(number) => store("replace", number, number.to_string(), ""),
+        KeyAction::Cas { to, token } => store("cas", to, to.to_string(), &format!(" {token}")),
+        KeyAction::Append(number) => store("append", number, affix(number), ""),
+        KeyAction::Prepend(number) => store("prepend", number, affix(number), ""),
+        KeyAction::Increment(by) => format!("incr {key} {by}"),
+        KeyAction::Decrement(by) => format!("decr {key} {by}"),
+        KeyAction::Touch => format!("touch {key} {TTL}"),
+        KeyAction::Delete => format!("delete {key}"),
     }
 }
 
-pub(crate) fn meta(key: &str, action: Action) -> String {
+pub(crate) fn meta(key: &str, action: KeyAction) -> String {
     let store = |mode: &str, number: u64, value: String, token: &str| {
         let (flags, ttl) = (flags_of(number), ttl(number));
         format!("ms {key} {} c F{flags} T{ttl} M{mode}{token}\r\n{value}", value.len())
     };
     match action {
-        Action::Read => format!("mg {key} v c f t"),
-        Action::ReadAndTouch => format!("mg {key} v c f t T{TTL}"),
-        Action::Set(number) => store("S", number, number.to_string(), ""),
-        Action::Add(number) => store("E", number, number.to_string(), ""),
-        Action::Replace(number) => store("R", number, number.to_string(), ""),
-        Action::Swap { to, token } => store("S", to, to.to_string(), &format!(" C{token}")),
-        Action::Append(number) => store("A", number, affix(number), ""),
-        Action::Prepend(number) => store("P", number, affix(number), ""),
-        Action::Increment(by) => format!("ma {key} v c D{by}"),
-        Action::Decrement(by) => format!("ma {key} v c MD D{by}"),
-        Action::Touch => format!("mg {key} T{TTL}"),
-        Action::Delete => format!("md {key}"),
+        KeyAction::Read => format!("mg {key} v c f t"),
+        KeyAction::ReadAndTouch => format!("mg {key} v c f t T{TTL}"),
+        KeyAction::Set(number) => store("S", number, number.to_string(), ""),
+        KeyAction::Add(number) => store("E", number, number.to_string(), ""),
+        KeyAction::Replace(number) => store("R", number, number.to_string(), ""),
+        KeyAction::Cas { to, token } => store("S", to, to.to_string(), &format!(" C{token}")),
+        KeyAction::Append(number) => store("A", number, affix(number), ""),
+        KeyAction::Prepend(number) => store("P", number, affix(number), ""),
+        KeyAction::Increment(by) => format!("ma {key} v c D{by}"),
+        KeyAction::Decrement(by) => format!("ma {key} v c MD D{by}"),
+        KeyAction::Touch => format!("mg {key} T{TTL}"),
+        KeyAction::Delete => format!("md {key}"),
     }
 }
 
-fn outcome_of(action: Action, response: &Response) -> KeyOutcome {
+fn outcome_of(action: KeyAction, response: &Response) -> KeyOutcome {
     match (action, response) {
         (_, Response::ServerError(_) | Response::Unmet(_)) => KeyOutcome::InDoubt,
         (_, Response::Failed(ErrorReply::NonNumeric)) => KeyOutcome::NotNumeric,
         (_, Response::Values { values, .. }) => values.first().map_or(KeyOutcome::Missing, |(_, item)| {
             let value = String::from_utf8_lossy(&item.value).into_owned();
             let expires = item.expiry.unix_seconds().is_some();
-            KeyOutcome::Saw(Saw { value, flags: item.flags, token: item.cas, expires })
+            KeyOutcome::Saw(ObservedItem { value, flags: item.flags, token: item.cas, expires })
         }),
         (_, Response::Stored | Response::Touched | Response::Deleted) => KeyOutcome::Done(None),
         (_, Response::NotStored) => KeyOutcome::NotStored,
         (_, Response::Exists) => KeyOutcome::Exists,
         (_, Response::NotFound) => KeyOutcome::Missing,
         (_, Response::Number(number)) => KeyOutcome::Counted(*number, None),
-        _ => MetaAnswer::parse(response).map_or(KeyOutcome::Odd, |answer| meta_outcome(action, &answer)),
+        _ => MetaReply::parse(response).map_or(KeyOutcome::Unexpected, |answer| meta_outcome(action, &answer)),
     }
 }
 
-pub(crate) fn meta_outcome(action: Action, answer: &MetaAnswer) -> KeyOutcome {
+pub(crate) fn meta_outcome(action: KeyAction, answer: &MetaReply) -> KeyOutcome {
     match (action, answer.code.as_str(), &answer.value) {
-        (Action::Increment(_) | Action::Decrement(_), "VA", Some(value)) => {
+        (KeyAction::Increment(_) | KeyAction::Decrement(_), "VA", Some(value)) => {
             let number = std::str::from_utf8(value).ok().and_then(|text| text.trim_end().parse().ok());
-            number.map_or(KeyOutcome::Odd, |number| KeyOutcome::Counted(number, answer.token))
+            number.map_or(KeyOutcome::Unexpected, |number| KeyOutcome::Counted(number, answer.token))
         }
-        (Action::Read | Action::ReadAndTouch, "VA", Some(value)) => match (answer.token, answer.flags, answer.ttl_s) {
-            (Some(token), Some(flags), Some(ttl_s)) => {
-                let value = String::from_utf8_lossy(value).into_owned();
-                KeyOutcome::Saw(Saw { value, flags, token, expires: ttl_s >= 0 })
+        (KeyAction::Read | KeyAction::ReadAndTouch, "VA", Some(value)) => {
+            match (answer.token, answer.flags, answer.ttl_s) {
+                (Some(token), Some(flags), Some(ttl_s)) => {
+                    let value = String::from_utf8_lossy(value).into_owned();
+                    KeyOutcome::Saw(ObservedItem { value, flags, token, expires: ttl_s >= 0 })
+                }
+                _ => KeyOutcome::Unexpected,
             }
-            _ => KeyOutcome::Odd,
-        },
+        }
         (_, "EN" | "NF", _) => KeyOutcome::Missing,
         (_, "NS", _) => KeyOutcome::NotStored,
         (_, "EX", _) => KeyOutcome::Exists,
-        (Action::Read | Action::ReadAndTouch, ..) => KeyOutcome::Odd,
+        (KeyAction::Read | KeyAction::ReadAndTouch, ..) => KeyOutcome::Unexpected,
         (_, "HD", _) => KeyOutcome::Done(answer.token),
-        _ => KeyOutcome::Odd,
+        _ => KeyOutcome::Unexpected,
     }
 }

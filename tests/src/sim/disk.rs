@@ -10,10 +10,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 /// How long a call takes, in microseconds.
-const TAKES_US: std::ops::Range<u64> = 20..8_000;
+const LATENCY_US: std::ops::Range<u64> = 20..8_000;
 
 /// A disk.
-pub struct Disk {
+pub struct SimHintDisk {
     random: StdRng,
     files: BTreeMap<SegmentId, Vec<u8>>,
     /// The segment that was written last, and how much: a crash may find a part of it missing.
@@ -22,7 +22,7 @@ pub struct Disk {
     pub fails: bool,
 }
 
-impl Disk {
+impl SimHintDisk {
     /// An empty one.
     pub fn new(seed: u64) -> Self {
         Self { random: StdRng::seed_from_u64(seed), files: BTreeMap::new(), last: None, fails: false }
@@ -52,7 +52,7 @@ impl Disk {
                 HintDiskResult::Removed(id, true)
             }
         };
-        (self.random.random_range(TAKES_US), answer)
+        (self.random.random_range(LATENCY_US), answer)
     }
 
     /// The machine is gone at once: of what was written last a part may be missing, and now and then a bit is another.
@@ -64,12 +64,12 @@ impl Disk {
             file.truncate(file.len() - self.random.random_range(0..=length.min(file.len())));
         }
         if self.random.random_bool(0.1) {
-            self.flip();
+            self.flip_bit();
         }
     }
 
     /// Changes a bit of some segment; false if there is none.
-    pub fn flip(&mut self) -> bool {
+    pub fn flip_bit(&mut self) -> bool {
         let count = self.files.values().filter(|file| !file.is_empty()).count();
         if count == 0 {
             return false;

@@ -13,9 +13,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, SimReport, conclude};
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
+use super::runs::{FinalState, MixedClients, SimReport, verify};
 
 /// A cluster of which every node is a home of half the keys.
 const SIX: usize = 6;
@@ -45,7 +45,7 @@ const STOP_POLL: Duration = Duration::from_millis(50);
 const STARTS_WITHIN_MS: std::ops::Range<u64> = 100..3_000;
 
 /// How long it may take, after anything that a story tells, until the ring is whole.
-const WHOLE_WITHIN: Duration = Duration::from_secs(120);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(120);
 
 /// How many are restarted in turn: all of a small cluster, these of a large one.
 const ROLLED_MAX: usize = 6;
@@ -59,7 +59,7 @@ const OUTAGE_IDLE_PARTS: u32 = 20;
 
 /// What is told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Event {
+enum OperationalEvent {
     /// A node is killed, and starts again empty.
     Kill,
     /// A node is stopped for up to half a minute, and goes on.
@@ -76,10 +76,17 @@ enum Event {
     Loss,
 }
 
-const EVENTS: [Event; 7] =
-    [Event::Kill, Event::Pause, Event::Roll, Event::ScaleOut, Event::ScaleIn, Event::Outage, Event::Loss];
+const EVENTS: [OperationalEvent; 7] = [
+    OperationalEvent::Kill,
+    OperationalEvent::Pause,
+    OperationalEvent::Roll,
+    OperationalEvent::ScaleOut,
+    OperationalEvent::ScaleIn,
+    OperationalEvent::Outage,
+    OperationalEvent::Loss,
+];
 
-impl Event {
+impl OperationalEvent {
     fn kind(self) -> &'static str {
         match self {
             Self::Kill => "kill",
@@ -120,7 +127,7 @@ impl SideFault {
 }
 
 /// What a long run of seeds has met, each at least once.
-pub const KINDS: [&str; 14] = [
+pub const COVERAGE: [&str; 14] = [
     "kill",
     "pause",
     "rolling restart",
@@ -139,33 +146,33 @@ pub const KINDS: [&str; 14] = [
 
 /// Six nodes through two events.
 pub fn six_nodes(seed: u64) -> SimReport {
-    live_through_events(SIX, 2, seed)
+    run_events(SIX, 2, seed)
 }
 
 /// Thirty nodes through one event.
 pub fn thirty_nodes(seed: u64) -> SimReport {
-    live_through_events(THIRTY, 1, seed)
+    run_events(THIRTY, 1, seed)
 }
 
 /// A hundred nodes through one event.
 pub fn hundred_nodes(seed: u64) -> SimReport {
-    live_through_events(HUNDRED, 1, seed)
+    run_events(HUNDRED, 1, seed)
 }
 
-fn live_through_events(nodes: usize, count: usize, seed: u64) -> SimReport {
+fn run_events(nodes: usize, count: usize, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6576_656e_7473);
-    let events: Vec<Event> = (0..count).map(|_| EVENTS[random.random_range(0..EVENTS.len())]).collect();
+    let events: Vec<OperationalEvent> = (0..count).map(|_| EVENTS[random.random_range(0..EVENTS.len())]).collect();
     // Tombstones are forgotten after ten minutes.
-    let with_tombstones = !events.contains(&Event::Outage);
+    let with_tombstones = !events.contains(&OperationalEvent::Outage);
     let mut run = EventRun::new(nodes, &events, random, seed);
     for event in events {
-        run.pass(Duration::from_millis(500));
-        run.plan_trouble();
-        run.happen(event);
-        run.until_whole();
-        run.end_trouble();
+        run.run_for(Duration::from_millis(500));
+        run.plan_fault();
+        run.run_event(event);
+        run.until_healthy();
+        run.end_fault();
     }
-    run.conclude(seed, with_tombstones)
+    run.verify(seed, with_tombstones)
 }
 
 fn removed_soon(settings: &mut Settings) {
@@ -175,22 +182,22 @@ fn removed_soon(settings: &mut Settings) {
 /// A cluster with its clients, and what is wrong with it.
 pub(super) struct EventRun {
     pub(super) cluster: Cluster,
-    clients: Clients,
+    clients: MixedClients,
     pub(super) random: StdRng,
     pub(super) members: BTreeSet<usize>,
     /// What else goes wrong, from and until when, in microseconds.
     fault: Option<(u64, u64, SideFault)>,
-    in_trouble: bool,
-    pub(super) past: Vec<(u64, String)>,
-    met: Met,
+    fault_is_active: bool,
+    pub(super) log: Vec<(u64, String)>,
+    coverage: Coverage,
 }
 
 impl EventRun {
     /// A whole ring with clients. Where nodes are to join, they are there but do not run yet.
-    fn new(nodes: usize, events: &[Event], mut random: StdRng, seed: u64) -> Self {
-        let joiners = if events.contains(&Event::ScaleOut) { 1 + nodes / 15 } else { 0 };
+    fn new(nodes: usize, events: &[OperationalEvent], mut random: StdRng, seed: u64) -> Self {
+        let joiners = if events.contains(&OperationalEvent::ScaleOut) { 1 + nodes / 15 } else { 0 };
         let replicas = if nodes == SIX && random.random_bool(0.2) { 5 } else { 3 };
-        let adjust: fn(&mut Settings) = if events.contains(&Event::Loss) { removed_soon } else { |_| {} };
+        let adjust: fn(&mut Settings) = if events.contains(&OperationalEvent::Loss) { removed_soon } else { |_| {} };
         let members: BTreeSet<usize> = (0..nodes - joiners).collect();
         let options = ClusterOptions {
             nodes,
@@ -201,7 +208,7 @@ impl EventRun {
             ..ClusterOptions::default()
         };
         let mut cluster = Cluster::new(options, seed);
-        Pressure::prepare(&mut cluster, memory_of(seed), seed);
+        MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
         // Every other node has a disk.
         cluster.disks.iter_mut().skip(seed as usize % 2).step_by(2).for_each(|disk| *disk = None);
         Self::started(cluster, members, random, seed)
@@ -212,26 +219,30 @@ impl EventRun {
         members.iter().for_each(|node| cluster.start(*node));
         let mut run = Self {
             cluster,
-            clients: Clients::new(seed, memory_of(seed)),
+            clients: MixedClients::new(seed, memory_of(seed)),
             random,
             members,
             fault: None,
-            in_trouble: false,
-            past: Vec::new(),
-            met: Met::new(),
+            fault_is_active: false,
+            log: Vec::new(),
+            coverage: Coverage::new(),
         };
         let all = run.all();
-        assert!(run.cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
-        Pressure::begin(&mut run.cluster);
+        assert!(
+            run.cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)),
+            "no whole ring at the start"
+        );
+        MemoryPressure::begin(&mut run.cluster);
         run.clients.workload.create_counters(&mut run.cluster);
         run
     }
 
     /// Checks all that the clients have seen, and what the nodes hold.
-    pub(super) fn conclude(self, seed: u64, with_tombstones: bool) -> SimReport {
-        let Self { mut cluster, mut clients, members, past, met, .. } = self;
-        let ending = Ending { members: members.into_iter().collect(), with_tombstones, past: format!("{past:?}"), met };
-        conclude(seed, &mut cluster, &ending, &mut clients)
+    pub(super) fn verify(self, seed: u64, with_tombstones: bool) -> SimReport {
+        let Self { mut cluster, mut clients, members, log, coverage, .. } = self;
+        let state =
+            FinalState { members: members.into_iter().collect(), with_tombstones, log: format!("{log:?}"), coverage };
+        verify(seed, &mut cluster, &state, &mut clients)
     }
 
     pub(super) fn all(&self) -> Vec<usize> {
@@ -244,17 +255,17 @@ impl EventRun {
     }
 
     pub(super) fn record(&mut self, what: &'static str, text: String) {
-        *self.met.entry(what).or_default() += 1;
-        self.past.push((self.cluster.now_us() / 1000, text));
+        *self.coverage.entry(what).or_default() += 1;
+        self.log.push((self.cluster.now_us() / 1000, text));
     }
 
     /// Chooses what else goes wrong, and when.
-    pub(super) fn plan_trouble(&mut self) {
-        self.plan_trouble_within(Duration::from_millis(BEGINS_MAX_MS));
+    pub(super) fn plan_fault(&mut self) {
+        self.plan_fault_within(Duration::from_millis(BEGINS_MAX_MS));
     }
 
     /// The same, to begin within this time.
-    pub(super) fn plan_trouble_within(&mut self, time: Duration) {
+    pub(super) fn plan_fault_within(&mut self, time: Duration) {
         let node = self.any_member();
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
         let other = others[self.random.random_range(0..others.len())];
@@ -273,33 +284,33 @@ impl EventRun {
     }
 
     /// Lets clients work for so long; what else goes wrong begins and ends in its time.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn run_for(&mut self, time: Duration) {
         let until = self.cluster.now_us() + time.as_micros() as u64;
         while self.cluster.now_us() < until {
             let now = self.cluster.now_us();
             let next = match self.fault {
-                Some((begins, ..)) if !self.in_trouble => begins,
+                Some((begins, ..)) if !self.fault_is_active => begins,
                 Some((_, ends, _)) => ends,
                 None => until,
             };
             if next > now {
                 self.clients.run(&mut self.cluster, Duration::from_micros(next.min(until) - now));
-            } else if self.in_trouble {
-                self.end_trouble();
+            } else if self.fault_is_active {
+                self.end_fault();
             } else {
-                self.begin_trouble();
+                self.begin_fault();
             }
         }
     }
 
-    fn begin_trouble(&mut self) {
+    fn begin_fault(&mut self) {
         let Some((_, _, fault)) = self.fault else { return };
-        self.in_trouble = true;
+        self.fault_is_active = true;
         let everyone: Vec<usize> = (0..self.cluster.size()).collect();
         let network = &mut self.cluster.network;
         match fault {
             SideFault::NoFault => {}
-            SideFault::Storm => network.weather = Weather::foul(),
+            SideFault::Storm => network.conditions = NetConditions::degraded(),
             SideFault::Slow(node, extra_us) => network.slow_down(node, extra_us),
             SideFault::Isolated(node) => {
                 let others: Vec<usize> = everyone.into_iter().filter(|other| *other != node).collect();
@@ -314,23 +325,23 @@ impl EventRun {
         if let Some((_, _, fault)) = self.fault {
             self.record(fault.kind(), format!("{fault:?}"));
         } else {
-            self.in_trouble = false;
+            self.fault_is_active = false;
         }
     }
 
-    pub(super) fn end_trouble(&mut self) {
+    pub(super) fn end_fault(&mut self) {
         let Some((_, _, fault)) = self.fault.take() else { return };
-        if !std::mem::take(&mut self.in_trouble) {
+        if !std::mem::take(&mut self.fault_is_active) {
             return;
         }
         self.cluster.network.heal();
-        self.cluster.network.weather = Weather::fair();
+        self.cluster.network.conditions = NetConditions::good();
         if let SideFault::Frozen(node) = fault
             && self.cluster.is_running(node)
         {
             self.cluster.thaw(node);
         }
-        self.past.push((self.cluster.now_us() / 1000, format!("{fault:?} ends")));
+        self.log.push((self.cluster.now_us() / 1000, format!("{fault:?} ends")));
     }
 
     /// Whether the other thing that is wrong, or will be, is about this node's process.
@@ -348,60 +359,60 @@ impl EventRun {
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn run_event(&mut self, event: OperationalEvent) {
         self.record(event.kind(), format!("{event:?}"));
         match event {
-            Event::Kill => self.kill(),
-            Event::Pause => self.pause(),
-            Event::Roll => self.roll(),
-            Event::ScaleOut => self.scale_out(),
-            Event::ScaleIn => self.scale_in(),
-            Event::Outage => self.outage(),
-            Event::Loss => self.lose(),
+            OperationalEvent::Kill => self.kill(),
+            OperationalEvent::Pause => self.pause(),
+            OperationalEvent::Roll => self.roll(),
+            OperationalEvent::ScaleOut => self.scale_out(),
+            OperationalEvent::ScaleIn => self.scale_in(),
+            OperationalEvent::Outage => self.outage(),
+            OperationalEvent::Loss => self.lose(),
         }
     }
 
     pub(super) fn log_step(&mut self, what: &str, node: usize) {
-        self.past.push((self.cluster.now_us() / 1000, format!("{what} {node}")));
+        self.log.push((self.cluster.now_us() / 1000, format!("{what} {node}")));
     }
 
     fn kill(&mut self) {
         let node = self.victim();
         self.log_step("kill", node);
         self.cluster.crash(node);
-        let away = self.random.random_range(300..9_000);
-        self.pass(Duration::from_millis(away));
+        let downtime = self.random.random_range(300..9_000);
+        self.run_for(Duration::from_millis(downtime));
         self.start(node);
     }
 
     pub(super) fn start(&mut self, node: usize) {
         self.log_step("start", node);
         self.cluster.start(node);
-        self.pass(Duration::from_millis(200));
+        self.run_for(Duration::from_millis(200));
     }
 
     fn pause(&mut self) {
         let node = self.victim();
-        let away = self.random.random_range(1_000..30_000);
+        let downtime = self.random.random_range(1_000..30_000);
         self.log_step("pause", node);
         self.cluster.pause(node);
-        self.pass(Duration::from_millis(away));
+        self.run_for(Duration::from_millis(downtime));
         self.cluster.resume(node);
     }
 
     fn roll(&mut self) {
         for node in self.all().into_iter().take(ROLLED_MAX) {
-            self.until_whole();
-            if self.is_fault_target(node) && self.in_trouble {
-                self.end_trouble();
+            self.until_healthy();
+            if self.is_fault_target(node) && self.fault_is_active {
+                self.end_fault();
             }
             self.log_step("stop", node);
             self.cluster.terminate(node, STOP_WAIT);
             while self.cluster.is_running(node) {
-                self.pass(STOP_POLL);
+                self.run_for(STOP_POLL);
             }
-            let away = self.random.random_range(STARTS_WITHIN_MS);
-            self.pass(Duration::from_millis(away));
+            let downtime = self.random.random_range(STARTS_WITHIN_MS);
+            self.run_for(Duration::from_millis(downtime));
             self.start(node);
         }
     }
@@ -413,7 +424,7 @@ impl EventRun {
             self.members.insert(node);
             self.start(node);
             if !together {
-                self.until_whole();
+                self.until_healthy();
             }
         }
     }
@@ -428,22 +439,24 @@ impl EventRun {
             self.members.remove(&node);
             self.cluster.drain(node);
             // It goes on answering until it is out.
-            self.until_whole();
+            self.until_healthy();
             self.cluster.crash(node);
         }
     }
 
     fn outage(&mut self) {
         let node = self.victim();
-        let away =
-            OUTAGE.iter().find(|(nodes, _)| *nodes == self.cluster.size()).map_or(WHOLE_WITHIN, |(_, away)| *away);
+        let downtime = OUTAGE
+            .iter()
+            .find(|(nodes, _)| *nodes == self.cluster.size())
+            .map_or(HEALTHY_WITHIN, |(_, downtime)| *downtime);
         self.log_step("outage", node);
         self.cluster.freeze(node);
-        let until = self.cluster.now_us() + away.as_micros() as u64;
+        let until = self.cluster.now_us() + downtime.as_micros() as u64;
         // All of what else goes wrong falls into it.
-        self.pass(Duration::from_secs(15));
+        self.run_for(Duration::from_secs(15));
         while self.cluster.now_us() < until {
-            self.pass(Duration::from_secs(1));
+            self.run_for(Duration::from_secs(1));
             self.cluster.run_for(Duration::from_secs(1) * OUTAGE_IDLE_PARTS);
         }
         self.log_step("outage ends", node);
@@ -461,13 +474,13 @@ impl EventRun {
     }
 
     /// Clients work until all members are one ring again and whole.
-    pub(super) fn until_whole(&mut self) {
+    pub(super) fn until_healthy(&mut self) {
         let members = self.all();
-        let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
+        let until = self.cluster.now_us() + HEALTHY_WITHIN.as_micros() as u64;
         while !(self.cluster.is_healthy(&members) && self.has_members(&members)) {
-            self.pass(Duration::from_millis(100));
+            self.run_for(Duration::from_millis(100));
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
-            assert!(self.cluster.now_us() < until, "not whole in time after {:?}: {views:#?}", self.past);
+            assert!(self.cluster.now_us() < until, "not whole in time after {:?}: {views:#?}", self.log);
         }
     }
 

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::cluster::Cluster;
-use super::network::{Met, Weather};
+use super::network::{Coverage, NetConditions};
 
 /// Faults of one episode begin within this time …
 const BEGINS_MAX_MS: u64 = 6_000;
@@ -64,7 +64,7 @@ pub enum ClusterFault {
 }
 
 /// What a long run of seeds has met, each at least once: the faults here, and what networks and full hint logs did.
-pub const KINDS: [&str; 22] = [
+pub const COVERAGE: [&str; 22] = [
     "crash",
     "crash, clock behind",
     "crash, clock ahead",
@@ -124,7 +124,7 @@ impl ClusterFault {
 pub type ClientRunner<'a> = dyn FnMut(&mut Cluster, Duration) + 'a;
 
 /// A cluster's faults, and which nodes are to be its members.
-pub struct Troubles {
+pub struct FaultInjector {
     members: BTreeSet<usize>,
     /// N.
     replicas: usize,
@@ -132,26 +132,26 @@ pub struct Troubles {
     /// Nodes that have lost their memory in this episode.
     emptied: BTreeSet<usize>,
     /// Copies that each node gave up when the ring was new and nobody had any.
-    given_up_at_first: Vec<u64>,
+    refounded_at_start: Vec<u64>,
     /// All faults so far, each with the times when it began and ended, in milliseconds.
-    pub past: Vec<(u64, u64, ClusterFault)>,
+    pub log: Vec<(u64, u64, ClusterFault)>,
     /// Those that have begun: not all that is planned can.
-    pub met: Met,
+    pub coverage: Coverage,
 }
 
-impl Troubles {
+impl FaultInjector {
     /// None yet, in a cluster with these members, and with so many copies.
     pub fn new(cluster: &mut Cluster, members: Vec<usize>, replicas: usize) -> Self {
-        let mut given_up_at_first = vec![0; cluster.size()];
-        members.iter().for_each(|node| given_up_at_first[*node] = given_up(cluster, *node));
+        let mut refounded_at_start = vec![0; cluster.size()];
+        members.iter().for_each(|node| refounded_at_start[*node] = refounded(cluster, *node));
         Self {
             members: members.into_iter().collect(),
             replicas,
             active: Vec::new(),
             emptied: BTreeSet::new(),
-            given_up_at_first,
-            past: Vec::new(),
-            met: Met::new(),
+            refounded_at_start,
+            log: Vec::new(),
+            coverage: Coverage::new(),
         }
     }
 
@@ -161,11 +161,11 @@ impl Troubles {
     }
 
     /// One to four faults that may overlap, and then peace, until all copies are whole.
-    pub fn suffer(&mut self, cluster: &mut Cluster, random: &mut StdRng, work: &mut ClientRunner<'_>) {
+    pub fn run_episode(&mut self, cluster: &mut Cluster, random: &mut StdRng, run_clients: &mut ClientRunner<'_>) {
         self.emptied.clear();
         let plan = self.plan(random, cluster.size());
         let began = cluster.now_us() / 1000;
-        self.past.extend(plan.iter().map(|(begins, ends, fault)| (began + begins, began + ends, *fault)));
+        self.log.extend(plan.iter().map(|(begins, ends, fault)| (began + begins, began + ends, *fault)));
         let mut events: Vec<(u64, bool, ClusterFault)> = Vec::new();
         for (begins, ends, fault) in &plan {
             events.push((*begins, true, *fault));
@@ -175,12 +175,12 @@ impl Troubles {
         let mut now = 0;
         for (at, begins, fault) in events {
             if at > now {
-                work(cluster, Duration::from_millis(at - now));
+                run_clients(cluster, Duration::from_millis(at - now));
                 now = at;
             }
             if begins { self.begin(cluster, fault) } else { self.end(cluster, fault) }
         }
-        self.recover(cluster, work, &plan);
+        self.recover(cluster, run_clients, &plan);
     }
 
     fn plan(&self, random: &mut StdRng, nodes: usize) -> Vec<(u64, u64, ClusterFault)> {
@@ -234,11 +234,13 @@ impl Troubles {
         }
         match fault {
             ClusterFault::Join(node, _) if self.members.contains(&node) => return,
-            ClusterFault::Leave(_) if self.members.len() <= 3 || self.is_too_much(&[], self.members.len() - 1) => {
+            ClusterFault::Leave(_)
+                if self.members.len() <= 3 || self.exceeds_guarantee(&[], self.members.len() - 1) =>
+            {
                 return;
             }
             ClusterFault::Crash(node, _) | ClusterFault::Reweigh(node, _) | ClusterFault::Restart(node)
-                if self.is_too_much(&[node], self.members.len()) =>
+                if self.exceeds_guarantee(&[node], self.members.len()) =>
             {
                 return;
             }
@@ -269,19 +271,19 @@ impl Troubles {
             ClusterFault::Join(node, weight) => {
                 self.members.insert(node);
                 cluster.weights[node] = weight;
-                self.given_up_at_first[node] = 0;
+                self.refounded_at_start[node] = 0;
                 cluster.start(node);
             }
             _ => {}
         }
-        *self.met.entry(fault.kind()).or_default() += 1;
+        *self.coverage.entry(fault.kind()).or_default() += 1;
         self.active.push(fault);
         self.apply(cluster);
     }
 
     /// Whether a minority of the copies would not be all that lose their memory, were these emptied too and the ring of so
     /// many members: one that has fewer than N has as many copies.
-    fn is_too_much(&self, also: &[usize], members: usize) -> bool {
+    fn exceeds_guarantee(&self, also: &[usize], members: usize) -> bool {
         let emptied: BTreeSet<usize> = self.emptied.iter().chain(also).copied().collect();
         let copies = self.replicas.min(members);
         emptied.len() > copies - majority(copies)
@@ -294,12 +296,12 @@ impl Troubles {
             ClusterFault::Leave(_) | ClusterFault::Join(..) => return,
             ClusterFault::Crash(node, skew_ms) => {
                 cluster.skew_ms[node] = skew_ms;
-                self.given_up_at_first[node] = 0;
+                self.refounded_at_start[node] = 0;
                 cluster.start(node);
             }
             ClusterFault::Reweigh(node, weight) => {
                 cluster.weights[node] = weight;
-                self.given_up_at_first[node] = 0;
+                self.refounded_at_start[node] = 0;
                 cluster.start(node);
             }
             ClusterFault::Restart(node) => {
@@ -307,7 +309,7 @@ impl Troubles {
                 if cluster.is_running(node) {
                     cluster.crash(node);
                 }
-                self.given_up_at_first[node] = 0;
+                self.refounded_at_start[node] = 0;
                 cluster.start(node);
             }
             ClusterFault::Pause(node) => cluster.resume(node),
@@ -321,7 +323,7 @@ impl Troubles {
     /// Gives the network the faults that last.
     fn apply(&self, cluster: &mut Cluster) {
         cluster.network.heal();
-        cluster.network.weather = Weather::fair();
+        cluster.network.conditions = NetConditions::good();
         for fault in &self.active {
             match *fault {
                 ClusterFault::Isolate(node) => {
@@ -331,19 +333,24 @@ impl Troubles {
                 ClusterFault::OneWay(node, other) => cluster.network.cut(other, node),
                 ClusterFault::Bridge(node, other) => cluster.network.split(&[node], &[other]),
                 ClusterFault::Slow(node, extra_us) => cluster.network.slow_down(node, extra_us),
-                ClusterFault::Storm => cluster.network.weather = Weather::foul(),
+                ClusterFault::Storm => cluster.network.conditions = NetConditions::degraded(),
                 _ => {}
             }
         }
     }
 
     /// The next fault may take another node's memory: all copies must be whole before it.
-    fn recover(&mut self, cluster: &mut Cluster, work: &mut ClientRunner<'_>, plan: &[(u64, u64, ClusterFault)]) {
+    fn recover(
+        &mut self,
+        cluster: &mut Cluster,
+        run_clients: &mut ClientRunner<'_>,
+        plan: &[(u64, u64, ClusterFault)],
+    ) {
         let members = self.members();
         let mut waited = Duration::ZERO;
         let step = Duration::from_millis(200);
-        while !(cluster.is_healthy(&members) && has_its_shares(cluster, &members)) {
-            work(cluster, step);
+        while !(cluster.is_healthy(&members) && has_expected_weights(cluster, &members)) {
+            run_clients(cluster, step);
             waited += step;
             let views: BTreeMap<usize, _> = members.iter().map(|node| (*node, cluster.view(*node))).collect();
             assert!(waited < Duration::from_secs(90), "not whole 90 s after {plan:?}: {views:#?}");
@@ -354,20 +361,20 @@ impl Troubles {
             }
         }
         for node in members {
-            let more = given_up(cluster, node) - self.given_up_at_first[node];
+            let more = refounded(cluster, node) - self.refounded_at_start[node];
             assert_eq!(more, 0, "node {node} gave up copies though {plan:?} is within the promise");
         }
     }
 }
 
 /// Whether the ring has these members, each with the weight that it was started with.
-fn has_its_shares(cluster: &Cluster, members: &[usize]) -> bool {
+fn has_expected_weights(cluster: &Cluster, members: &[usize]) -> bool {
     let expected: Vec<f64> = members.iter().map(|node| f64::from(cluster.weights[*node]) / 100.0).collect();
     let view = cluster.view(members[0]);
     view.is_some_and(|view| view.members.iter().map(|member| member.weight).eq(expected))
 }
 
 /// How many partitions a node has taken for complete though too few homes had them.
-fn given_up(cluster: &mut Cluster, node: usize) -> u64 {
+fn refounded(cluster: &mut Cluster, node: usize) -> u64 {
     cluster.stat(node, "partitions_refounded").expect("a whole cluster answers")
 }

@@ -11,8 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::meta::MetaAnswer;
-use crate::check::lease_order::{Action, LeaseOutcome, Operation, Reader, Saw};
+use super::meta::MetaReply;
+use crate::check::lease_order::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease};
 
 /// How long a client waits before it counts its operation as in doubt; longer than any node tries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -21,44 +21,44 @@ const TIMEOUT_US: u64 = 6_000_000;
 const KEYS: usize = 4;
 
 /// A key gives way to a new one after so many operations …
-const OPERATIONS_A_KEY: usize = 60;
+const OPERATIONS_PER_KEY: usize = 60;
 
 /// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
-const DOUBTS_A_KEY: usize = 2;
+const IN_DOUBT_PER_KEY: usize = 2;
 
 /// So many tokens of a key are remembered, to be compared with.
-const TOKENS_A_KEY: usize = 4;
+const TOKENS_PER_KEY: usize = 4;
 
 #[derive(Default)]
 struct LeasedKey {
     number: usize,
     operations: usize,
-    doubts: usize,
+    in_doubt: usize,
     tokens: Vec<u64>,
 }
 
 /// Clients at work.
-pub struct Leases {
+pub struct LeaseWorkload {
     random: StdRng,
     next: u64,
     keys: Vec<LeasedKey>,
-    keys_made: usize,
-    open: BTreeMap<u64, Operation>,
+    keys_created: usize,
+    open: BTreeMap<u64, LeaseOp>,
     /// All ended operations.
-    pub history: Vec<Operation>,
+    pub history: Vec<LeaseOp>,
 }
 
-impl Leases {
+impl LeaseWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
         let keys = (0..KEYS).map(|number| LeasedKey { number, ..LeasedKey::default() }).collect();
         let random = StdRng::seed_from_u64(seed);
-        Self { random, next: 0, keys, keys_made: KEYS, open: BTreeMap::new(), history: Vec::new() }
+        Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
 
     /// How many keys there have been; they are numbered from 0.
     pub fn keys(&self) -> usize {
-        self.keys_made
+        self.keys_created
     }
 
     /// Lets clients work for so long.
@@ -88,9 +88,9 @@ impl Leases {
 
     /// Reads every key there has been through every node, and waits for the answers.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
-        for key in 0..self.keys_made {
+        for key in 0..self.keys_created {
             for node in 0..cluster.size() {
-                self.start(cluster, key, Action::Read(Reader::Plain), node);
+                self.start(cluster, key, LeaseAction::Read(LeaseRead::Plain), node);
             }
             cluster.run_for(Duration::from_millis(5));
             self.collect(cluster);
@@ -98,30 +98,30 @@ impl Leases {
         self.finish(cluster);
     }
 
-    fn choose(&mut self, key: usize) -> Action {
+    fn choose(&mut self, key: usize) -> LeaseAction {
         let number = self.next + 1;
         let expires = self.random.random_bool(0.5);
         let tokens = &self.keys[key].tokens;
-        let token = tokens.get(self.random.random_range(0..TOKENS_A_KEY)).or(tokens.last()).copied();
+        let token = tokens.get(self.random.random_range(0..TOKENS_PER_KEY)).or(tokens.last()).copied();
         match (self.random.random_range(0..100), token) {
-            (0..30, _) => Action::Read(Reader::Plain),
-            (30..55, _) => Action::Read(Reader::Creates),
-            (55..62, _) => Action::Read(Reader::Recaches),
-            (62..64, _) => Action::Read(Reader::Classic),
-            (64..66, _) => Action::Read(Reader::Touches),
-            (66..78, Some(token)) => Action::StoreIf { number, token, older: expires, expires },
-            (78..82, _) => Action::Store { number, classic: expires, expires: false },
-            (82..86, _) => Action::Store { number, classic: false, expires },
-            (86..89, _) => Action::Add { number },
-            (89..92, _) => Action::Remove,
-            _ => Action::Invalidate { expires },
+            (0..30, _) => LeaseAction::Read(LeaseRead::Plain),
+            (30..55, _) => LeaseAction::Read(LeaseRead::Creates),
+            (55..62, _) => LeaseAction::Read(LeaseRead::Recaches),
+            (62..64, _) => LeaseAction::Read(LeaseRead::Classic),
+            (64..66, _) => LeaseAction::Read(LeaseRead::Touches),
+            (66..78, Some(token)) => LeaseAction::StoreIf { number, token, older: expires, expires },
+            (78..82, _) => LeaseAction::Store { number, classic: expires, expires: false },
+            (82..86, _) => LeaseAction::Store { number, classic: false, expires },
+            (86..89, _) => LeaseAction::Add { number },
+            (89..92, _) => LeaseAction::Remove,
+            _ => LeaseAction::Invalidate { expires },
         }
     }
 
-    fn start(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize) {
+    fn start(&mut self, cluster: &mut Cluster, key: usize, action: LeaseAction, node: usize) {
         self.next += 1;
-        let begun_us = cluster.now_us();
-        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome: LeaseOutcome::InDoubt };
+        let start_us = cluster.now_us();
+        let operation = LeaseOp { key, action, node, start_us, end_us: u64::MAX, outcome: LeaseOutcome::InDoubt };
         if cluster.request_line(node, self.next, &line(&format!("lease-{key}"), action)) {
             self.open.insert(self.next, operation);
         }
@@ -132,13 +132,13 @@ impl Leases {
             let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
             operation.outcome = outcome_of(operation.action, &answer.response);
             if operation.outcome != LeaseOutcome::InDoubt {
-                operation.ended_us = cluster.now_us();
+                operation.end_us = cluster.now_us();
             }
             self.record(operation);
         }
         let now = cluster.now_us();
         let is_lost =
-            |operation: &Operation| now - operation.begun_us > TIMEOUT_US || !cluster.is_running(operation.node);
+            |operation: &LeaseOp| now - operation.start_us > TIMEOUT_US || !cluster.is_running(operation.node);
         let lost: Vec<u64> =
             self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
         for number in lost {
@@ -147,17 +147,17 @@ impl Leases {
         }
     }
 
-    fn record(&mut self, operation: Operation) {
+    fn record(&mut self, operation: LeaseOp) {
         if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.doubts += usize::from(operation.outcome == LeaseOutcome::InDoubt);
+            key.in_doubt += usize::from(operation.outcome == LeaseOutcome::InDoubt);
             if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
                 key.tokens.push(token);
-                let surplus = key.tokens.len().saturating_sub(TOKENS_A_KEY);
+                let surplus = key.tokens.len().saturating_sub(TOKENS_PER_KEY);
                 key.tokens.drain(..surplus);
             }
-            if key.operations >= OPERATIONS_A_KEY || key.doubts >= DOUBTS_A_KEY {
-                *key = LeasedKey { number: self.keys_made, ..LeasedKey::default() };
-                self.keys_made += 1;
+            if key.operations >= OPERATIONS_PER_KEY || key.in_doubt >= IN_DOUBT_PER_KEY {
+                *key = LeasedKey { number: self.keys_created, ..LeasedKey::default() };
+                self.keys_created += 1;
             }
         }
         self.history.push(operation);
@@ -165,31 +165,31 @@ impl Leases {
 }
 
 /// What is sent. The times are beyond the end of the simulation, and what ends after 8,000 s ends before 90,000 s by every clock.
-fn line(key: &str, action: Action) -> String {
+fn line(key: &str, action: LeaseAction) -> String {
     let ttl = |expires: bool| if expires { " T8000" } else { "" };
     let (first, value) = match action {
-        Action::Read(Reader::Plain) => (format!("mg {key} v c"), None),
-        Action::Read(Reader::Creates) => (format!("mg {key} v c N8000"), None),
-        Action::Read(Reader::Recaches) => (format!("mg {key} v c R90000"), None),
-        Action::Read(Reader::Classic) => (format!("gets {key}"), None),
-        Action::Read(Reader::Touches) => (format!("gats 8000 {key}"), None),
-        Action::Invalidate { expires } => (format!("md {key} I{}", ttl(expires)), None),
-        Action::Remove => (format!("md {key}"), None),
-        Action::Store { number, classic: true, .. } => {
-            let value = spelled(number);
+        LeaseAction::Read(LeaseRead::Plain) => (format!("mg {key} v c"), None),
+        LeaseAction::Read(LeaseRead::Creates) => (format!("mg {key} v c N8000"), None),
+        LeaseAction::Read(LeaseRead::Recaches) => (format!("mg {key} v c R90000"), None),
+        LeaseAction::Read(LeaseRead::Classic) => (format!("gets {key}"), None),
+        LeaseAction::Read(LeaseRead::Touches) => (format!("gats 8000 {key}"), None),
+        LeaseAction::Invalidate { expires } => (format!("md {key} I{}", ttl(expires)), None),
+        LeaseAction::Remove => (format!("md {key}"), None),
+        LeaseAction::Store { number, classic: true, .. } => {
+            let value = value_of(number);
             (format!("set {key} 0 0 {}", value.len()), Some(value))
         }
-        Action::Store { number, expires, .. } => {
-            let value = spelled(number);
+        LeaseAction::Store { number, expires, .. } => {
+            let value = value_of(number);
             (format!("ms {key} {} c{}", value.len(), ttl(expires)), Some(value))
         }
-        Action::StoreIf { number, token, older, expires } => {
-            let value = spelled(number);
+        LeaseAction::StoreIf { number, token, older, expires } => {
+            let value = value_of(number);
             let older = if older { " I" } else { "" };
             (format!("ms {key} {} c C{token}{older}{}", value.len(), ttl(expires)), Some(value))
         }
-        Action::Add { number } => {
-            let value = spelled(number);
+        LeaseAction::Add { number } => {
+            let value = value_of(number);
             (format!("ms {key} {} c ME", value.len()), Some(value))
         }
     };
@@ -197,7 +197,7 @@ fn line(key: &str, action: Action) -> String {
 }
 
 /// A value of which a part, or a mixture of two, is no value.
-fn spelled(number: u64) -> String {
+fn value_of(number: u64) -> String {
     let word = format!("{number}.");
     format!("{}{word}", word.len()).repeat(1 + number as usize % 60)
 }
@@ -209,15 +209,15 @@ fn number_of(value: &[u8]) -> Option<u64> {
     }
     let text = std::str::from_utf8(value).ok()?;
     let number = text.get(1..)?.split('.').next()?.parse().ok()?;
-    (spelled(number) == text).then_some(number)
+    (value_of(number) == text).then_some(number)
 }
 
-fn outcome_of(action: Action, response: &Response) -> LeaseOutcome {
-    let saw = |value: &[u8], token, answer: &MetaAnswer| match number_of(value) {
+fn outcome_of(action: LeaseAction, response: &Response) -> LeaseOutcome {
+    let saw = |value: &[u8], token, answer: &MetaReply| match number_of(value) {
         Some(number) => {
-            LeaseOutcome::Saw(Saw { number, token, won: answer.won, stale: answer.stale, lost: answer.lost })
+            LeaseOutcome::Saw(ObservedLease { number, token, won: answer.won, stale: answer.stale, lost: answer.lost })
         }
-        None => LeaseOutcome::Odd,
+        None => LeaseOutcome::Unexpected,
     };
     if let Response::ServerError(_) | Response::Unmet(_) = response {
         return LeaseOutcome::InDoubt;
@@ -225,22 +225,22 @@ fn outcome_of(action: Action, response: &Response) -> LeaseOutcome {
     if let Response::Values { values, .. } = response {
         return values
             .first()
-            .map_or(LeaseOutcome::Missing, |(_, item)| saw(&item.value, item.cas, &MetaAnswer::default()));
+            .map_or(LeaseOutcome::Missing, |(_, item)| saw(&item.value, item.cas, &MetaReply::default()));
     }
     if *response == Response::Stored {
         return LeaseOutcome::Done(None);
     }
-    let Some(answer) = MetaAnswer::parse(response) else { return LeaseOutcome::Odd };
+    let Some(answer) = MetaReply::parse(response) else { return LeaseOutcome::Unexpected };
     match (action, answer.code.as_str()) {
-        (Action::Read(_), "VA") => match (&answer.value, answer.token) {
+        (LeaseAction::Read(_), "VA") => match (&answer.value, answer.token) {
             (Some(value), Some(token)) => saw(value, token, &answer),
-            _ => LeaseOutcome::Odd,
+            _ => LeaseOutcome::Unexpected,
         },
-        (Action::Read(_), "EN") | (_, "NF") => LeaseOutcome::Missing,
-        (Action::Read(_), _) => LeaseOutcome::Odd,
+        (LeaseAction::Read(_), "EN") | (_, "NF") => LeaseOutcome::Missing,
+        (LeaseAction::Read(_), _) => LeaseOutcome::Unexpected,
         (_, "HD") => LeaseOutcome::Done(answer.token),
-        (_, "EX" | "NS") => LeaseOutcome::Differs,
-        _ => LeaseOutcome::Odd,
+        (_, "EX" | "NS") => LeaseOutcome::Conflict,
+        _ => LeaseOutcome::Unexpected,
     }
 }
 
@@ -251,10 +251,10 @@ mod tests {
     #[test]
     fn a_torn_value_is_no_number() {
         for number in [1, 59, 60, 12_345] {
-            let value = spelled(number);
+            let value = value_of(number);
             assert_eq!(number_of(value.as_bytes()), Some(number));
             assert_eq!(number_of(&value.as_bytes()[1..]), None);
-            assert_eq!(number_of(format!("{value}{}", spelled(number + 1)).as_bytes()), None);
+            assert_eq!(number_of(format!("{value}{}", value_of(number + 1)).as_bytes()), None);
         }
         assert_eq!((number_of(b""), number_of(b"x")), (Some(0), None));
     }

@@ -5,7 +5,7 @@ use memring_protocol::text::Response;
 
 /// An answer line, taken apart, and its value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct MetaAnswer {
+pub struct MetaReply {
     /// `HD`, `VA`, `EN` ….
     pub code: String,
     /// `c`.
@@ -24,7 +24,7 @@ pub struct MetaAnswer {
     pub value: Option<Bytes>,
 }
 
-impl MetaAnswer {
+impl MetaReply {
     /// Reads a response; `None` if it is none to a meta command.
     pub fn parse(response: &Response) -> Option<Self> {
         let Response::Meta(line, value) = response else { return None };

@@ -12,13 +12,13 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
-use crate::check::checks::Violation;
+use crate::check::registers::Violation;
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 4] =
+pub const COVERAGE: [&str; 4] =
     ["address of the other cluster", "address of a namesake", "--join led to the other ring", "foreign packets"];
 
 const MEMBERS: usize = 3;
@@ -29,7 +29,7 @@ const ADDRESSES: usize = 2 * MEMBERS + 1;
 const STALE_MAX_US: u64 = 30_000_000;
 const LOOKUP_PERIOD_US: u64 = 5_000_000;
 const STEP: Duration = Duration::from_millis(100);
-const WHOLE_WITHIN_US: u64 = 90_000_000;
+const HEALTHY_WITHIN_US: u64 = 90_000_000;
 
 /// The operation numbers of each cluster's clients start at its index times this.
 const OPERATIONS: u64 = 1 << 32;
@@ -43,43 +43,50 @@ pub fn exchange_addresses(seed: u64) -> SimReport {
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
-    Pressure::prepare(&mut cluster, memory_of(seed), seed);
+    MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
     let hosts = [[0, 1, 2], [3, 4, 5]];
-    let mut world = World {
+    let mut run = NeighbourRun {
         cluster,
         random: StdRng::seed_from_u64(seed ^ 0x6e65_6967),
         history: vec![(0, hosts)],
         lookups_us: [0; ADDRESSES],
         last_owners: [None; ADDRESSES],
         rings: [String::new(), String::new()],
-        report: SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: Met::new() },
+        report: SimReport {
+            violations: Vec::new(),
+            done: 0,
+            failed: 0,
+            searched: 0,
+            unchecked: 0,
+            coverage: Coverage::new(),
+        },
     };
     for (side, hosts) in hosts.into_iter().enumerate() {
-        hosts.into_iter().enumerate().for_each(|(member, host)| world.start(side, member, host));
+        hosts.into_iter().enumerate().for_each(|(member, host)| run.start(side, member, host));
     }
-    world.until_whole();
-    world.rings = hosts.map(|hosts| world.cluster.view(hosts[0]).expect("it runs").ring_id);
-    assert_eq!(world.cluster.call(hosts[1][0], "flush_all"), Some(Response::Ok));
-    Pressure::begin(&mut world.cluster);
-    let end_us = world.cluster.now_us() + if seed % 8 < 2 { 75_000_000 } else { 15_000_000 };
-    while world.cluster.now_us() < end_us && world.report.violations.is_empty() {
-        world.exchange();
+    run.until_healthy();
+    run.rings = hosts.map(|hosts| run.cluster.view(hosts[0]).expect("it runs").ring_id);
+    assert_eq!(run.cluster.call(hosts[1][0], "flush_all"), Some(Response::Ok));
+    MemoryPressure::begin(&mut run.cluster);
+    let end_us = run.cluster.now_us() + if seed % 8 < 2 { 75_000_000 } else { 15_000_000 };
+    while run.cluster.now_us() < end_us && run.report.violations.is_empty() {
+        run.exchange();
         // Memory stays full.
-        Pressure::end(&mut world.cluster);
+        MemoryPressure::end(&mut run.cluster);
     }
-    for host in world.hosts().into_iter().flatten() {
-        let Some(shared) = world.cluster.shared(host) else { continue };
-        let stats = memring_engine::report::node_stats(shared, world.cluster.cluster_time(host));
-        *world.report.met.entry(KINDS[3]).or_default() += stats.counters.foreign_packets.value();
+    for host in run.hosts().into_iter().flatten() {
+        let Some(shared) = run.cluster.shared(host) else { continue };
+        let stats = memring_engine::report::node_stats(shared, run.cluster.cluster_time(host));
+        *run.report.coverage.entry(COVERAGE[3]).or_default() += stats.counters.foreign_packets.value();
     }
-    world.report.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
-    world.report
+    run.report.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
+    run.report
 }
 
 /// The place of each member of each cluster.
 type HostTable = [[usize; MEMBERS]; 2];
 
-struct World {
+struct NeighbourRun {
     cluster: Cluster,
     random: StdRng,
     /// What DNS should answer, and since when.
@@ -92,7 +99,7 @@ struct World {
     report: SimReport,
 }
 
-impl World {
+impl NeighbourRun {
     fn hosts(&self) -> HostTable {
         self.history.last().expect("the first entry stays").1
     }
@@ -100,7 +107,7 @@ impl World {
     fn start(&mut self, side: usize, member: usize, host: usize) {
         if let Some((_, before)) = self.last_owners[host].replace((side, member)).filter(|(before, _)| *before != side)
         {
-            *self.report.met.entry(KINDS[usize::from(before == member)]).or_default() += 1;
+            *self.report.coverage.entry(COVERAGE[usize::from(before == member)]).or_default() += 1;
         }
         let mut hosts = self.hosts();
         hosts[side][member] = host;
@@ -122,7 +129,7 @@ impl World {
     /// One node of each cluster stops, and starts at a free address, during a fault.
     fn exchange(&mut self) {
         if self.random.random_bool(0.3) {
-            self.cluster.network.weather = Weather::foul();
+            self.cluster.network.conditions = NetConditions::degraded();
         }
         let members = [(); 2].map(|()| self.random.random_range(0..MEMBERS));
         let vacated = [0, 1].map(|side: usize| self.hosts()[side][members[side]]);
@@ -157,12 +164,12 @@ impl World {
             self.cluster.resume(bystander);
         }
         self.cluster.network.heal();
-        self.cluster.network.weather = Weather::fair();
-        self.until_whole();
+        self.cluster.network.conditions = NetConditions::good();
+        self.until_healthy();
     }
 
-    fn until_whole(&mut self) {
-        let end_us = self.cluster.now_us() + WHOLE_WITHIN_US;
+    fn until_healthy(&mut self) {
+        let end_us = self.cluster.now_us() + HEALTHY_WITHIN_US;
         while self.report.violations.is_empty() && !self.hosts().iter().all(|hosts| self.cluster.is_healthy(hosts)) {
             self.step();
             if self.cluster.now_us() > end_us {
@@ -197,7 +204,7 @@ impl World {
                 _ => self.report.done += 1,
             }
         }
-        if let Some((host, _)) = self.cluster.gave_way.pop() {
+        if let Some((host, _)) = self.cluster.lost_name.pop() {
             self.report.violations.push(Violation(format!("the node at {host} lost its name")));
         }
     }
@@ -213,7 +220,7 @@ impl World {
             self.report.violations.push(Violation(format!("{} has taken the other cluster's flush", view.node)));
         }
         if view.other_rings.iter().any(|ring| ring.ring_id == self.rings[1 - side]) {
-            self.report.met.insert(KINDS[2], 1);
+            self.report.coverage.insert(COVERAGE[2], 1);
         }
     }
 }

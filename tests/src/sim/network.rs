@@ -6,11 +6,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 /// How often what went wrong.
-pub type Met = BTreeMap<&'static str, u64>;
+pub type Coverage = BTreeMap<&'static str, u64>;
 
 /// What the network does to messages at the moment.
 #[derive(Clone, Debug)]
-pub struct Weather {
+pub struct NetConditions {
     /// Shortest way, in microseconds.
     pub delay_min_us: u64,
     /// Longest ordinary way.
@@ -27,9 +27,9 @@ pub struct Weather {
     pub duplicate: f64,
 }
 
-impl Weather {
+impl NetConditions {
     /// A good day in one data centre.
-    pub fn fair() -> Self {
+    pub fn good() -> Self {
         Self {
             delay_min_us: 100,
             delay_max_us: 800,
@@ -42,7 +42,7 @@ impl Weather {
     }
 
     /// A bad day.
-    pub fn foul() -> Self {
+    pub fn degraded() -> Self {
         Self {
             delay_min_us: 100,
             delay_max_us: 4_000,
@@ -61,37 +61,37 @@ pub enum Delivery {
     /// It arrives after so many microseconds, once for each.
     Arrives(Vec<u64>),
     /// It never arrives, and nobody is told.
-    Vanishes,
+    Dropped,
     /// It never arrives, and the sender's link is reset after so many microseconds.
     Resets(u64),
 }
 
 /// Who hears whom.
-pub struct Network {
+pub struct SimNetwork {
     /// How messages fare.
-    pub weather: Weather,
+    pub conditions: NetConditions,
     cut: BTreeSet<(usize, usize)>,
     /// Nodes whose every message takes so many microseconds longer.
     slow: BTreeMap<usize, u64>,
     /// The same for messages from one node to one other.
-    slow_ways: BTreeMap<(usize, usize), u64>,
+    slow_links: BTreeMap<(usize, usize), u64>,
     /// When the last frame from one node to another arrives.
     arrivals_us: BTreeMap<(usize, usize), u64>,
     /// What has gone wrong so far, though nobody was cut off.
-    pub met: Met,
+    pub coverage: Coverage,
     random: StdRng,
 }
 
-impl Network {
+impl SimNetwork {
     /// A network in which everyone hears everyone.
     pub fn new(seed: u64) -> Self {
         Self {
-            weather: Weather::fair(),
+            conditions: NetConditions::good(),
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
-            slow_ways: BTreeMap::new(),
+            slow_links: BTreeMap::new(),
             arrivals_us: BTreeMap::new(),
-            met: Met::new(),
+            coverage: Coverage::new(),
             random: StdRng::seed_from_u64(seed),
         }
     }
@@ -117,14 +117,14 @@ impl Network {
     }
 
     /// What node `from` says to node `to` takes so many microseconds longer.
-    pub fn slow_way(&mut self, from: usize, to: usize, extra_us: u64) {
-        self.slow_ways.insert((from, to), extra_us);
+    pub fn slow_link(&mut self, from: usize, to: usize, extra_us: u64) {
+        self.slow_links.insert((from, to), extra_us);
     }
 
     /// Everyone hears everyone again, and no node is slower than another.
     pub fn heal(&mut self) {
         self.cut.clear();
-        self.slow_ways.clear();
+        self.slow_links.clear();
         self.slow.clear();
     }
 
@@ -135,11 +135,11 @@ impl Network {
 
     /// What becomes of a gossip packet.
     pub fn packet(&mut self, from: usize, to: usize) -> Delivery {
-        if !self.hears(from, to) || self.random.random_bool(self.weather.packet_loss) {
-            return Delivery::Vanishes;
+        if !self.hears(from, to) || self.random.random_bool(self.conditions.packet_loss) {
+            return Delivery::Dropped;
         }
         let delay = self.delay_between(from, to);
-        if self.random.random_bool(self.weather.duplicate) {
+        if self.random.random_bool(self.conditions.duplicate) {
             self.record("messages doubled");
             return Delivery::Arrives(vec![delay, self.delay_between(from, to)]);
         }
@@ -148,20 +148,20 @@ impl Network {
 
     /// What becomes of a frame.
     pub fn frame(&mut self, from: usize, to: usize) -> Delivery {
-        let weather = self.weather.clone();
+        let conditions = self.conditions.clone();
         if !self.hears(from, to) {
-            return Delivery::Vanishes;
+            return Delivery::Dropped;
         }
-        if self.random.random_bool(weather.frame_loss) {
+        if self.random.random_bool(conditions.frame_loss) {
             self.record("frames lost");
-            return Delivery::Vanishes;
+            return Delivery::Dropped;
         }
         let delay = self.delay_between(from, to);
-        if self.random.random_bool(weather.reset) {
+        if self.random.random_bool(conditions.reset) {
             self.record("links reset");
             return Delivery::Resets(delay);
         }
-        if self.random.random_bool(weather.duplicate) {
+        if self.random.random_bool(conditions.duplicate) {
             self.record("messages doubled");
             return Delivery::Arrives(vec![delay, self.delay_between(from, to)]);
         }
@@ -169,7 +169,7 @@ impl Network {
     }
 
     /// A frame from one node to another is on its way, and will be there at this moment.
-    pub(super) fn note_arrival(&mut self, from: usize, to: usize, at_us: u64) {
+    pub(super) fn record_arrival(&mut self, from: usize, to: usize, at_us: u64) {
         let last_us = self.arrivals_us.entry((from, to)).or_default();
         let overtakes = at_us < *last_us;
         *last_us = at_us.max(*last_us);
@@ -179,19 +179,19 @@ impl Network {
     }
 
     fn record(&mut self, what: &'static str) {
-        *self.met.entry(what).or_default() += 1;
+        *self.coverage.entry(what).or_default() += 1;
     }
 
     fn delay_between(&mut self, from: usize, to: usize) -> u64 {
         let slower = [from, to].map(|node| self.slow.get(&node).copied().unwrap_or(0));
-        let link_us = self.slow_ways.get(&(from, to)).copied().unwrap_or(0);
+        let link_us = self.slow_links.get(&(from, to)).copied().unwrap_or(0);
         self.delay() + slower[0] + slower[1] + link_us
     }
 
     /// One way's time, in microseconds.
     pub fn delay(&mut self) -> u64 {
-        let weather = self.weather.clone();
-        let delay = self.random.random_range(weather.delay_min_us..=weather.delay_max_us);
-        if self.random.random_bool(weather.straggler) { delay * 50 } else { delay }
+        let conditions = self.conditions.clone();
+        let delay = self.random.random_range(conditions.delay_min_us..=conditions.delay_max_us);
+        if self.random.random_bool(conditions.straggler) { delay * 50 } else { delay }
     }
 }

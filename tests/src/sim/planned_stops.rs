@@ -14,14 +14,14 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
-use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
+use crate::check::registers::Violation;
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 13] = [
+pub const COVERAGE: [&str; 13] = [
     "quorum",
     "level one",
     "sloppy",
@@ -47,7 +47,7 @@ const EXPIRY_MARGIN_US: u64 = 500_000;
 
 /// How writes are acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Mode {
+enum WriteMode {
     Quorum,
     One,
     Sloppy,
@@ -66,7 +66,7 @@ struct ExpectedValue {
 struct PlannedStopRun {
     cluster: Cluster,
     random: StdRng,
-    mode: Mode,
+    mode: WriteMode,
     keys: BTreeMap<String, ExpectedValue>,
     report: SimReport,
     written: u64,
@@ -76,12 +76,12 @@ struct PlannedStopRun {
 pub fn stop_and_return(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7761_726d);
     let (mode, kind, adjust): (_, _, fn(&mut Settings)) = match seed / 2 % 3 {
-        0 => (Mode::Quorum, "quorum", |settings| settings.namespaces.clear()),
-        1 => (Mode::One, "level one", |settings| {
+        0 => (WriteMode::Quorum, "quorum", |settings| settings.namespaces.clear()),
+        1 => (WriteMode::One, "level one", |settings| {
             settings.namespaces.clear();
             (settings.read, settings.write) = (Some(Level::One), Some(Level::One));
         }),
-        _ => (Mode::Sloppy, "sloppy", |settings| {
+        _ => (WriteMode::Sloppy, "sloppy", |settings| {
             settings.namespaces.clear();
             settings.sloppy = true;
         }),
@@ -90,7 +90,7 @@ pub fn stop_and_return(seed: u64) -> SimReport {
     let options = ClusterOptions {
         nodes,
         workers: 1,
-        replicas: if mode == Mode::One && random.random_bool(0.5) { 2 } else { 3 },
+        replicas: if mode == WriteMode::One && random.random_bool(0.5) { 2 } else { 3 },
         expect: Some(nodes),
         value_segments: random.random_bool(0.25).then_some(1024),
         has_data_dir: true,
@@ -98,8 +98,8 @@ pub fn stop_and_return(seed: u64) -> SimReport {
         ..ClusterOptions::default()
     };
     let cluster = Cluster::started_with(options, memory_of(seed), seed);
-    let met = Met::from([(kind, 1)]);
-    let report = SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met };
+    let coverage = Coverage::from([(kind, 1)]);
+    let report = SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unchecked: 0, coverage };
     let mut run = PlannedStopRun { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
     for episode in 0..EPISODES {
         run.write(2 * KEYS);
@@ -112,10 +112,10 @@ pub fn stop_and_return(seed: u64) -> SimReport {
 }
 
 impl PlannedStopRun {
-    fn meets(&mut self, kind: &'static str, chance: f64) -> bool {
-        let meets = self.random.random_bool(chance);
-        *self.report.met.entry(kind).or_default() += u64::from(meets);
-        meets
+    fn maybe(&mut self, kind: &'static str, probability: f64) -> bool {
+        let maybe = self.random.random_bool(probability);
+        *self.report.coverage.entry(kind).or_default() += u64::from(maybe);
+        maybe
     }
 
     fn stop_and_return(&mut self, may_be_some: bool) {
@@ -125,13 +125,13 @@ impl PlannedStopRun {
         stopping.truncate(if may_be_some { self.random.random_range(1..=all.len()) } else { all.len() });
         let is_all = stopping.len() == all.len();
         let kind = if stopping.len() == 1 { "one member" } else { "several members" };
-        self.meets(if is_all { "whole cluster" } else { kind }, 1.0);
+        self.maybe(if is_all { "whole cluster" } else { kind }, 1.0);
         let mut loses = !self.stop(&stopping, is_all);
         self.cluster.network.heal();
         self.cluster.run_for(Duration::from_millis(self.random.random_range(0..4000)));
         stopping.shuffle(&mut self.random);
         for (index, node) in stopping.iter().enumerate() {
-            if is_all && index + 1 == all.len() && self.meets("late return", 0.25) {
+            if is_all && index + 1 == all.len() && self.maybe("late return", 0.25) {
                 // The others found a ring without it, and serve.
                 self.cluster.run_for(Duration::from_secs(13));
                 loses = true;
@@ -142,33 +142,33 @@ impl PlannedStopRun {
         }
         let is_healthy = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&all));
         assert!(is_healthy, "no whole ring after {stopping:?} returned");
-        self.cluster.network.weather = Weather::fair();
+        self.cluster.network.conditions = NetConditions::good();
         self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
         let hits = self.check();
-        *self.report.met.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
+        *self.report.coverage.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
     }
 
     /// Stops these nodes in turn. Returns whether all their items must come back.
     fn stop(&mut self, stopping: &[usize], is_all: bool) -> bool {
         // Below a quorum, a node that stays up serves what it has, whatever it has missed.
-        let has_faults = is_all || self.mode == Mode::Quorum;
+        let has_faults = is_all || self.mode == WriteMode::Quorum;
         let mut keeps = true;
-        if has_faults && self.meets("isolation", 0.4) {
+        if has_faults && self.maybe("isolation", 0.4) {
             let node = self.random.random_range(0..self.cluster.size());
             let others: Vec<usize> = (0..self.cluster.size()).filter(|other| *other != node).collect();
             self.cluster.network.split(&[node], &others);
             // Sloppy writes on both sides may contest each other, and then neither is kept.
-            keeps = self.mode != Mode::Sloppy;
+            keeps = self.mode != WriteMode::Sloppy;
             self.write(KEYS / 4);
         }
-        if self.mode == Mode::Quorum && self.meets("storm", 0.25) {
-            self.cluster.network.weather = Weather::foul();
+        if self.mode == WriteMode::Quorum && self.maybe("storm", 0.25) {
+            self.cluster.network.conditions = NetConditions::degraded();
         }
         let epoch = self.epoch(stopping[0]);
         let is_apart = self.random.random_bool(0.7);
         for node in stopping {
             keeps &= self.epoch(*node) == epoch;
-            if is_all && self.meets("crash", 0.15) {
+            if is_all && self.maybe("crash", 0.15) {
                 self.cluster.crash(*node);
                 keeps = false;
             } else {
@@ -178,15 +178,15 @@ impl PlannedStopRun {
                 self.cluster.terminate(*node, STOP_WAIT);
             }
             if is_apart {
-                self.until_ended(&[*node]);
+                self.until_exited(&[*node]);
                 self.write(KEYS / 3);
-                if self.meets("minutes apart", 0.1) {
-                    Pressure::end(&mut self.cluster);
+                if self.maybe("minutes apart", 0.1) {
+                    MemoryPressure::end(&mut self.cluster);
                     self.cluster.run_for(Duration::from_secs(120));
                 }
             }
         }
-        self.until_ended(stopping);
+        self.until_exited(stopping);
         keeps && (0..self.cluster.size()).all(|node| self.epoch(node).is_none_or(|now| Some(now) == epoch))
     }
 
@@ -194,9 +194,9 @@ impl PlannedStopRun {
         self.cluster.shared(node).map(|shared| shared.topology().epoch().0)
     }
 
-    fn until_ended(&mut self, nodes: &[usize]) {
-        let have_ended = |cluster: &Cluster| nodes.iter().all(|node| !cluster.is_running(*node));
-        assert!(self.cluster.run_until(10 * STOP_WAIT, have_ended), "{nodes:?} do not stop");
+    fn until_exited(&mut self, nodes: &[usize]) {
+        let have_exited = |cluster: &Cluster| nodes.iter().all(|node| !cluster.is_running(*node));
+        assert!(self.cluster.run_until(10 * STOP_WAIT, have_exited), "{nodes:?} do not stop");
     }
 
     /// Sends so many writes, each through any running node. It gives up after two that fail, because each takes seconds.
@@ -208,7 +208,7 @@ impl PlannedStopRun {
                 break;
             }
             let node = running[self.random.random_range(0..running.len())];
-            let is_acknowledged = if self.meets("flush", 0.005) { self.flush(node) } else { self.change(node) };
+            let is_acknowledged = if self.maybe("flush", 0.005) { self.flush(node) } else { self.change(node) };
             self.report.done += usize::from(is_acknowledged);
             self.report.failed += usize::from(!is_acknowledged);
             // At level one, the clocks of the nodes order the writes.
@@ -232,7 +232,9 @@ impl PlannedStopRun {
             let answer = self.cluster.call(node, &format!("delete {key}"));
             // One replica that finds nothing proves nothing.
             let is_absent = answer == Some(Response::NotFound);
-            expected.value.take_if(|_| answer == Some(Response::Deleted) || (is_absent && self.mode == Mode::Quorum));
+            expected
+                .value
+                .take_if(|_| answer == Some(Response::Deleted) || (is_absent && self.mode == WriteMode::Quorum));
             expected.may_be_absent = true;
             return is_absent || answer == Some(Response::Deleted);
         }

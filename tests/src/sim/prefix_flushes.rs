@@ -9,15 +9,15 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::faults::Troubles;
-use super::pressure::Pressure;
-use super::runs::{Ending, SimReport, check_bounds, print_violations};
-use crate::check::checks::Violation;
+use super::faults::FaultInjector;
+use super::pressure::MemoryPressure;
+use super::runs::{FinalState, SimReport, check_bounds, print_violations};
 use crate::check::evictable::Memory;
-use crate::check::flushes::{FlushAction, Operation, check_flushes};
+use crate::check::flushes::{FlushAction, FlushOp, check_flushes};
+use crate::check::registers::Violation;
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 6] = [
+pub const COVERAGE: [&str; 6] = [
     "flushes",
     "flushes while a node was away",
     "flushes that ended during faults",
@@ -44,36 +44,43 @@ const UNANSWERED_US: u64 = 12_000_000;
 pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7072_6566_6978);
     let mut cluster = start(&mut random, seed);
-    let mut troubles = Troubles::new(&mut cluster, (0..3).collect(), 3);
-    let mut clients = Clients::new(seed);
+    let mut faults = FaultInjector::new(&mut cluster, (0..3).collect(), 3);
+    let mut clients = FlushClients::new(seed);
     clients.run(&mut cluster, Duration::from_millis(1000));
-    troubles.suffer(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
-    Pressure::end(&mut cluster);
+    faults.run_episode(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
+    MemoryPressure::end(&mut cluster);
 
-    let mut ending = Ending::of(&troubles);
-    clients.read_all(&mut cluster, &ending.members);
-    let mut violations = check_bounds(&mut cluster, &ending.members);
+    let mut state = FinalState::of(&faults);
+    clients.read_all(&mut cluster, &state.members);
+    let mut violations = check_bounds(&mut cluster, &state.members);
     // The flushed items must stay away when the tables have forgotten them.
-    let have_ended = |cluster: &Cluster| ending.members.iter().all(|node| pending(cluster, *node) == 0);
-    if !cluster.run_until(Duration::from_secs(60), have_ended) {
+    let have_expired = |cluster: &Cluster| state.members.iter().all(|node| pending(cluster, *node) == 0);
+    if !cluster.run_until(Duration::from_secs(60), have_expired) {
         violations.push(Violation("prefix flushes do not end in a calm cluster".to_owned()));
     }
     cluster.run_for(Duration::from_secs(1));
-    clients.read_all(&mut cluster, &ending.members);
+    clients.read_all(&mut cluster, &state.members);
 
     let checked = check_flushes(&clients.history);
     violations.extend(checked.violations);
-    print_violations(seed, &violations, &ending);
+    print_violations(seed, &violations, &state);
     let succeeded = || clients.history.iter().filter(|operation| operation.succeeded.is_some());
     let flushes = succeeded().filter(|operation| operation.action == FlushAction::Flush);
     // Only a flush that misses a member takes more than a second.
     let slow = flushes.clone().filter(|flush| flush.succeeded > Some(flush.began + 1_000_000));
-    let from_disk = ending.members.iter().filter_map(|node| cluster.stat(*node, "get_extstore")).sum();
+    let from_disk = state.members.iter().filter_map(|node| cluster.stat(*node, "get_extstore")).sum();
     let (flushes, slow) = (flushes.count() as u64, slow.count() as u64);
     let counts = [flushes, slow, clients.expired, checked.flushed_misses, checked.hits_after_flush, from_disk];
-    ending.met.extend(KINDS.into_iter().zip(counts));
+    state.coverage.extend(COVERAGE.into_iter().zip(counts));
     let (done, searched) = (succeeded().count(), GROUPS.len() * KEYS_PER_GROUP);
-    SimReport { violations, done, failed: clients.history.len() - done, searched, unjudged: 0, met: ending.met }
+    SimReport {
+        violations,
+        done,
+        failed: clients.history.len() - done,
+        searched,
+        unchecked: 0,
+        coverage: state.coverage,
+    }
 }
 
 /// Three members with full memory and disks. In some seeds a fourth node may join.
@@ -86,7 +93,7 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
-    Pressure::prepare(&mut cluster, Memory::Full, seed);
+    MemoryPressure::prepare(&mut cluster, Memory::Full, seed);
     for node in 0..3 {
         cluster.skew_ms[node] = random.random_range(-50..=50);
         cluster.start(node);
@@ -95,7 +102,7 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
         cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&[0, 1, 2])),
         "no ring at the start"
     );
-    Pressure::begin(&mut cluster);
+    MemoryPressure::begin(&mut cluster);
     cluster
 }
 
@@ -103,21 +110,21 @@ fn pending(cluster: &Cluster, node: usize) -> usize {
     cluster.shared(node).map_or(0, |shared| shared.pending_prefixes().map_or(0, |table| table.len()))
 }
 
-struct Clients {
+struct FlushClients {
     random: StdRng,
-    history: Vec<Operation>,
+    history: Vec<FlushOp>,
     /// The chance that a request is a flush. With few, a flush has time to end before its prefix is flushed again.
-    flush_chance: f64,
+    flush_probability: f64,
     /// How often the largest table of the cluster has shrunk, and its last length.
     expired: u64,
     longest_table: usize,
 }
 
-impl Clients {
+impl FlushClients {
     fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6173_6b73);
-        let flush_chance = [0.003, 0.01, 0.03][random.random_range(0..3)];
-        Self { random, history: Vec::new(), flush_chance, expired: 0, longest_table: 0 }
+        let flush_probability = [0.003, 0.01, 0.03][random.random_range(0..3)];
+        Self { random, history: Vec::new(), flush_probability, expired: 0, longest_table: 0 }
     }
 
     fn run(&mut self, cluster: &mut Cluster, time: Duration) {
@@ -127,7 +134,7 @@ impl Clients {
             let group = GROUPS[self.random.random_range(0..GROUPS.len())];
             let key = format!("{group}{}", self.random.random_range(0..KEYS_PER_GROUP));
             let (kind, key) = match self.random.random_range(0..10) {
-                _ if self.random.random_bool(self.flush_chance) => {
+                _ if self.random.random_bool(self.flush_probability) => {
                     (FlushAction::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
                 }
                 0..3 => (FlushAction::Set, key),
@@ -165,7 +172,7 @@ impl Clients {
             FlushAction::Flush => format!("flush_prefix {key}"),
         };
         if cluster.request_line(node, number as u64, &line) {
-            self.history.push(Operation {
+            self.history.push(FlushOp {
                 action: kind,
                 key,
                 began,

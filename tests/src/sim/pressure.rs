@@ -16,8 +16,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::seeds::env_number;
-use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
+use crate::check::registers::Violation;
 
 /// The time between two steps, in microseconds.
 pub(super) const STEP_US: u64 = 20_000;
@@ -61,18 +61,18 @@ pub fn memory_of(seed: u64) -> Memory {
 }
 
 /// The load that keeps the memory of a cluster full.
-pub struct Pressure {
+pub struct MemoryPressure {
     random: StdRng,
     /// The keys of the working set.
     fillers: usize,
     /// The chance that a step evicts a watched key.
-    eviction_chance: f64,
+    eviction_probability: f64,
     recent: VecDeque<String>,
     watched: BTreeSet<String>,
     is_on: bool,
 }
 
-impl Pressure {
+impl MemoryPressure {
     /// Gives the nodes of a cluster that does not run yet little memory, in some seeds unequal amounts.
     pub fn prepare(cluster: &mut Cluster, memory: Memory, seed: u64) {
         if memory == Memory::Free {
@@ -82,10 +82,10 @@ impl Pressure {
         let is_unequal = random.random_bool(0.4);
         cluster.memory_bytes.fill_with(|| MEMORY_BYTES[usize::from(is_unequal && random.random_bool(0.5))]);
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
-        let (fillers, eviction_chance) =
+        let (fillers, eviction_probability) =
             (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));
         let (recent, watched) = (VecDeque::new(), BTreeSet::new());
-        cluster.pressure = Some(Self { random, fillers, eviction_chance, recent, watched, is_on: false });
+        cluster.pressure = Some(Self { random, fillers, eviction_probability, recent, watched, is_on: false });
     }
 
     /// Fills the memory of a whole cluster, if it was prepared, and keeps it full from then on.
@@ -126,7 +126,7 @@ impl Pressure {
         let (node, filler) = (self.random.random_range(0..cluster.size()), self.random.random_range(0..self.fillers));
         let line = if self.random.random_bool(0.5) { set_filler(filler) } else { format!("get filler-{filler}") };
         cluster.request_line(node, UNANSWERED, &line);
-        if !self.recent.is_empty() && self.random.random_bool(self.eviction_chance) {
+        if !self.recent.is_empty() && self.random.random_bool(self.eviction_probability) {
             let mut name = self.recent[self.random.random_range(0..self.recent.len())].clone();
             if self.random.random_bool(0.4) {
                 name = neighbour(&name).to_owned();
@@ -145,7 +145,7 @@ impl Pressure {
 
 /// No replica holds an item of which another has a newer version, some time after the last fault.
 pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: Duration) -> Vec<Violation> {
-    let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
+    let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
     let differs = |cluster: &Cluster, name: &str| {
         let held = copies(cluster, members[0], name);
         held.iter().any(|(version, is_item)| *is_item && held.iter().any(|(other, _)| other > version))
@@ -164,7 +164,7 @@ pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: 
 /// In a calm cluster a quorum read finds every item whose newest version a majority of its replicas holds, through every node.
 /// Returns the avoidable misses, and how many reads had to hit.
 pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
-    let keys = cluster.pressure.as_ref().map(Pressure::checked_keys).unwrap_or_default();
+    let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
     let (mut misses, mut reads) = (Vec::new(), 0);
     for (index, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
         let replicas = cluster.replicas_of(members[0], name);

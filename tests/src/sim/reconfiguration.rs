@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::events::EventRun;
-use super::pressure::{Pressure, memory_of};
+use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
 
 /// `--stop-wait`. No stop in these scenarios may take so long.
@@ -41,7 +41,7 @@ fn prepared(hosts: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
-    Pressure::prepare(&mut cluster, memory_of(seed), seed);
+    MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
     cluster
 }
 
@@ -52,7 +52,7 @@ pub fn replace_all(seed: u64) -> SimReport {
     let order = ORDERS[seed as usize % ORDERS.len()];
     let mut run = EventRun::started(prepared(2 * size, size, replicas, seed), (0..size).collect(), random, seed);
     run.record(order, format!("{order}: {size} nodes, {replicas} replicas"));
-    run.plan_trouble();
+    run.plan_fault();
     if order == ORDERS[2] {
         (size..2 * size).for_each(|new| add(&mut run, new));
         until_admitted(&mut run);
@@ -62,7 +62,7 @@ pub fn replace_all(seed: u64) -> SimReport {
         if order == ORDERS[0] {
             add(&mut run, size + old);
             let pause = run.random.random_range(500..3_000);
-            run.pass(Duration::from_millis(pause));
+            run.run_for(Duration::from_millis(pause));
             stop(&mut run, &[old]);
         } else {
             stop(&mut run, &[old]);
@@ -70,14 +70,14 @@ pub fn replace_all(seed: u64) -> SimReport {
             until_admitted(&mut run);
         }
     }
-    run.end_trouble();
+    run.end_fault();
     until_admitted(&mut run);
     // The last old node is still a member, and its restart is an ordinary one.
     let listed = run.cluster.view(size).expect("a new node runs").members;
     let returning = (0..size).filter(|old| listed.iter().any(|member| member.name == format!("n{}", old + 1)));
     returning.for_each(|old| add(&mut run, old));
-    run.until_whole();
-    run.conclude(seed, true)
+    run.until_healthy();
+    run.verify(seed, true)
 }
 
 fn add(run: &mut EventRun, node: usize) {
@@ -89,7 +89,7 @@ fn add(run: &mut EventRun, node: usize) {
 fn stop(run: &mut EventRun, nodes: &[usize]) {
     // A frozen process takes no signal.
     if nodes.iter().any(|node| run.is_fault_target(*node)) {
-        run.end_trouble();
+        run.end_fault();
     }
     for node in nodes {
         run.log_step("stop", *node);
@@ -115,8 +115,8 @@ fn until(run: &mut EventRun, what: &str, is_done: impl Fn(&Cluster) -> bool) {
     let deadline = run.cluster.now_us() + (STOP_WAIT / 2).as_micros() as u64;
     while !is_done(&run.cluster) {
         let views = || (0..run.cluster.size()).filter_map(|node| run.cluster.view(node)).collect::<Vec<_>>();
-        assert!(run.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", run.past, views());
-        run.pass(POLL);
+        assert!(run.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", run.log, views());
+        run.run_for(POLL);
     }
 }
 
@@ -135,32 +135,32 @@ pub fn change_replicas(seed: u64) -> SimReport {
     if from.abs_diff(to) > 1 {
         run.record(CHANGES[2], String::new());
     }
-    run.pass(Duration::from_secs(2));
+    run.run_for(Duration::from_secs(2));
     assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not asked for the change");
     stop(&mut run, &[0]);
     run.cluster.given_replicas[0] = Some(to);
     add(&mut run, 0);
     until(&mut run, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
-    run.plan_trouble_within(Duration::from_millis(400));
+    run.plan_fault_within(Duration::from_millis(400));
     if crashes {
         until(&mut run, "the first node's copies", |cluster| has_restored(cluster, 0));
         let node = run.victim();
         run.record(CHANGES[3], format!("crash {node}"));
         run.cluster.crash(node);
-        let away = run.random.random_range(300..13_000);
-        run.pass(Duration::from_millis(away));
+        let downtime = run.random.random_range(300..13_000);
+        run.run_for(Duration::from_millis(downtime));
         run.start(node);
     }
     until(&mut run, "the change", |cluster| {
         (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_healthy(&Vec::from_iter(0..size)))
     });
-    run.pass(Duration::from_secs(1));
-    run.end_trouble();
+    run.run_for(Duration::from_secs(1));
+    run.end_fault();
     // With one replica, a key cannot be read until the link to its node is connected again.
-    run.pass(Duration::from_secs(3));
-    run.until_whole();
+    run.run_for(Duration::from_secs(3));
+    run.until_healthy();
     assert_eq!(run.cluster.replicas_of(0, "key").len(), usize::from(to));
-    run.conclude(seed, true)
+    run.verify(seed, true)
 }
 
 /// The ring's number of replicas, and the one that it is changing to.

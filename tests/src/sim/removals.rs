@@ -17,11 +17,11 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
-use super::runs::{self, Clients, Ending, SimReport, conclude};
-use crate::check::checks::Violation;
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
+use super::runs::{self, FinalState, MixedClients, SimReport, verify};
 use crate::check::evictable::Memory;
+use crate::check::registers::Violation;
 
 /// How long any step may take. A move waits 30 s for a member that is away.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -30,7 +30,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const MARKERS: usize = 20;
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 8] = [
+pub const COVERAGE: [&str; 8] = [
     "removed after a crash",
     "removed while cut off",
     "forced, one survivor",
@@ -78,32 +78,39 @@ pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
 /// One seed: one of the three operations.
 pub fn operate_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
-    let (mut cluster, mut troubles) = runs::random_cluster(&mut random, seed, memory_of(seed), None);
-    let mut clients = Clients::new(seed, memory_of(seed));
+    let (mut cluster, mut faults) = runs::random_cluster(&mut random, seed, memory_of(seed), None);
+    let mut clients = MixedClients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
     clients.run(&mut cluster, Duration::from_millis(300));
     if random.random_bool(0.3) {
-        troubles.suffer(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
+        faults.run_episode(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
     }
-    let ending = Ending::of(&troubles);
-    let mut nodes = ending.members.clone();
+    let state = FinalState::of(&faults);
+    let mut nodes = state.members.clone();
     nodes.shuffle(&mut random);
     let (configs, violations) = (BTreeMap::new(), Vec::new());
-    let mut run = RemovalRun { seed, cluster, clients: Some(clients), random, ending, configs, violations };
+    let mut run = RemovalRun { seed, cluster, clients: Some(clients), random, state, configs, violations };
     // Seeds come in pairs, with full and with free memory.
     match seed / 2 % 3 {
         0 => run.remove_one(&nodes),
         1 => run.force(&nodes),
         _ => run.cancel(&nodes),
     }
-    run.cluster.network.weather = Weather::fair();
+    run.cluster.network.conditions = NetConditions::good();
     run.wait("the ring is whole", |cluster| are_the_ring(cluster, &nodes));
-    run.pass(500);
-    let RemovalRun { mut cluster, clients, ending, mut violations, .. } = run;
+    run.run_for(500);
+    let RemovalRun { mut cluster, clients, state, mut violations, .. } = run;
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let mut report = match clients {
-        Some(mut clients) => conclude(seed, &mut cluster, &ending, &mut clients),
-        None => SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unjudged: 0, met: ending.met },
+        Some(mut clients) => verify(seed, &mut cluster, &state, &mut clients),
+        None => SimReport {
+            violations: Vec::new(),
+            done: 0,
+            failed: 0,
+            searched: 0,
+            unchecked: 0,
+            coverage: state.coverage,
+        },
     };
     report.violations.append(&mut violations);
     report
@@ -113,9 +120,9 @@ struct RemovalRun {
     seed: u64,
     cluster: Cluster,
     /// `None` once their keys may be lost.
-    clients: Option<Clients>,
+    clients: Option<MixedClients>,
     random: StdRng,
-    ending: Ending,
+    state: FinalState,
     /// Every config that a node was seen with, by ring id and epoch.
     configs: BTreeMap<(u64, u64), RingConfig>,
     violations: Vec<Violation>,
@@ -137,7 +144,7 @@ impl RemovalRun {
         assert!(remove(&mut self.cluster, rest[0], &[victim], false).expect("a majority is up").quorum);
         self.maybe_storm();
         self.wait("it is removed", |cluster| are_the_ring(cluster, rest));
-        self.cluster.network.weather = Weather::fair();
+        self.cluster.network.conditions = NetConditions::good();
         if !is_cut_off {
             return self.cluster.start(victim);
         }
@@ -167,7 +174,7 @@ impl RemovalRun {
         self.record(if survivors.len() == 1 { "forced, one survivor" } else { "forced, several survivors" });
         let markers: Vec<String> = (0..MARKERS).map(|number| format!("all:marker-{number}")).collect();
         if let Some(clients) = &mut self.clients {
-            self.violations.extend(conclude(self.seed, &mut self.cluster, &self.ending, clients).violations);
+            self.violations.extend(verify(self.seed, &mut self.cluster, &self.state, clients).violations);
         }
         for key in &markers {
             assert_eq!(self.cluster.call(nodes[0], &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
@@ -181,7 +188,7 @@ impl RemovalRun {
             self.clients = None;
         }
         self.wait("they are down", |cluster| lost.iter().all(|node| !is_seen(cluster, through, *node, "alive")));
-        self.pass(1_500);
+        self.run_for(1_500);
         // After 30 s without a majority, nodes would distrust their copies.
         if self.random.random_bool(0.3) {
             self.cluster.run_for(Duration::from_secs(31));
@@ -192,7 +199,7 @@ impl RemovalRun {
         self.maybe_storm();
         self.wait("the survivors are a ring", |cluster| are_the_ring(cluster, survivors));
         assert_ne!(self.cluster.view(through).map(|view| view.ring_id), ring);
-        self.cluster.network.weather = Weather::fair();
+        self.cluster.network.conditions = NetConditions::good();
         for key in kept {
             let key = Key::copy_from(key.as_bytes()).expect("a legal key");
             let held = |node: &usize| self.cluster.shared(*node)?.held(self.cluster.cluster_time(*node), &key);
@@ -202,8 +209,8 @@ impl RemovalRun {
                 self.violations.push(Violation(format!("{holders} of {replicas} replicas hold {key:?} after force")));
             }
         }
-        Pressure::begin(&mut self.cluster);
-        self.pass(500);
+        MemoryPressure::begin(&mut self.cluster);
+        self.run_for(500);
         lost.iter().for_each(|node| self.cluster.start(*node));
     }
 
@@ -218,19 +225,19 @@ impl RemovalRun {
             self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
         } else if fault == 1 && self.cluster.memory() == Memory::Free {
             self.record("cancelled beside an earlier release");
-            self.cluster.in_seconds[other] = true;
+            self.cluster.is_old_release[other] = true;
         }
         self.maybe_storm();
         self.cluster.drain(node);
         let ms = if self.random.random_bool(0.7) { 0..150 } else { 150..2_000 };
         let ms = self.random.random_range(ms);
-        self.pass(ms);
+        self.run_for(ms);
         cancel_drain(&mut self.cluster, node);
-        self.pass(1_000);
+        self.run_for(1_000);
         if fault == 0 {
             self.cluster.thaw(other);
         }
-        self.cluster.network.weather = Weather::fair();
+        self.cluster.network.conditions = NetConditions::good();
         self.wait("it is a member", |cluster| are_the_ring(cluster, nodes));
         match epoch(&self.cluster) - before {
             2 => self.record("leave taken back"),
@@ -240,18 +247,18 @@ impl RemovalRun {
     }
 
     fn record(&mut self, kind: &'static str) {
-        self.ending.met.extend(Met::from([(kind, 1)]));
-        self.ending.past.push_str(&format!(", {kind}"));
+        self.state.coverage.extend(Coverage::from([(kind, 1)]));
+        self.state.log.push_str(&format!(", {kind}"));
     }
 
     fn maybe_storm(&mut self) {
         if self.random.random_bool(0.3) {
-            self.cluster.network.weather = Weather::foul();
+            self.cluster.network.conditions = NetConditions::degraded();
         }
     }
 
     /// Lets clients work, and checks that each epoch of a ring has one config.
-    fn pass(&mut self, ms: u64) {
+    fn run_for(&mut self, ms: u64) {
         match &mut self.clients {
             Some(clients) => clients.run(&mut self.cluster, Duration::from_millis(ms)),
             None => self.cluster.run_for(Duration::from_millis(ms)),
@@ -267,8 +274,8 @@ impl RemovalRun {
         let until = self.cluster.now_us() + STEP_TIMEOUT.as_micros() as u64;
         while !is_done(&self.cluster) {
             let views = || (0..self.cluster.size()).map(|node| self.cluster.view(node)).collect::<Vec<_>>();
-            assert!(self.cluster.now_us() < until, "not in time: {what}, after {}: {:#?}", self.ending.past, views());
-            self.pass(100);
+            assert!(self.cluster.now_us() < until, "not in time: {what}, after {}: {:#?}", self.state.log, views());
+            self.run_for(100);
         }
     }
 }

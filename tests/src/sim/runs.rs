@@ -8,15 +8,15 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::contention::KeyWorkload;
-use super::faults::{ClientRunner, Troubles};
-use super::leases::Leases;
-use super::network::Met;
-use super::pressure::{Pressure, check_agreement, check_hits, memory_of};
-use super::workload::Workload;
-use crate::check::checks::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
+use super::faults::{ClientRunner, FaultInjector};
+use super::leases::LeaseWorkload;
+use super::network::Coverage;
+use super::pressure::{MemoryPressure, check_agreement, check_hits, memory_of};
+use super::workload::RegisterWorkload;
 use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyOutcome, check_keys};
-use crate::check::lease_order::{LeaseOutcome, Operation as LeaseOperation, check_leases};
+use crate::check::lease_order::{LeaseOp as LeaseOperation, LeaseOutcome, check_leases};
+use crate::check::registers::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
 
 /// Longer than any operation lives.
 const QUIET: Duration = Duration::from_secs(6);
@@ -46,7 +46,7 @@ const DRIFT_PPM_MAX: i64 = 500;
 const PHASE: Duration = Duration::from_millis(1500);
 
 /// How often two homes take each other for dead.
-const RIVALRIES: usize = 8;
+const LINK_RESETS: usize = 8;
 
 /// What a run showed.
 #[derive(Debug)]
@@ -60,27 +60,27 @@ pub struct SimReport {
     /// Keys whose histories were searched for an order.
     pub searched: usize,
     /// Those of them with too many operations in doubt to be judged.
-    pub unjudged: usize,
+    pub unchecked: usize,
     /// What went wrong.
-    pub met: Met,
+    pub coverage: Coverage,
 }
 
 /// A cluster after its last fault, for its checkers.
-pub(super) struct Ending {
+pub(super) struct FinalState {
     /// Who is to be a member.
     pub members: Vec<usize>,
     /// Whether tombstones count where copies are compared: each home forgets them when it may, ten minutes on.
     pub with_tombstones: bool,
     /// What has happened, for who looks for a bug.
-    pub past: String,
+    pub log: String,
     /// How often what went wrong.
-    pub met: Met,
+    pub coverage: Coverage,
 }
 
-impl Ending {
-    pub(super) fn of(troubles: &Troubles) -> Self {
-        let (members, past) = (troubles.members(), format!("{:?}", troubles.past));
-        Self { members, with_tombstones: true, past, met: troubles.met.clone() }
+impl FinalState {
+    pub(super) fn of(faults: &FaultInjector) -> Self {
+        let (members, log) = (faults.members(), format!("{:?}", faults.log));
+        Self { members, with_tombstones: true, log, coverage: faults.coverage.clone() }
     }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn random_cluster(
     seed: u64,
     memory: Memory,
     value_segments: Option<u32>,
-) -> (Cluster, Troubles) {
+) -> (Cluster, FaultInjector) {
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
     let hint_memory_bytes = if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 };
@@ -109,7 +109,7 @@ pub(super) fn random_cluster(
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
-    Pressure::prepare(&mut cluster, memory, seed);
+    MemoryPressure::prepare(&mut cluster, memory, seed);
     for disk in &mut cluster.disks {
         disk.take_if(|_| disks.random_bool(0.5));
     }
@@ -123,40 +123,40 @@ pub(super) fn random_cluster(
         cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
         "no whole ring at the start"
     );
-    Pressure::begin(&mut cluster);
-    let troubles = Troubles::new(&mut cluster, all, usize::from(replicas));
-    (cluster, troubles)
+    MemoryPressure::begin(&mut cluster);
+    let faults = FaultInjector::new(&mut cluster, all, usize::from(replicas));
+    (cluster, faults)
 }
 
 /// Runs a cluster through a handful of faults chosen by `seed`, with clients at work all the time.
-pub fn live_through_faults(seed: u64) -> SimReport {
-    live_through_faults_with(memory_of(seed), seed)
+pub fn run_faults(seed: u64) -> SimReport {
+    run_faults_with(memory_of(seed), seed)
 }
 
 /// The same, with free or with full memory.
-pub fn live_through_faults_with(memory: Memory, seed: u64) -> SimReport {
+pub fn run_faults_with(memory: Memory, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
-    let (mut cluster, mut troubles) = random_cluster(&mut random, seed, memory, None);
-    let mut clients = Clients::new(seed, memory);
+    let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory, None);
+    let mut clients = MixedClients::new(seed, memory);
     clients.workload.create_counters(&mut cluster);
-    live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| clients.run(cluster, time));
-    conclude(seed, &mut cluster, &Ending::of(&troubles), &mut clients)
+    run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, time| clients.run(cluster, time));
+    verify(seed, &mut cluster, &FinalState::of(&faults), &mut clients)
 }
 
 /// Clients of registers, counters and contested keys.
-pub(super) struct Clients {
+pub(super) struct MixedClients {
     random: StdRng,
-    pub(super) workload: Workload,
+    pub(super) workload: RegisterWorkload,
     contention: KeyWorkload,
 }
 
-impl Clients {
+impl MixedClients {
     pub(super) fn new(seed: u64, memory: Memory) -> Self {
         // A counter that is evicted counts no further. Contested keys are incremented too.
         let (registers, counters) = if memory == Memory::Free { (5, 2) } else { (7, 0) };
         Self {
             random: StdRng::seed_from_u64(seed ^ 0x0061_736b),
-            workload: Workload::new(registers, counters, seed ^ 0x776f_726b),
+            workload: RegisterWorkload::new(registers, counters, seed ^ 0x776f_726b),
             contention: KeyWorkload::new(seed ^ 0x6b65_7973),
         }
     }
@@ -178,17 +178,17 @@ impl Clients {
 }
 
 /// The same with clients of leases.
-pub fn lease_through_faults(seed: u64) -> SimReport {
+pub fn run_leases(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
-    let (mut cluster, mut troubles) = random_cluster(&mut random, seed, memory_of(seed), None);
-    let mut leases = Leases::new(seed ^ 0x776f_726b);
-    live(&mut cluster, &mut troubles, &mut random, &mut |cluster, time| leases.run(cluster, time));
-    conclude_leases(seed, &mut cluster, &Ending::of(&troubles), &mut leases)
+    let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory_of(seed), None);
+    let mut leases = LeaseWorkload::new(seed ^ 0x776f_726b);
+    run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, time| leases.run(cluster, time));
+    verify_leases(seed, &mut cluster, &FinalState::of(&faults), &mut leases)
 }
 
 /// Lets clients contest keys in a stable cluster, then through the majority's side of a split, then, with clients on both
 /// sides, while several homes at a time take themselves for the leader. Where a cluster is stable nothing is in doubt.
-pub fn contest_through_splits(seed: u64) -> SimReport {
+pub fn run_contention(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0073_706c_6974);
     let nodes = [3, 3, 5][random.random_range(0..3)];
     let options = ClusterOptions { nodes, replicas: nodes as u8, expect: Some(nodes), ..ClusterOptions::default() };
@@ -200,35 +200,42 @@ pub fn contest_through_splits(seed: u64) -> SimReport {
         all.iter().partition(|node| (**node + nodes - first) % nodes < nodes.div_ceil(2) - 1);
     contend(&mut contention, &mut cluster, &mut random, &all, PHASE);
     contention.finish(&mut cluster);
-    let mut violations = undecided(&contention, 0, "a stable cluster");
+    let mut violations = unanswered_ops(&contention, 0, "a stable cluster");
     cluster.network.split(&minority, &side);
     contend(&mut contention, &mut cluster, &mut random, &all, PHASE);
     contention.finish(&mut cluster);
     let settled = contention.history.len();
     contend(&mut contention, &mut cluster, &mut random, &side, PHASE);
     contention.finish(&mut cluster);
-    violations.extend(undecided(&contention, settled, "the majority's side"));
+    violations.extend(unanswered_ops(&contention, settled, "the majority's side"));
     cluster.network.heal();
-    for _ in 0..RIVALRIES {
+    for _ in 0..LINK_RESETS {
         let one = random.random_range(0..nodes);
         let other = (one + random.random_range(1..nodes)) % nodes;
         cluster.network.heal();
-        cluster.network.slow_way(one, other, random.random_range(0..50_000));
+        cluster.network.slow_link(one, other, random.random_range(0..50_000));
         cluster.reset_links(one, other);
         contend(&mut contention, &mut cluster, &mut random, &all, PHASE / 4);
     }
     cluster.network.heal();
-    Pressure::end(&mut cluster);
+    MemoryPressure::end(&mut cluster);
     contention.finish(&mut cluster);
     contention.read_everything(&mut cluster);
-    let (disordered, unjudged) = check_keys(&contention.history, contention.keys(), cluster.memory());
-    violations.extend(disordered);
+    let (non_linearizable, unchecked) = check_keys(&contention.history, contention.keys(), cluster.memory());
+    violations.extend(non_linearizable);
     violations.extend(check_bounds(&mut cluster, &all));
     violations.extend(check_hits(&mut cluster, &all).0);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let failed = contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = contention.history.len() - failed;
-    SimReport { violations, done, failed, searched: contention.keys(), unjudged, met: cluster.network.met.clone() }
+    SimReport {
+        violations,
+        done,
+        failed,
+        searched: contention.keys(),
+        unchecked,
+        coverage: cluster.network.coverage.clone(),
+    }
 }
 
 fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut StdRng, nodes: &[usize], time: Duration) {
@@ -241,26 +248,31 @@ fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut Std
 }
 
 /// Operations from `first` on that were not answered where all had to be.
-fn undecided(contention: &KeyWorkload, first: usize, what: &str) -> Vec<Violation> {
-    let doubtful = contention.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
-    doubtful.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
+fn unanswered_ops(contention: &KeyWorkload, first: usize, what: &str) -> Vec<Violation> {
+    let in_doubt = contention.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
+    in_doubt.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
 }
 
-pub(super) fn live(cluster: &mut Cluster, troubles: &mut Troubles, random: &mut StdRng, work: &mut ClientRunner<'_>) {
+pub(super) fn run_episodes(
+    cluster: &mut Cluster,
+    faults: &mut FaultInjector,
+    random: &mut StdRng,
+    run_clients: &mut ClientRunner<'_>,
+) {
     for _ in 0..random.random_range(1..4) {
-        work(cluster, Duration::from_millis(random.random_range(200..1500)));
-        troubles.suffer(cluster, random, work);
+        run_clients(cluster, Duration::from_millis(random.random_range(200..1500)));
+        faults.run_episode(cluster, random, run_clients);
     }
 }
 
 /// What is asked of a cluster in the end: every answer its clients ever got, all they can read now, what each node keeps,
 /// and whether copies are equal.
-pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, clients: &mut Clients) -> SimReport {
-    let Clients { workload, contention, .. } = clients;
-    Pressure::end(cluster);
+pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clients: &mut MixedClients) -> SimReport {
+    let MixedClients { workload, contention, .. } = clients;
+    MemoryPressure::end(cluster);
     workload.finish(cluster);
     contention.finish(cluster);
-    let (before, contest_before) = (workload.history.len(), contention.history.len());
+    let (before, contention_before) = (workload.history.len(), contention.history.len());
     workload.read_everything(cluster);
     contention.read_everything(cluster);
     let may_miss = cluster.memory() == Memory::Full;
@@ -268,36 +280,36 @@ pub(super) fn conclude(seed: u64, cluster: &mut Cluster, ending: &Ending, client
         workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
     let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    let (disordered, unjudged) = check_keys(&contention.history, contention.keys(), cluster.memory());
-    violations.extend(disordered);
-    violations.extend(check_bounds(cluster, &ending.members));
+    let (non_linearizable, unchecked) = check_keys(&contention.history, contention.keys(), cluster.memory());
+    violations.extend(non_linearizable);
+    violations.extend(check_bounds(cluster, &state.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
-    violations.extend(check_convergence(cluster, ending, within));
-    let (avoidable_misses, reads) = check_hits(cluster, &ending.members);
+    violations.extend(check_convergence(cluster, state, within));
+    let (avoidable_misses, reads) = check_hits(cluster, &state.members);
     violations.extend(avoidable_misses);
     for operation in &workload.history[before..] {
         match operation.outcome {
-            RegisterOutcome::Saw(Some(finally)) if operation.key >= workload.registers() => {
-                violations.extend(check_counter(&workload.history, operation.key, finally));
+            RegisterOutcome::Saw(Some(final_value)) if operation.key >= workload.registers() => {
+                violations.extend(check_counter(&workload.history, operation.key, final_value));
             }
             RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
             _ => violations.push(Violation(format!("a calm cluster did not answer: {operation:?}"))),
         }
     }
-    let unanswered = contention.history[contest_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
+    let unanswered = contention.history[contention_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
     violations.extend(unanswered.map(|op| Violation(format!("a calm cluster did not answer: {op:?}"))));
-    print_violations(seed, &violations, ending);
-    let doubtful = |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread);
-    let failed = workload.history.iter().filter(|operation| doubtful(operation.outcome)).count()
+    print_violations(seed, &violations, state);
+    let in_doubt = |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
+    let failed = workload.history.iter().filter(|operation| in_doubt(operation.outcome)).count()
         + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = workload.history.len() + contention.history.len() - failed;
-    let (searched, mut met) = (contention.keys(), met(cluster, ending));
-    met.insert("calm reads that had to hit", reads);
-    SimReport { violations, done, failed, searched, unjudged, met }
+    let (searched, mut coverage) = (contention.keys(), total_coverage(cluster, state));
+    coverage.insert("calm reads that had to hit", reads);
+    SimReport { violations, done, failed, searched, unchecked, coverage }
 }
 
-fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &mut Leases) -> SimReport {
-    Pressure::end(cluster);
+fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
+    MemoryPressure::end(cluster);
     leases.finish(cluster);
     // The first readers settle who is leader, in each other's way: one that may have won meanwhile is not answered.
     leases.read_everything(cluster);
@@ -305,40 +317,40 @@ fn conclude_leases(seed: u64, cluster: &mut Cluster, ending: &Ending, leases: &m
     cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();
     leases.read_everything(cluster);
-    let (mut violations, unjudged) = check_leases(&leases.history, leases.keys(), cluster.memory());
-    violations.extend(check_bounds(cluster, &ending.members));
-    violations.extend(check_hits(cluster, &ending.members).0);
-    let doubtful = |operation: &&LeaseOperation| operation.outcome == LeaseOutcome::InDoubt;
-    for operation in leases.history[before..].iter().filter(doubtful) {
+    let (mut violations, unchecked) = check_leases(&leases.history, leases.keys(), cluster.memory());
+    violations.extend(check_bounds(cluster, &state.members));
+    violations.extend(check_hits(cluster, &state.members).0);
+    let in_doubt = |operation: &&LeaseOperation| operation.outcome == LeaseOutcome::InDoubt;
+    for operation in leases.history[before..].iter().filter(in_doubt) {
         violations.push(Violation(format!("a calm cluster did not answer: {operation:?}")));
     }
-    print_violations(seed, &violations, ending);
-    let failed = leases.history.iter().filter(doubtful).count();
-    let (done, searched, met) = (leases.history.len() - failed, leases.keys(), met(cluster, ending));
-    SimReport { violations, done, failed, searched, unjudged, met }
+    print_violations(seed, &violations, state);
+    let failed = leases.history.iter().filter(in_doubt).count();
+    let (done, searched, coverage) = (leases.history.len() - failed, leases.keys(), total_coverage(cluster, state));
+    SimReport { violations, done, failed, searched, unchecked, coverage }
 }
 
 /// What went wrong, with the hints that found no room on nodes that have not restarted since.
-fn met(cluster: &mut Cluster, ending: &Ending) -> Met {
-    let dropped = ending.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
-    let evictions = ending.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
+fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
+    let dropped = state.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
+    let evictions = state.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
     let counted = [("hints dropped", dropped), ("evictions", evictions)];
-    ending.met.clone().into_iter().chain(cluster.network.met.clone()).chain(counted).collect()
+    state.coverage.clone().into_iter().chain(cluster.network.coverage.clone()).chain(counted).collect()
 }
 
 /// Homes hold the same some time after the last fault.
-fn check_convergence(cluster: &mut Cluster, ending: &Ending, within: Duration) -> Vec<Violation> {
+fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration) -> Vec<Violation> {
     if cluster.memory() == Memory::Full {
-        return check_agreement(cluster, &ending.members, within + COMPARED_WITHIN);
+        return check_agreement(cluster, &state.members, within + COMPARED_WITHIN);
     }
-    let differing = |cluster: &Cluster| match ending.with_tombstones {
-        true => cluster.differing(&ending.members),
-        false => cluster.differing_items(&ending.members),
+    let differing = |cluster: &Cluster| match state.with_tombstones {
+        true => cluster.differing(&state.members),
+        false => cluster.differing_items(&state.members),
     };
     if cluster.run_until(within, |cluster| differing(cluster) == 0) {
         return Vec::new();
     }
-    let (differing, what) = (differing(cluster), if ending.with_tombstones { "partitions" } else { "items" });
+    let (differing, what) = (differing(cluster), if state.with_tombstones { "partitions" } else { "items" });
     vec![Violation(format!("{differing} {what} differ between their homes {within:?} after the last fault"))]
 }
 
@@ -352,9 +364,9 @@ pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Viol
     }
     for node in members.iter().copied() {
         let (hints, limit_bytes) = (cluster.stat(node, "hint_bytes"), cluster.options().hint_memory_bytes as u64);
-        let (disk, disk_most) = (cluster.stat(node, "hint_disk_bytes"), cluster.options().hint_disk_bytes);
-        if disk.is_none_or(|bytes| bytes > disk_most) {
-            violations.push(Violation(format!("node {node} keeps {disk:?} bytes of hints on a disk of {disk_most}")));
+        let (disk, disk_limit) = (cluster.stat(node, "hint_disk_bytes"), cluster.options().hint_disk_bytes);
+        if disk.is_none_or(|bytes| bytes > disk_limit) {
+            violations.push(Violation(format!("node {node} keeps {disk:?} bytes of hints on a disk of {disk_limit}")));
         }
         let (bytes, limit) = (cluster.stat(node, "bytes"), cluster.stat(node, "limit_maxbytes"));
         if hints.is_none_or(|hints| hints > limit_bytes) || bytes.zip(limit).is_none_or(|(bytes, limit)| bytes > limit)
@@ -367,9 +379,9 @@ pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Viol
     violations
 }
 
-pub(super) fn print_violations(seed: u64, violations: &[Violation], ending: &Ending) {
+pub(super) fn print_violations(seed: u64, violations: &[Violation], state: &FinalState) {
     if !violations.is_empty() {
-        eprintln!("seed {seed} met {}", ending.past);
+        eprintln!("seed {seed} met {}", state.log);
     }
     for violation in violations {
         eprintln!("seed {seed}: {}", violation.0);

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::network::Met;
+use super::network::Coverage;
 use super::runs::SimReport;
 use super::trace;
 
@@ -21,26 +21,26 @@ const PROGRESS_EVERY: u64 = 500;
 
 /// Lives through so many seeds on all cores; with `SIM_SEED` through that one. Prints one line, which begins with `name`,
 /// and gives back what the seeds met.
-pub fn live(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Met {
+pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Coverage {
     let from = env_number("SIM_FROM").unwrap_or(0).min(count);
     let (first, count) = env_number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
     let next = AtomicU64::new(first);
     let broken = AtomicU64::new(u64::MAX);
     let worker = || {
-        let (mut sums, mut met) = ([0; 4], Met::new());
+        let (mut sums, mut coverage) = ([0; 4], Coverage::new());
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + count || broken.load(Ordering::Relaxed) != u64::MAX {
-                return (sums, met);
+                return (sums, coverage);
             }
             if seed > first && (seed - first).is_multiple_of(PROGRESS_EVERY) {
                 eprintln!("{name}: {} of {count} seeds begun", seed - first);
             }
             match std::panic::catch_unwind(|| trace::traced(|| scenario(seed))) {
                 Ok(report) if report.violations.is_empty() => {
-                    let more = [report.done, report.failed, report.searched, report.unjudged];
+                    let more = [report.done, report.failed, report.searched, report.unchecked];
                     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-                    add(&mut met, report.met);
+                    add(&mut coverage, report.coverage);
                 }
                 _ => {
                     broken.fetch_min(seed, Ordering::Relaxed);
@@ -48,34 +48,34 @@ pub fn live(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Met {
             }
         }
     };
-    let (mut sums, mut met) = ([0; 4], Met::new());
+    let (mut sums, mut coverage) = ([0; 4], Coverage::new());
     std::thread::scope(|scope| {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(worker)).collect();
         for worker in workers {
-            let (more, met_by_it) = worker.join().expect("a story's panic is caught");
+            let (more, covered) = worker.join().expect("a story's panic is caught");
             sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-            add(&mut met, met_by_it);
+            add(&mut coverage, covered);
         }
     });
     let seed = broken.into_inner();
     assert!(seed == u64::MAX, "{name}: seed {seed} failed; SIM_SEED={seed} and this test's name replay it");
-    let [done, failed, searched, unjudged] = sums;
+    let [done, failed, searched, unchecked] = sums;
     println!(
         "{name}: {count} seeds: {done} operations answered, {failed} in doubt or unread, 0 violations, \
-         {unjudged} of {searched} keys not judged"
+         {unchecked} of {searched} keys not judged"
     );
-    met
+    coverage
 }
 
-fn add(met: &mut Met, more: Met) {
-    more.into_iter().for_each(|(what, count)| *met.entry(what).or_default() += count);
+fn add(coverage: &mut Coverage, more: Coverage) {
+    more.into_iter().for_each(|(what, count)| *coverage.entry(what).or_default() += count);
 }
 
 /// Prints what seeds have met, and asserts that `all` of it is there, if they are `enough` for that.
-pub fn must_have_met(name: &str, met: &Met, all: &[&str], enough: bool) {
-    let counts: Vec<String> = met.iter().map(|(what, count)| format!("{what} {count}")).collect();
+pub fn assert_coverage(name: &str, coverage: &Coverage, all: &[&str], enough: bool) {
+    let counts: Vec<String> = coverage.iter().map(|(what, count)| format!("{what} {count}")).collect();
     println!("{name} met: {}", counts.join("; "));
-    let unmet: Vec<&&str> = all.iter().filter(|kind| met.get(**kind).is_none_or(|count| *count == 0)).collect();
-    assert!(!enough || env_number("SIM_SEED").is_some() || unmet.is_empty(), "no seed has met {unmet:?}");
+    let missing: Vec<&&str> = all.iter().filter(|kind| coverage.get(**kind).is_none_or(|count| *count == 0)).collect();
+    assert!(!enough || env_number("SIM_SEED").is_some() || missing.is_empty(), "no seed has met {missing:?}");
 }

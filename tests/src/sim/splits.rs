@@ -13,14 +13,14 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
-use crate::check::checks::Violation;
 use crate::check::evictable::Memory;
+use crate::check::registers::Violation;
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 6] = [
+pub const COVERAGE: [&str; 6] = [
     "all rings written",
     "one ring written",
     "one ring only deleted",
@@ -48,7 +48,7 @@ enum OtherRingLoad {
 }
 
 /// A set, whose value is its index, or a delete.
-struct Write {
+struct SplitWrite {
     key: usize,
     began_us: u64,
     /// `None` while it is in doubt.
@@ -57,49 +57,49 @@ struct Write {
 
 /// Lets rings form apart and merge, with clients at work.
 pub fn split_and_merge(seed: u64) -> SimReport {
-    let mut world = World::apart(seed);
-    world.cluster.unreachable = if world.others == OtherRingLoad::Write { BTreeSet::new() } else { world.silent() };
-    Pressure::begin(&mut world.cluster);
-    world.pass(Duration::from_secs(2));
+    let mut run = SplitRun::apart(seed);
+    run.cluster.unreachable = if run.others == OtherRingLoad::Write { BTreeSet::new() } else { run.silent() };
+    MemoryPressure::begin(&mut run.cluster);
+    run.run_for(Duration::from_secs(2));
     // Memory stays full.
-    Pressure::end(&mut world.cluster);
-    if world.others == OtherRingLoad::Delete {
-        world.cluster.unreachable.clear();
+    MemoryPressure::end(&mut run.cluster);
+    if run.others == OtherRingLoad::Delete {
+        run.cluster.unreachable.clear();
     }
-    world.cluster.network.heal();
-    world.pass(Duration::from_secs(20));
-    for node in world.rings.iter().flatten().filter(|_| !world.is_chain) {
+    run.cluster.network.heal();
+    run.run_for(Duration::from_secs(20));
+    for node in run.rings.iter().flatten().filter(|_| !run.is_chain) {
         let named =
-            world.cluster.view(*node).map_or(0, |view| view.other_rings.iter().filter(|ring| ring.mutual).count());
-        if named != world.rings.len() - 1 {
-            world.violations.push(Violation(format!("node {node} names {named} other rings")));
+            run.cluster.view(*node).map_or(0, |view| view.other_rings.iter().filter(|ring| ring.mutual).count());
+        if named != run.rings.len() - 1 {
+            run.violations.push(Violation(format!("node {node} names {named} other rings")));
         }
     }
-    if world.random.random_bool(0.4) {
-        world.cluster.network.weather = Weather::foul();
+    if run.random.random_bool(0.4) {
+        run.cluster.network.conditions = NetConditions::degraded();
     }
-    world.pass(MERGE_AFTER - Duration::from_secs(21));
-    if world.ring_ids() != world.rings.len() {
-        world.violations.push(Violation("the rings have merged within a minute".to_owned()));
+    run.run_for(MERGE_AFTER - Duration::from_secs(21));
+    if run.ring_ids() != run.rings.len() {
+        run.violations.push(Violation("the rings have merged within a minute".to_owned()));
     }
-    world.lose_one_for_a_while();
-    world.cluster.network.weather = Weather::fair();
-    world.until_one_ring(MERGED_WITHIN, &(0..world.cluster.size()).collect::<Vec<_>>());
-    world.cluster.unreachable.clear();
-    world.check_reads();
-    world.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
-    let done = world.writes.iter().filter(|write| write.acknowledged_us.is_some()).count();
+    run.interrupt_one();
+    run.cluster.network.conditions = NetConditions::good();
+    run.until_one_ring(MERGED_WITHIN, &(0..run.cluster.size()).collect::<Vec<_>>());
+    run.cluster.unreachable.clear();
+    run.check_reads();
+    run.violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
+    let done = run.writes.iter().filter(|write| write.acknowledged_us.is_some()).count();
     SimReport {
-        violations: world.violations,
+        violations: run.violations,
         done,
-        failed: world.writes.len() - done,
+        failed: run.writes.len() - done,
         searched: KEYS,
-        unjudged: 0,
-        met: world.met,
+        unchecked: 0,
+        coverage: run.coverage,
     }
 }
 
-struct World {
+struct SplitRun {
     cluster: Cluster,
     random: StdRng,
     rings: Vec<Vec<usize>>,
@@ -108,12 +108,12 @@ struct World {
     is_chain: bool,
     has_clients: bool,
     lookup_us: u64,
-    writes: Vec<Write>,
+    writes: Vec<SplitWrite>,
     violations: Vec<Violation>,
-    met: Met,
+    coverage: Coverage,
 }
 
-impl World {
+impl SplitRun {
     fn apart(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x7370_6c69);
         let shape = SHAPES[random.random_range(0..SHAPES.len())];
@@ -129,7 +129,7 @@ impl World {
             ..ClusterOptions::default()
         };
         let mut cluster = Cluster::new(options, seed);
-        Pressure::prepare(&mut cluster, memory_of(seed), seed);
+        MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
         for (index, ring) in rings.iter().enumerate() {
             cluster.network.split(ring, &rings[index + 1..].concat());
             let skew_ms = [0, 0, -20_000, 20_000][random.random_range(0..4)];
@@ -138,11 +138,14 @@ impl World {
         (0..cluster.size()).for_each(|node| cluster.start(node));
         let kind = [0, 0, 1, 2][random.random_range(0..4)];
         let is_chain = rings.len() == 2 && random.random_bool(0.3);
-        let met =
-            Met::from([(KINDS[kind], 1), (KINDS[3], u64::from(rings.len() == 3)), (KINDS[4], u64::from(is_chain))]);
+        let coverage = Coverage::from([
+            (COVERAGE[kind], 1),
+            (COVERAGE[3], u64::from(rings.len() == 3)),
+            (COVERAGE[4], u64::from(is_chain)),
+        ]);
         let others = [OtherRingLoad::Write, OtherRingLoad::Nothing, OtherRingLoad::Delete][kind];
         let (writes, violations) = (Vec::new(), Vec::new());
-        let mut world = Self {
+        let mut run = Self {
             cluster,
             random,
             rings,
@@ -152,11 +155,11 @@ impl World {
             lookup_us: 0,
             writes,
             violations,
-            met,
+            coverage,
         };
-        world.rings.clone().iter().for_each(|ring| world.until_one_ring(Duration::from_secs(30), ring));
-        world.has_clients = true;
-        world
+        run.rings.clone().iter().for_each(|ring| run.until_one_ring(Duration::from_secs(30), ring));
+        run.has_clients = true;
+        run
     }
 
     /// The nodes outside the first ring.
@@ -170,11 +173,11 @@ impl World {
     }
 
     /// A node is paused or cut off when its ring is about to merge, so that the others hold hints for it.
-    fn lose_one_for_a_while(&mut self) {
+    fn interrupt_one(&mut self) {
         if self.random.random_bool(0.5) {
             return;
         }
-        self.met.insert(KINDS[5], 1);
+        self.coverage.insert(COVERAGE[5], 1);
         let node = self.random.random_range(0..self.cluster.size());
         if self.random.random_bool(0.5) {
             self.cluster.pause(node);
@@ -184,7 +187,7 @@ impl World {
                 .split(&[node], &(0..self.cluster.size()).filter(|other| *other != node).collect::<Vec<_>>());
         }
         let time = Duration::from_secs(self.random.random_range(2..12));
-        self.pass(time);
+        self.run_for(time);
         self.cluster.resume(node);
         self.cluster.network.heal();
     }
@@ -192,13 +195,13 @@ impl World {
     fn until_one_ring(&mut self, within: Duration, nodes: &[usize]) {
         let end_us = self.cluster.now_us() + within.as_micros() as u64;
         while !self.cluster.is_healthy(nodes) {
-            self.pass(STEP);
+            self.run_for(STEP);
             let views = || nodes.iter().map(|node| self.cluster.view(*node)).collect::<Vec<_>>();
             assert!(self.cluster.now_us() < end_us, "no whole ring of {nodes:?} from {:?}: {:#?}", self.rings, views());
         }
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn run_for(&mut self, time: Duration) {
         for _ in 0..time.as_millis() / STEP.as_millis() {
             if self.lookup_us <= self.cluster.now_us() {
                 self.look_up();
@@ -243,7 +246,7 @@ impl World {
             format!("set {name} 0 0 2000\r\n{index:<2000}")
         };
         if self.cluster.request_line(node, index as u64, &line) {
-            self.writes.push(Write { key, began_us: self.cluster.now_us(), acknowledged_us: None });
+            self.writes.push(SplitWrite { key, began_us: self.cluster.now_us(), acknowledged_us: None });
         }
     }
 
@@ -258,9 +261,9 @@ impl World {
             let Some((_, item)) = values.first() else { continue };
             hits += 1;
             let index: usize = String::from_utf8_lossy(&item.value).trim().parse().expect("an index");
-            let ended_us = self.writes[index].acknowledged_us.unwrap_or(u64::MAX);
+            let end_us = self.writes[index].acknowledged_us.unwrap_or(u64::MAX);
             let replaces =
-                |write: &Write| write.key == key && write.acknowledged_us.is_some() && write.began_us >= ended_us;
+                |write: &SplitWrite| write.key == key && write.acknowledged_us.is_some() && write.began_us >= end_us;
             if let Some(later) = self.writes.iter().position(replaces) {
                 self.violations
                     .push(Violation(format!("node {node} serves write {index} of key {key} after write {later}")));

@@ -22,7 +22,7 @@ thread_local! {
 }
 
 /// Time has come so far.
-pub(super) fn note_time(now_us: u64) {
+pub(super) fn set_time(now_us: u64) {
     NOW_US.set(now_us);
 }
 
@@ -42,7 +42,7 @@ struct TraceFilter(Option<String>);
 impl TraceFilter {
     fn accepts(&self, line: &str) -> bool {
         let Some(key) = &self.0 else { return true };
-        let request = question_of(line);
+        let request = request_of(line);
         REQUESTS.with_borrow_mut(|requests| {
             if line.contains(key) {
                 requests.extend(request);
@@ -59,7 +59,7 @@ impl TraceFilter {
 }
 
 /// What question a line belongs to: a client's at one node, or a call between two, which has a number in parentheses.
-fn question_of(line: &str) -> Option<String> {
+fn request_of(line: &str) -> Option<String> {
     if let Some((_, rest)) = line.split_once(" client ") {
         let node = line.split_whitespace().nth(1)?;
         return Some(format!("{node} {}", rest.split([' ', ':']).next()?));

@@ -33,19 +33,19 @@ pub enum DiskFault {
 }
 
 /// The file.
-pub struct ValueFile(Mutex<Platter>);
+pub struct SimValueFile(Mutex<FileState>);
 
-struct Platter {
+struct FileState {
     random: StdRng,
     fault: Option<DiskFault>,
     /// Those that were written to. Nothing is read or written across two.
     segments: BTreeMap<u64, Vec<u8>>,
 }
 
-impl ValueFile {
+impl SimValueFile {
     /// An empty file. The seed decides how faults damage it.
     pub fn new(seed: u64) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Platter {
+        Arc::new(Self(Mutex::new(FileState {
             random: StdRng::seed_from_u64(seed),
             fault: None,
             segments: BTreeMap::new(),
@@ -53,20 +53,20 @@ impl ValueFile {
     }
 
     /// From now on it has this fault, or none.
-    pub fn suffer(&self, fault: Option<DiskFault>) {
+    pub fn set_fault(&self, fault: Option<DiskFault>) {
         self.0.lock().fault = fault;
     }
 }
 
-impl DiskFile for ValueFile {
+impl DiskFile for SimValueFile {
     fn name(&self) -> &str {
         "the simulated disk"
     }
 
     fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()> {
-        let platter = self.0.lock();
-        match platter.segments.get(&(offset / SEGMENT_BYTES as u64)) {
-            _ if platter.fault == Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
+        let state = self.0.lock();
+        match state.segments.get(&(offset / SEGMENT_BYTES as u64)) {
+            _ if state.fault == Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
             Some(segment) => into.extend_from_slice(&segment[offset as usize % SEGMENT_BYTES..][..len]),
             None => into.resize(len, 0),
         }
@@ -74,14 +74,14 @@ impl DiskFile for ValueFile {
     }
 
     fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
-        let (platter, mut bytes, slot) = (&mut *self.0.lock(), parts.concat(), offset / SEGMENT_BYTES as u64);
-        match platter.fault {
+        let (state, mut bytes, slot) = (&mut *self.0.lock(), parts.concat(), offset / SEGMENT_BYTES as u64);
+        match state.fault {
             Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
             Some(DiskFault::Full) if slot > 0 => return Err(ErrorKind::StorageFull.into()),
-            Some(DiskFault::Torn) => bytes.truncate(platter.random.random_range(0..2 * bytes.len())),
+            Some(DiskFault::Torn) => bytes.truncate(state.random.random_range(0..2 * bytes.len())),
             _ => {}
         }
-        let segment = platter.segments.entry(slot).or_insert_with(|| vec![0; SEGMENT_BYTES]);
+        let segment = state.segments.entry(slot).or_insert_with(|| vec![0; SEGMENT_BYTES]);
         segment[offset as usize % SEGMENT_BYTES..][..bytes.len()].copy_from_slice(&bytes);
         Ok(())
     }
@@ -92,14 +92,14 @@ impl DiskFile for ValueFile {
 }
 
 /// The file in one life of its node.
-pub(super) struct ValueDisk {
-    file: Arc<ValueFile>,
+pub(super) struct SimValueDisk {
+    file: Arc<SimValueFile>,
     tier: Arc<DiskTier>,
     writer: DiskWriter,
 }
 
-impl ValueDisk {
-    pub(super) fn open(now: Now, shared: &Arc<Shared>, file: &Arc<ValueFile>, segments: u32) -> Self {
+impl SimValueDisk {
+    pub(super) fn open(now: Now, shared: &Arc<Shared>, file: &Arc<SimValueFile>, segments: u32) -> Self {
         let config = DiskConfig {
             segment_bytes: SEGMENT_BYTES,
             segments,
@@ -129,9 +129,9 @@ impl ValueDisk {
     /// How many microseconds a read takes, and what it finds.
     pub(super) fn read(&self, read: DiskRead) -> (u64, LoadOutcome) {
         let loaded = disk::read(&self.tier, &*self.file, read);
-        let mut platter = self.file.0.lock();
-        let max_us = if platter.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
-        let takes = platter.random.random_range(20..max_us);
-        if takes < READ_TIMEOUT_US { (takes, loaded) } else { (READ_TIMEOUT_US, LoadOutcome::TimedOut) }
+        let mut state = self.file.0.lock();
+        let max_us = if state.fault == Some(DiskFault::Slow) { 2 * READ_TIMEOUT_US } else { 20_000 };
+        let latency_us = state.random.random_range(20..max_us);
+        if latency_us < READ_TIMEOUT_US { (latency_us, loaded) } else { (READ_TIMEOUT_US, LoadOutcome::TimedOut) }
     }
 }

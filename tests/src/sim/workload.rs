@@ -11,8 +11,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::meta::MetaAnswer;
-use crate::check::checks::{Action, Operation, RegisterOutcome};
+use super::meta::MetaReply;
+use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// Operations are numbered below this, apart from those of other clients.
 const NUMBERED_BELOW: u64 = 1 << 40;
@@ -21,20 +21,20 @@ const NUMBERED_BELOW: u64 = 1 << 40;
 const CLIENT_TIMEOUT_US: u64 = 6_000_000;
 
 /// Clients at work.
-pub struct Workload {
+pub struct RegisterWorkload {
     random: StdRng,
     registers: usize,
     counters: usize,
     next: u64,
-    open: BTreeMap<u64, Operation>,
+    open: BTreeMap<u64, RegisterOp>,
     /// The register's writer is waiting for an answer.
     writing: Vec<bool>,
     written: Vec<u64>,
     /// All ended operations.
-    pub history: Vec<Operation>,
+    pub history: Vec<RegisterOp>,
 }
 
-impl Workload {
+impl RegisterWorkload {
     /// Clients of so many registers and counters.
     pub fn new(registers: usize, counters: usize, seed: u64) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Workload {
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
         for key in 0..self.registers + self.counters {
             for node in 0..cluster.size() {
-                self.start(cluster, key, Action::Read, node);
+                self.start(cluster, key, RegisterAction::Read, node);
             }
             cluster.run_for(Duration::from_millis(5));
             self.collect(cluster);
@@ -85,32 +85,33 @@ impl Workload {
         let node = self.random.random_range(0..cluster.size());
         let key = self.random.random_range(0..self.registers + self.counters);
         let action = if self.random.random_bool(0.45) {
-            Action::Read
+            RegisterAction::Read
         } else if key >= self.registers {
-            Action::Increment
+            RegisterAction::Increment
         } else if self.writing[key] {
             return;
         } else {
             self.written[key] += 1;
             let number = self.written[key];
-            if self.random.random_bool(0.1) { Action::Delete(number) } else { Action::Write(number) }
+            if self.random.random_bool(0.1) { RegisterAction::Delete(number) } else { RegisterAction::Write(number) }
         };
         self.start(cluster, key, action, node);
     }
 
     /// As a classic command or as a meta command: they are the same changes.
-    fn start(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize) {
+    fn start(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize) {
         let name = key_name(key, self.registers);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
         self.send(cluster, key, action, node, &line);
     }
 
-    fn send(&mut self, cluster: &mut Cluster, key: usize, action: Action, node: usize, line: &str) {
+    fn send(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize, line: &str) {
         self.next += 1;
-        let begun_us = cluster.now_us();
-        let outcome = if action == Action::Read { RegisterOutcome::Unread } else { RegisterOutcome::InDoubt };
-        let operation = Operation { key, action, node, begun_us, ended_us: u64::MAX, outcome };
-        if matches!(action, Action::Write(_) | Action::Delete(_)) {
+        let start_us = cluster.now_us();
+        let outcome =
+            if action == RegisterAction::Read { RegisterOutcome::ReadFailed } else { RegisterOutcome::InDoubt };
+        let operation = RegisterOp { key, action, node, start_us, end_us: u64::MAX, outcome };
+        if matches!(action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
             self.writing[key] = true;
         }
         self.open.insert(self.next, operation);
@@ -121,8 +122,8 @@ impl Workload {
         }
     }
 
-    fn release(&mut self, operation: &Operation) {
-        if matches!(operation.action, Action::Write(_) | Action::Delete(_)) {
+    fn release(&mut self, operation: &RegisterOp) {
+        if matches!(operation.action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
             self.writing[operation.key] = false;
         }
     }
@@ -131,10 +132,10 @@ impl Workload {
     pub fn collect(&mut self, cluster: &mut Cluster) {
         for answer in cluster.take_answers_to(0..NUMBERED_BELOW) {
             let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
-            operation.ended_us = cluster.now_us();
+            operation.end_us = cluster.now_us();
             operation.outcome = outcome_of(operation.action, &answer.response);
-            if matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::Unread) {
-                operation.ended_us = u64::MAX;
+            if matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
+                operation.end_us = u64::MAX;
             }
             self.release(&operation);
             self.history.push(operation);
@@ -144,7 +145,7 @@ impl Workload {
             .open
             .iter()
             .filter(|(_, operation)| {
-                now - operation.begun_us > CLIENT_TIMEOUT_US || !cluster.is_running(operation.node)
+                now - operation.start_us > CLIENT_TIMEOUT_US || !cluster.is_running(operation.node)
             })
             .map(|(number, _)| *number)
             .collect();
@@ -176,45 +177,45 @@ pub fn key_name(key: usize, registers: usize) -> String {
     }
 }
 
-fn classic(name: &str, action: Action) -> String {
+fn classic(name: &str, action: RegisterAction) -> String {
     match action {
-        Action::Read => format!("gets {name}"),
-        Action::Write(number) => format!("set {name} 0 0 {}\r\n{number}", number.to_string().len()),
-        Action::Delete(_) => format!("delete {name}"),
-        Action::Increment => format!("incr {name} 1"),
+        RegisterAction::Read => format!("gets {name}"),
+        RegisterAction::Write(number) => format!("set {name} 0 0 {}\r\n{number}", number.to_string().len()),
+        RegisterAction::Delete(_) => format!("delete {name}"),
+        RegisterAction::Increment => format!("incr {name} 1"),
     }
 }
 
-fn meta(name: &str, action: Action) -> String {
+fn meta(name: &str, action: RegisterAction) -> String {
     match action {
-        Action::Read => format!("mg {name} v c"),
-        Action::Write(number) => format!("ms {name} {}\r\n{number}", number.to_string().len()),
-        Action::Delete(_) => format!("md {name}"),
-        Action::Increment => format!("ma {name} v"),
+        RegisterAction::Read => format!("mg {name} v c"),
+        RegisterAction::Write(number) => format!("ms {name} {}\r\n{number}", number.to_string().len()),
+        RegisterAction::Delete(_) => format!("md {name}"),
+        RegisterAction::Increment => format!("ma {name} v"),
     }
 }
 
-fn outcome_of(action: Action, response: &Response) -> RegisterOutcome {
-    if let Some(answer) = MetaAnswer::parse(response) {
+fn outcome_of(action: RegisterAction, response: &Response) -> RegisterOutcome {
+    if let Some(answer) = MetaReply::parse(response) {
         return meta_outcome(action, &answer);
     }
     match (action, response) {
-        (Action::Read, Response::Values { values, .. }) => {
+        (RegisterAction::Read, Response::Values { values, .. }) => {
             RegisterOutcome::Saw(values.first().map(|(_, item)| number_of(&item.value)))
         }
-        (Action::Read, _) => RegisterOutcome::Unread,
-        (Action::Write(_), Response::Stored)
-        | (Action::Delete(_), Response::Deleted | Response::NotFound)
-        | (Action::Increment, Response::Number(_)) => RegisterOutcome::Acknowledged,
-        (Action::Increment, Response::NotFound) => panic!("a counter was lost"),
+        (RegisterAction::Read, _) => RegisterOutcome::ReadFailed,
+        (RegisterAction::Write(_), Response::Stored)
+        | (RegisterAction::Delete(_), Response::Deleted | Response::NotFound)
+        | (RegisterAction::Increment, Response::Number(_)) => RegisterOutcome::Acknowledged,
+        (RegisterAction::Increment, Response::NotFound) => panic!("a counter was lost"),
         _ => RegisterOutcome::InDoubt,
     }
 }
 
-fn meta_outcome(action: Action, answer: &MetaAnswer) -> RegisterOutcome {
+fn meta_outcome(action: RegisterAction, answer: &MetaReply) -> RegisterOutcome {
     match (action, answer.code.as_str()) {
-        (Action::Read, _) => RegisterOutcome::Saw(answer.value.as_deref().map(number_of)),
-        (_, "HD" | "VA") | (Action::Delete(_), "NF") => RegisterOutcome::Acknowledged,
+        (RegisterAction::Read, _) => RegisterOutcome::Saw(answer.value.as_deref().map(number_of)),
+        (_, "HD" | "VA") | (RegisterAction::Delete(_), "NF") => RegisterOutcome::Acknowledged,
         (_, code) => panic!("{action:?} was answered {code}"),
     }
 }

@@ -28,14 +28,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Which keys are asked for.
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
-    Random { items: Items, chance: Chance },
+    Random { items: Items, rng: Chance },
     /// All of them, in their order, then again.
     InOrder { items: Items, next: u32 },
 }
 
 impl Keys {
     pub(crate) fn random(items: Items, seed: u64) -> Self {
-        Self::Random { items, chance: Chance::new(seed) }
+        Self::Random { items, rng: Chance::new(seed) }
     }
 
     pub(crate) fn in_order(items: Items) -> Self {
@@ -44,7 +44,7 @@ impl Keys {
 
     fn draw(&mut self) -> u32 {
         match self {
-            Self::Random { items, chance } => items.first + chance.below(u64::from(items.count)) as u32,
+            Self::Random { items, rng } => items.first + rng.below(u64::from(items.count)) as u32,
             Self::InOrder { items, next } => {
                 let key = items.first + *next;
                 *next = (*next + 1) % items.count;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::memory::settled_bytes;
 use crate::report::{Table, verdict};
-use crate::servers::{Contestant, Settings};
+use crate::servers::{Contestant, ServerSettings};
 use crate::speed::targets::Target;
 
 /// Connections that ask once.
@@ -51,7 +51,7 @@ pub(crate) fn table(contestants: &[Contestant], only: &str) -> Result<Option<Str
 }
 
 fn bytes_each(contestant: &Contestant) -> Result<f64> {
-    let settings = Settings { cap_mib: CAP_MIB, threads: 1, connections_max: CONNECTIONS_MAX, cores: None };
+    let settings = ServerSettings { cap_mib: CAP_MIB, threads: 1, connections_max: CONNECTIONS_MAX, cores: None };
     let target = Target::alone(contestant, &settings)?;
     let server = &target.servers()[0];
     let before = settled_bytes(server)?;

@@ -10,7 +10,7 @@ use std::process;
 use std::time::Duration;
 
 use crate::clock::{Deadline, pause};
-use crate::servers::{Contestant, STARTS_MAX, Server, ServerKind, Settings, free_ports, free_ports_of, launch};
+use crate::servers::{Contestant, STARTS_MAX, Server, ServerKind, ServerSettings, free_ports, free_ports_of, launch};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
 use crate::speed::workloads::{Command, Items, Workload};
@@ -40,19 +40,24 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn alone(contestant: &Contestant, settings: &Settings) -> Result<Self> {
+    pub(crate) fn alone(contestant: &Contestant, settings: &ServerSettings) -> Result<Self> {
         Self::alone_with(contestant, settings, "")
     }
 
     /// The same, told `more` besides.
-    pub(crate) fn alone_with(contestant: &Contestant, settings: &Settings, more: &str) -> Result<Self> {
+    pub(crate) fn alone_with(contestant: &Contestant, settings: &ServerSettings, more: &str) -> Result<Self> {
         let server = contestant.start(settings, more)?;
         let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsRequested);
         Ok(Self { is_redis: contestant.kind == ServerKind::Redis, ..target })
     }
 
     /// So many nodes with three copies of each item, told `more` besides.
-    pub(crate) fn cluster(contestant: &Contestant, settings: &Settings, nodes: usize, more: &str) -> Result<Self> {
+    pub(crate) fn cluster(
+        contestant: &Contestant,
+        settings: &ServerSettings,
+        nodes: usize,
+        more: &str,
+    ) -> Result<Self> {
         let mut last = Error::other("never started");
         for _ in 0..STARTS_MAX {
             match together(contestant, settings, nodes, more) {
@@ -67,7 +72,7 @@ impl Target {
     }
 
     /// A nutcracker in front of three servers, each of which keeps a third of the items.
-    pub(crate) fn proxied(proxy: &Path, contestant: &Contestant, settings: &Settings) -> Result<Self> {
+    pub(crate) fn proxied(proxy: &Path, contestant: &Contestant, settings: &ServerSettings) -> Result<Self> {
         let behind: Vec<Server> = (0..PROXIED).map(|_| contestant.start(settings, "")).collect::<Result<_>>()?;
         let [port, statistics, _] = free_ports()?;
         let addresses: Vec<SocketAddr> = behind.iter().map(Server::address).collect();
@@ -132,7 +137,7 @@ fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()
 }
 
 /// Nodes that see each other. Fails when one ends, or when it takes too long.
-fn together(contestant: &Contestant, settings: &Settings, nodes: usize, more: &str) -> Result<Vec<Server>> {
+fn together(contestant: &Contestant, settings: &ServerSettings, nodes: usize, more: &str) -> Result<Vec<Server>> {
     let ports = free_ports_of(nodes)?;
     let joined: Vec<String> = ports.iter().map(|[_, peers, _]| format!("127.0.0.1:{peers}")).collect();
     let more = format!("--advertise 127.0.0.1 --join {} --expect {nodes} {more}", joined.join(","));

@@ -62,8 +62,8 @@ pub(super) fn paths(matches: &ArgMatches) -> Result<Vec<PathBuf>, String> {
 
 impl ImageFormat {
     fn of(path: &Path) -> Result<Self, String> {
-        let ending = path.extension().map(|ending| ending.to_ascii_lowercase());
-        match ending.as_ref().and_then(|ending| ending.to_str()) {
+        let extension = path.extension().map(|extension| extension.to_ascii_lowercase());
+        match extension.as_ref().and_then(|extension| extension.to_str()) {
             Some("svg") => Ok(Self::Svg),
             Some("png") => Ok(Self::Png),
             _ => Err(format!("--plot {}: expected a name that ends in .svg or .png", path.display())),

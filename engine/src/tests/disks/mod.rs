@@ -132,7 +132,7 @@ impl Run {
 
     fn get(&mut self, key: &str) -> Option<Bytes> {
         let (store, now, key) = (&self.alone.shared.store, self.alone.now.cluster, key_of(key));
-        if let Some(read) = store.away(now, &key) {
+        if let Some(read) = store.required_read(now, &key) {
             let loaded = disk::read(&self.tier, &*self.file, read);
             store.load_value(now, &key, read, if let LoadOutcome::Value(value) = &loaded { Some(value) } else { None });
         }

@@ -12,10 +12,10 @@ use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watch::{PriorState, class};
-use crate::worker::write::{Write, WriteResult};
+use crate::worker::write::{WriteOp, WriteResult};
 
 /// Tells how a client's write ended. Nothing is told of a write in doubt.
-pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end: &WriteResult) {
+pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
@@ -60,7 +60,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &Write<WriteParent>, end:
     }
 }
 
-fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &Write<WriteParent>, remove: &RemoveMutation) {
+fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WriteParent>, remove: &RemoveMutation) {
     let (key, before) = (&write.key, &write.parent.before);
     ctx.emit_lookup(ticket, key, before);
     let instead = remove.invalidate.unwrap_or_default();

@@ -19,7 +19,7 @@ use super::meta_answers::{debug_response, hit_response, respond};
 use super::{Commands, Requester};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
-use crate::state::Unmet;
+use crate::state::UnmetPolicy;
 use crate::store::MissReason;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape};
 use crate::worker::runtime::context::Context;
@@ -216,7 +216,7 @@ impl Commands {
     /// Too few copies could answer: mg is a miss without a lease, the other commands are in doubt.
     fn answer_meta_unmet(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, copies: Option<(usize, usize)>) {
         let reads = call.is_read();
-        if reads && ctx.shared.levels.unmet() == Unmet::Miss {
+        if reads && ctx.shared.levels.unmet() == UnmetPolicy::Miss {
             return self.answer_fetched(ctx, key, call, None);
         }
         if !reads {

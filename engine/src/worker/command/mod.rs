@@ -37,7 +37,7 @@ use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
-use super::write::{Write, WriteResult, WriteTarget, Writes};
+use super::write::{WriteOp, WriteResult, WriteTarget, Writes};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::now::Mono;
@@ -80,7 +80,7 @@ impl Commands {
     pub(crate) fn is_timer_live(&self, timer: Timer, at: Mono) -> bool {
         let wake_at = match timer {
             Timer::Gather(_) | Timer::Compare(_) => return self.reads.wakes_at(timer, at),
-            Timer::Write(_) | Timer::Fetch(_) | Timer::Order(_) => return self.writes.wakes_at(timer, at),
+            Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => return self.writes.wakes_at(timer, at),
             Timer::Flush(id) => self.flushes.wake_at(id),
             Timer::Sum(id) => self.sums.wake_at(id),
             Timer::List(id) => self.lists.wake_at(id),
@@ -95,7 +95,7 @@ impl Commands {
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),
-            Timer::Write(_) | Timer::Fetch(_) | Timer::Order(_) => self.writes.on_timer_fired(timer),
+            Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => self.writes.on_timer_fired(timer),
             Timer::Flush(id) => self.flushes.on_timer_fired(id),
             Timer::Sum(id) => self.sums.on_timer_fired(id),
             Timer::List(id) => self.lists.on_timer_fired(id),
@@ -119,7 +119,7 @@ impl Commands {
     }
 
     /// Tells a client how its write ended, or a read what its leader has found.
-    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: Write<WriteParent>, end: WriteResult) {
+    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: WriteOp<WriteParent>, end: WriteResult) {
         if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.requester, &end)
         {
             ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
@@ -129,7 +129,7 @@ impl Commands {
             ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster_time());
         }
         emit_write(ctx, &write, &end);
-        let Write { key, mutation, parent, .. } = write;
+        let WriteOp { key, mutation, parent, .. } = write;
         match parent.requester {
             Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),

@@ -76,7 +76,7 @@ impl<M> Reads<M> {
         let mut bytes = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
         keys.iter().for_each(|key| bytes.extend_from_slice(key));
         let keys_bytes = Bytes::from(bytes);
-        let mut reader = Reader {
+        let mut reader = LocalReader {
             shared: ctx.shared,
             ctx,
             with_cas,
@@ -86,9 +86,9 @@ impl<M> Reads<M> {
             keys_bytes: &keys_bytes,
             at: 0,
         };
-        let can = reader.read_all(keys);
-        let Reader { blocks, rows, batches, .. } = reader;
-        if !can {
+        let succeeded = reader.read_all(keys);
+        let LocalReader { blocks, rows, batches, .. } = reader;
+        if !succeeded {
             self.spare.put_back(blocks);
             return false;
         }
@@ -153,7 +153,7 @@ impl<M> Reads<M> {
 }
 
 /// Reads the keys of a get from this node's store, and notes which home to ask about each.
-struct Reader<'a, 't> {
+struct LocalReader<'a, 't> {
     shared: &'a Shared,
     ctx: &'a Context<'t>,
     with_cas: bool,
@@ -165,7 +165,7 @@ struct Reader<'a, 't> {
     at: usize,
 }
 
-impl Reader<'_, '_> {
+impl LocalReader<'_, '_> {
     /// False if any key cannot be answered this way.
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
         let mut rest = keys.iter();

@@ -78,7 +78,7 @@ pub(super) enum NextStep {
 }
 
 /// What a key's read needs of its node.
-pub(super) struct Reader<'a> {
+pub(super) struct KeyReader<'a> {
     pub(super) shared: &'a Shared,
     pub(super) topology: &'a Topology,
     pub(super) now: Now,
@@ -88,7 +88,7 @@ pub(super) struct Reader<'a> {
     pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
 }
 
-impl Reader<'_> {
+impl KeyReader<'_> {
     /// The first steps of a key's read, at the level of the request or of the key.
     pub(super) fn begin(
         &mut self,

@@ -23,7 +23,7 @@ use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGet;
-use self::gather::{Gather, KeyReadState, NextStep, Reader};
+use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 pub(crate) use self::values::key_of;
@@ -38,7 +38,7 @@ use super::write::WriteTarget;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::replica::{ReadOptions, prefetch};
-use crate::state::Unmet;
+use crate::state::UnmetPolicy;
 use crate::store::PREFETCH_KEYS_MAX;
 
 /// A read that too few homes have answered after this time is unmet.
@@ -149,7 +149,7 @@ impl<M> Reads<M> {
         let Self { gathers, queries, .. } = self;
         let (shared, counters) = (ctx.shared, ctx.counters);
         let Some(gather) = gathers.get_mut(id) else { return };
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut disputed = Vec::new();
         let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -160,10 +160,10 @@ impl<M> Reads<M> {
             let (read_id, read) = (KeyReadId { gather: id, index: index as u32 }, &mut gather.reads[index]);
             read.hedge_at = hedge_at;
             if load_budget > 0
-                && let Some(away) = shared.store.away(ctx.now.cluster, &read.key)
-                && ctx.loads.start(away, &read.key, Waiter::Read(read_id), ctx.effects)
+                && let Some(disk_read) = shared.store.required_read(ctx.now.cluster, &read.key)
+                && ctx.loads.start(disk_read, &read.key, Waiter::Read(read_id), ctx.effects)
             {
-                (read.state, load_budget) = (KeyReadState::Loading, load_budget.saturating_sub(away.value_len()));
+                (read.state, load_budget) = (KeyReadState::Loading, load_budget.saturating_sub(disk_read.value_len()));
                 continue;
             }
             match reader.begin(read_id, read, level, counters) {
@@ -254,7 +254,7 @@ impl<M> Reads<M> {
             return queries.push_retry(from, options, read_id, &read.key);
         }
         op.on_result(from, result);
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let next = reader.advance(read_id, read);
         let wake_at = read.hedge_at;
         self.wait_or_end(ctx, read_id, next, wake_at);
@@ -345,7 +345,7 @@ impl<M> Reads<M> {
                     let size = read.found().map(|(item, _)| item.value.len());
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
                 }
-                let response = if unmet && ctx.shared.levels.unmet() == Unmet::Error {
+                let response = if unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error {
                     Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))
                 } else {
                     values_response(ctx, reads, with_cas, touching)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use memring_protocol::entry::{AccessInfo, Entry};
 
-use super::gather::{KeyReadState, NEVER, NextStep, Reader};
+use super::gather::{KeyReadState, KeyReader, NEVER, NextStep};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{READ_TIMEOUT, Reads};
 use crate::worker::runtime::context::Context;
@@ -25,7 +25,7 @@ impl<M> Reads<M> {
             return;
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
-        let mut reader = Reader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
             match read.state {
@@ -80,7 +80,7 @@ impl<M> Reads<M> {
         }
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
         let mut reader =
-            Reader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
+            KeyReader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
         let next = reader.begin(read_id, read, level, ctx.counters);
         let wake_at = read.hedge_at;
         self.wait_or_end(ctx, read_id, next, wake_at);

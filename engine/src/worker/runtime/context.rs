@@ -42,8 +42,8 @@ impl Context<'_> {
 
     #[cold]
     fn load_from_disk(&mut self, key: &Key, waiter: Waiter) -> bool {
-        let away = self.shared.store.away(self.now.cluster, key);
-        away.is_some_and(|read| self.loads.start(read, key, waiter, self.effects))
+        let disk_read = self.shared.store.required_read(self.now.cluster, key);
+        disk_read.is_some_and(|read| self.loads.start(read, key, waiter, self.effects))
     }
 
     /// A command's value in owned form.

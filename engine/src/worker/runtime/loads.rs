@@ -23,7 +23,7 @@ pub(crate) enum Waiter {
     /// A client's read.
     Read(KeyReadId),
     /// A write that depends on what is there.
-    Order(OpId),
+    LeaderWrite(OpId),
     /// A touch, for a home that lacks what was touched.
     Touch(OpId, Slot),
     /// An entry for a home that lacks it.

@@ -19,7 +19,7 @@ pub(crate) enum Timer {
     Compare(OpId),
     Write(OpId),
     Fetch(OpId),
-    Order(OpId),
+    LeaderWrite(OpId),
     Flush(OpId),
     Sum(OpId),
     List(OpId),
@@ -165,7 +165,7 @@ impl Timers {
     /// The next timer that is due by `now` and still counts: in order of time, then in the order of setting.
     pub(crate) fn pop_due(&mut self, now: Mono, is_live: impl Fn(Mono, Timer) -> bool) -> Option<(Mono, Timer)> {
         if self.due.is_empty() && now > self.past {
-            self.pass(now, &is_live);
+            self.advance(now, &is_live);
         }
         while let Some(TimerEntry { at, timer }) = self.due.pop_front() {
             if is_live(at, timer) {
@@ -216,7 +216,7 @@ impl Timers {
     }
 
     /// Moves on to `now`: due timers are given out, and buckets that have begun are spread over lower levels.
-    fn pass(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
+    fn advance(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
         while let Some((level, index)) = self.first() {
             let (begins, ends) = self.span(level, index);
             let bucket = &mut self.buckets[level * BUCKETS + index];

@@ -13,7 +13,7 @@ use memring_protocol::message::{Mutation, MutationOutcome, WriteRequest};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
-use super::order::Order;
+use super::leader::LeaderWrite;
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::roles::Term;
@@ -87,8 +87,8 @@ enum Certainty {
 }
 
 /// Applies the mutation under the shard lock, in the term of `lead`.
-pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> ApplyResult {
-    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster_time());
+pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
+    let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
         if held.promised() != term.ballot {
@@ -96,7 +96,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, order: &Order, term: Term) -> App
         }
         let (certainty, found) = if blind || knows_newest(ctx, request, held, term) {
             (Certainty::Newest, None)
-        } else if let Some(lookup) = order.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
+        } else if let Some(lookup) = write.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
             // What has expired here may be newer than what another home still has.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (assess_lookup(ctx, request, lookup, held), found)
@@ -206,13 +206,13 @@ fn assess_lookup(
 /// A replay ends with this order, although its replica may still be outdated. So each replica that has not answered gets a hint, whose
 /// version is of no term: replaying such a hint confirms the key again.
 #[cold]
-pub(super) fn confirm_again_later(ctx: &Context<'_>, order: &Order, ballot: Ballot) {
-    let (Some(lookup), Some(me), true) = (&order.lookup, ctx.topology.me(), order.request.is_background) else {
+pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
+    let (Some(lookup), Some(me), true) = (&write.lookup, ctx.topology.me(), write.request.is_background) else {
         return;
     };
     let version =
         Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster_time(), me, Stamp::ZERO) };
-    lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &order.request.key, version));
+    lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &write.request.key, version));
 }
 
 /// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns

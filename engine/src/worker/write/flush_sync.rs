@@ -11,7 +11,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{FetchRequest, Refusal, Reply, Request};
 use memring_protocol::version::Slot;
 
-use super::order::{Leader, WritePhase};
+use super::leader::{Leader, WritePhase};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -34,10 +34,10 @@ impl Leader {
         if !self.can_sync_flushes(ctx, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let wake_at = ctx.mono().after(QUERY_RETRY_AFTER).min(order.deadline);
-        if !matches!(order.phase, WritePhase::AwaitFlushState) {
-            order.phase = WritePhase::AwaitFlushState;
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let wake_at = ctx.mono().after(QUERY_RETRY_AFTER).min(write.deadline);
+        if !matches!(write.phase, WritePhase::AwaitFlushState) {
+            write.phase = WritePhase::AwaitFlushState;
             self.flush_sync.waiting.push(id);
         }
         self.writes.set_timer(wake_at, id, ctx);
@@ -84,10 +84,10 @@ impl Leader {
     /// homes can still answer.
     pub(super) fn resume_flush_synced(&mut self, ctx: &mut Context<'_>) {
         for id in std::mem::take(&mut self.flush_sync.waiting) {
-            let Some(order) = self.writes.get_mut(id) else { continue };
-            let partition = order.request.key.partition();
+            let Some(write) = self.writes.get_mut(id) else { continue };
+            let partition = write.request.key.partition();
             if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
-                order.phase = WritePhase::AwaitTerm;
+                write.phase = WritePhase::AwaitTerm;
                 self.advance(ctx, id);
             } else if self.can_sync_flushes(ctx, partition) {
                 self.flush_sync.waiting.push(id);

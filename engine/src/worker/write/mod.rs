@@ -9,10 +9,10 @@
 //! order writes: see `order`.
 
 mod apply;
-mod away;
 mod flush_sync;
+pub(crate) mod leader;
+mod on_disk;
 mod operation;
-pub(crate) mod order;
 mod own_copy;
 pub(crate) mod replay;
 mod replication;
@@ -26,9 +26,9 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, Request, WriteReply, WriteRequest};
 use memring_protocol::version::{Ballot, Slot};
 
-pub(crate) use self::operation::{Write, WriteResult, WriteTarget};
+use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
+pub(crate) use self::operation::{WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
-use self::order::{Leader, WRITE_TIMEOUT, WriteOrigin};
 use self::own_copy::OwnCopyFetch;
 use self::takeover::round_at;
 use super::runtime::context::Context;
@@ -58,11 +58,11 @@ const ROUNDS_AHEAD: u64 = 500;
 /// The writes that a thread coordinates, and those that it orders.
 #[derive(Debug)]
 pub(crate) struct Writes<P> {
-    pub(super) writes: Ops<Write<P>>,
+    pub(super) writes: Ops<WriteOp<P>>,
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) leader: Leader,
     /// Writes that have ended, for those who wait for them.
-    pub(crate) ended: VecDeque<(Write<P>, WriteResult)>,
+    pub(crate) ended: VecDeque<(WriteOp<P>, WriteResult)>,
 }
 
 impl<P> Writes<P> {
@@ -81,7 +81,7 @@ impl<P> Writes<P> {
         let wake_at = match timer {
             Timer::Write(id) => self.writes.wake_at(id),
             Timer::Fetch(id) => self.fetches.wake_at(id),
-            Timer::Order(id) => self.leader.writes.wake_at(id),
+            Timer::LeaderWrite(id) => self.leader.writes.wake_at(id),
             _ => None,
         };
         wake_at == Some(at)
@@ -92,7 +92,7 @@ impl<P> Writes<P> {
         match timer {
             Timer::Write(id) => self.writes.on_timer_fired(id),
             Timer::Fetch(id) => self.fetches.on_timer_fired(id),
-            Timer::Order(id) => self.leader.writes.on_timer_fired(id),
+            Timer::LeaderWrite(id) => self.leader.writes.on_timer_fired(id),
             _ => {}
         }
     }
@@ -111,7 +111,7 @@ impl<P> Writes<P> {
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
-        let write = Write {
+        let write = WriteOp {
             key,
             mutation,
             parent,
@@ -344,7 +344,7 @@ impl<P> Writes<P> {
         Some(&write.parent)
     }
 
-    pub(super) fn end(&mut self, write: Write<P>, end: WriteResult) {
+    pub(super) fn end(&mut self, write: WriteOp<P>, end: WriteResult) {
         let end = match end {
             WriteResult::Done(outcome) if write.in_doubt => after_doubt(&write, outcome),
             end => end,
@@ -354,7 +354,7 @@ impl<P> Writes<P> {
 }
 
 /// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
-fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut Write<P>) {
+fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
     let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
     if replicas != 0 && replicas != usize::from(write.replica_count) {
         write.replica_count = replicas as u8;

@@ -40,7 +40,7 @@ impl WriteTarget {
 
 /// A write on its way.
 #[derive(Debug)]
-pub(crate) struct Write<P> {
+pub(crate) struct WriteOp<P> {
     pub(crate) key: Key,
     pub(crate) mutation: Mutation,
     /// Who waits for it.
@@ -89,7 +89,7 @@ impl WriteResult {
 }
 
 /// Whether this is a set or delete at level one, which one home does alone.
-pub(super) fn is_unordered<P>(write: &Write<P>) -> bool {
+pub(super) fn is_unordered<P>(write: &WriteOp<P>) -> bool {
     write.copies == 1 && is_unordered_at_one(&write.mutation)
 }
 
@@ -102,7 +102,7 @@ pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
 }
 
 /// The answer to the client when an earlier attempt may have been applied too.
-pub(super) fn after_doubt<P>(write: &Write<P>, outcome: MutationOutcome) -> WriteResult {
+pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> WriteResult {
     match (&write.mutation, outcome) {
         // An earlier attempt of this delete has most likely removed the key.
         (Mutation::Remove(remove), MutationOutcome::NotFound) if *remove == RemoveMutation::default() => {

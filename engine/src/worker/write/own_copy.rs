@@ -16,7 +16,7 @@ use memring_protocol::message::{
 use memring_protocol::version::{Slot, Stamp};
 
 use super::apply::apply_stamped;
-use super::{Write, WriteResult, Writes, is_unordered};
+use super::{WriteOp, WriteResult, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
@@ -29,14 +29,20 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 /// A write that is done, and that this node fetches.
 #[derive(Debug)]
 pub(crate) struct OwnCopyFetch<P> {
-    write: Write<P>,
+    write: WriteOp<P>,
     outcome: MutationOutcome,
 }
 
 impl<P> Writes<P> {
     /// Ends a write that another home has done. If clients read the key here, this copy gets it first.
-    pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: Write<P>, from: Slot, outcome: MutationOutcome) {
-        if !self.is_read_here(ctx, &write) || self.shows(ctx, &write, &outcome) {
+    pub(crate) fn end_remote(
+        &mut self,
+        ctx: &mut Context<'_>,
+        write: WriteOp<P>,
+        from: Slot,
+        outcome: MutationOutcome,
+    ) {
+        if !self.is_read_here(ctx, &write) || self.ensure_visible(ctx, &write, &outcome) {
             return self.end(write, WriteResult::Done(outcome));
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
@@ -71,7 +77,7 @@ impl<P> Writes<P> {
     }
 
     /// Whether reads of the key through this node use its own copy, which the acknowledgement does not cover.
-    fn is_read_here(&self, ctx: &Context<'_>, write: &Write<P>) -> bool {
+    fn is_read_here(&self, ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
         let replicas = layout.replicas(write.key.partition());
         let holders = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
@@ -83,7 +89,7 @@ impl<P> Writes<P> {
 
     /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no
     /// item, reads ask the home that did the write.
-    fn shows(&self, ctx: &Context<'_>, write: &Write<P>, outcome: &MutationOutcome) -> bool {
+    fn ensure_visible(&self, ctx: &Context<'_>, write: &WriteOp<P>, outcome: &MutationOutcome) -> bool {
         if let (MutationOutcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
             (outcome, &write.mutation)
             && is_unordered(write)

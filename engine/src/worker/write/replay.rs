@@ -146,8 +146,8 @@ impl Replays {
             window.after = Some(key.clone());
             if window.keys.insert(key.clone()) {
                 let missed = MissedWrite { kind, target, key, version, inherited };
-                let away = ctx.shared.store.version_on_disk(ctx.cluster_time(), &missed.key);
-                match away.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
+                let on_disk = ctx.shared.store.version_on_disk(ctx.cluster_time(), &missed.key);
+                match on_disk.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
                     Some((_, bytes)) => loading += bytes,
                     None => self.replay(ctx, missed, None),
                 }

@@ -14,7 +14,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use super::order::{Leader, Order, WritePhase};
+use super::leader::{Leader, LeaderWrite, WritePhase};
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, Receivers};
@@ -144,7 +144,7 @@ impl Leader {
 
     #[cold]
     fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(Order { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
+        let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
             return;
         };
         let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, replication.touched.as_deref()) else {
@@ -162,9 +162,9 @@ impl Leader {
 
     /// Sends the write to all other homes of this view. This node may no longer be a home.
     fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let key = order.request.key.clone();
-        let resend = replication.newest_at.filter(|_| !order.request.is_background).map(Resend::Restore);
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let key = write.request.key.clone();
+        let resend = replication.newest_at.filter(|_| !write.request.is_background).map(Resend::Restore);
         let me = ctx.topology.me();
         if let Some(me) = me {
             replication.quorum.yes(me, true);
@@ -175,10 +175,10 @@ impl Leader {
             (replication.quorum.replicas(), replication.answered, replication.outdated);
         let (epoch, is_touch) = (ctx.topology.epoch(), replication.touched.is_some());
         let replicate = Replicate { epoch, fence: replication.fence, key, entry: replication.entry.clone(), resend };
-        order.phase = WritePhase::Replicate(replication);
+        write.phase = WritePhase::Replicate(replication);
         let wait = if outdated { RESEND_AFTER } else { HINT_AFTER };
         let at = ctx.mono().after(wait);
-        let timer = if answered { at } else { at.min(order.deadline) };
+        let timer = if answered { at } else { at.min(write.deadline) };
         self.writes.set_timer(timer, id, ctx);
         if outdated {
             return;
@@ -228,7 +228,7 @@ impl Leader {
 
     fn is_dispensable(&self, id: OpId, slot: Slot) -> bool {
         match self.writes.get(id) {
-            Some(Order { phase: WritePhase::Replicate(Replication { quorum, answered, .. }), .. }) => {
+            Some(LeaderWrite { phase: WritePhase::Replicate(Replication { quorum, answered, .. }), .. }) => {
                 let mut without = quorum.clone();
                 without.no(slot);
                 *answered || without.state() != QuorumState::Impossible
@@ -238,9 +238,9 @@ impl Leader {
     }
 
     pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let partition = order.request.key.partition();
-        let WritePhase::Replicate(replication) = &mut order.phase else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let partition = write.request.key.partition();
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
         match ack {
             Acknowledgement::Held { synced } => replication.quorum.yes(from, synced),
             Acknowledgement::Refused(Refusal::Epoch(_))
@@ -248,7 +248,7 @@ impl Leader {
             {
                 replication.outdated = true;
                 let retry_at = ctx.mono().after(RESEND_AFTER);
-                let retry_at = if replication.answered { retry_at } else { retry_at.min(order.deadline) };
+                let retry_at = if replication.answered { retry_at } else { retry_at.min(write.deadline) };
                 self.writes.set_timer(retry_at, id, ctx);
                 return;
             }
@@ -265,27 +265,27 @@ impl Leader {
 
     /// A home did not take the write: it gets a hint.
     pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let WritePhase::Replicate(replication) = &mut order.phase else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
         if replication.quorum.is_held_by(from) {
             return;
         }
         replication.quorum.no(from);
         if let Some(version) = replication.version() {
-            ctx.shared.keep_hint(from, &order.request.key, version);
+            ctx.shared.keep_hint(from, &write.request.key, version);
         }
         self.check_quorum(ctx, id);
     }
 
     /// Answers when the count is decided. Forgets the order when every home has answered.
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let partition = order.request.key.partition();
-        let WritePhase::Replicate(Replication { quorum, fence, outcome, changed, answered, .. }) = &mut order.phase
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let partition = write.request.key.partition();
+        let WritePhase::Replicate(Replication { quorum, fence, outcome, changed, answered, .. }) = &mut write.phase
         else {
             return;
         };
-        let (all_acked, origin) = (quorum.is_held_by_all(), order.origin);
+        let (all_acked, origin) = (quorum.is_held_by_all(), write.origin);
         let mut reply = None;
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
@@ -299,7 +299,7 @@ impl Leader {
                     let deposed = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                     match deposed {
                         Some(slot) if !*changed => WriteReply::Redirect(slot),
-                        Some(slot) if is_idempotent(&order.request.mutation) => WriteReply::Deposed(slot),
+                        Some(slot) if is_idempotent(&write.request.mutation) => WriteReply::Deposed(slot),
                         _ => in_doubt(quorum),
                     }
                 }
@@ -315,13 +315,13 @@ impl Leader {
 
     /// Silent homes get hints. A client that still waits is answered at its deadline.
     pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let (origin, deadline) = (order.origin, order.deadline);
-        let hint_at = order.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
-        let WritePhase::Replicate(replication) = &mut order.phase else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let (origin, deadline) = (write.origin, write.deadline);
+        let hint_at = write.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !overdue };
         if replication.outdated && may_resend {
-            let Some(quorum) = quorum_of(ctx.topology, &order.request) else { return };
+            let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
             let replication =
                 Replication { quorum, resends: replication.resends.saturating_add(1), ..replication.clone() };
             return self.send_replication(ctx, id, replication);
@@ -334,14 +334,14 @@ impl Leader {
             // Lost homes have a hint already. A second one would take room on disk.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.replicas().into_iter().filter(has_none) {
-                ctx.shared.keep_hint(slot, &order.request.key, version);
+                ctx.shared.keep_hint(slot, &write.request.key, version);
             }
         }
         if replication.answered {
             self.writes.discard(id, ctx);
         } else if overdue {
             if replication.changed && replication.fence.is_some() {
-                ctx.shared.roles.end_change(order.request.key.partition());
+                ctx.shared.roles.end_change(write.request.key.partition());
             }
             let reply = in_doubt(&replication.quorum);
             self.writes.discard(id, ctx);

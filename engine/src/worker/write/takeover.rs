@@ -15,7 +15,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Reply, Request, WriteReply};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
-use super::order::Leader;
+use super::leader::Leader;
 use crate::cluster::quorum::{Quorum, QuorumState};
 use crate::state::roles::Term;
 use crate::worker::runtime::context::Context;
@@ -144,9 +144,9 @@ impl Leader {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
         for waiting in takeover.waiting {
-            if let Some(order) = self.writes.close(waiting, ctx) {
+            if let Some(write) = self.writes.close(waiting, ctx) {
                 let needed = takeover.quorum.needed().min(usize::from(u8::MAX)) as u8;
-                self.answer(ctx, order.origin, WriteReply::InDoubt { acknowledged: 0, needed });
+                self.answer(ctx, write.origin, WriteReply::InDoubt { acknowledged: 0, needed });
             }
         }
     }

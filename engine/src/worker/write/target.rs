@@ -10,13 +10,13 @@
 
 use memring_protocol::version::Slot;
 
-use super::{Write, Writes, is_unordered};
+use super::{WriteOp, Writes, is_unordered};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 
 impl<P> Writes<P> {
     /// The home to ask, and whether it must take over from a leader that this node cannot reach.
-    pub(super) fn leader_for(&self, ctx: &Context<'_>, write: &Write<P>) -> Option<(Slot, bool)> {
+    pub(super) fn leader_for(&self, ctx: &Context<'_>, write: &WriteOp<P>) -> Option<(Slot, bool)> {
         let (layout, partition) = (ctx.topology.layout()?, write.key.partition());
         let replicas = layout.replicas(partition);
         let usable = |slot: Slot| ctx.shared.is_usable(ctx.topology, slot) && !write.tried.contains(&slot);

@@ -20,13 +20,13 @@ pub(crate) struct Script {
     addresses: Vec<String>,
     at: usize,
     called: BTreeSet<String>,
-    checks: usize,
+    registers: usize,
     failed: bool,
 }
 
 impl Script {
     pub(crate) fn new(addresses: Vec<String>) -> Self {
-        Self { addresses, at: 0, called: BTreeSet::new(), checks: 0, failed: false }
+        Self { addresses, at: 0, called: BTreeSet::new(), registers: 0, failed: false }
     }
 
     /// Tells the story through every node: one that ends early does not hide the others.
@@ -70,7 +70,7 @@ impl Script {
     }
 
     pub(crate) fn holds(&mut self, what: &str, held: bool, why: impl Fn() -> String) {
-        self.checks += 1;
+        self.registers += 1;
         self.called.insert(what.split(' ').next().unwrap_or_default().to_owned());
         if !held {
             self.fail(&format!("{what}: {}", why()));
@@ -83,7 +83,7 @@ impl Script {
     }
 
     pub(crate) fn done(&self) -> ExitCode {
-        println!("DONE calls={} checks={}", self.called.len(), self.checks);
+        println!("DONE calls={} checks={}", self.called.len(), self.registers);
         if self.failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     }
 }

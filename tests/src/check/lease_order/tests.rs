@@ -1,38 +1,38 @@
 //! Histories that keep the promises of leases, and histories that break them.
 
-use super::{Action, LeaseOutcome, Operation, Reader, Saw, check_leases};
+use super::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease, check_leases};
 use crate::check::evictable::Memory;
 
-const PLAIN: Action = Action::Read(Reader::Plain);
-const CREATES: Action = Action::Read(Reader::Creates);
-const STALE: Action = Action::Invalidate { expires: false };
+const PLAIN: LeaseAction = LeaseAction::Read(LeaseRead::Plain);
+const CREATES: LeaseAction = LeaseAction::Read(LeaseRead::Creates);
+const STALE: LeaseAction = LeaseAction::Invalidate { expires: false };
 
-type TestOp = (Action, u64, u64, LeaseOutcome);
+type TestOp = (LeaseAction, u64, u64, LeaseOutcome);
 
 fn check(lines: &[TestOp], legal: bool) {
-    let history: Vec<Operation> = lines
+    let history: Vec<LeaseOp> = lines
         .iter()
-        .map(|(action, begun_us, ended_us, outcome)| {
+        .map(|(action, start_us, end_us, outcome)| {
             let (action, outcome) = (*action, *outcome);
-            Operation { key: 0, action, node: 0, begun_us: *begun_us, ended_us: *ended_us, outcome }
+            LeaseOp { key: 0, action, node: 0, start_us: *start_us, end_us: *end_us, outcome }
         })
         .collect();
     assert_eq!(check_leases(&history, 1, Memory::Free).0.is_empty(), legal, "{history:?}");
 }
 
-fn store(number: u64, token: u64, begun_us: u64, ended_us: u64) -> TestOp {
-    let action = Action::Store { number, classic: false, expires: false };
-    (action, begun_us, ended_us, LeaseOutcome::Done(Some(token)))
+fn store(number: u64, token: u64, start_us: u64, end_us: u64) -> TestOp {
+    let action = LeaseAction::Store { number, classic: false, expires: false };
+    (action, start_us, end_us, LeaseOutcome::Done(Some(token)))
 }
 
-fn invalidate(begun_us: u64, ended_us: u64) -> TestOp {
-    (STALE, begun_us, ended_us, LeaseOutcome::Done(None))
+fn invalidate(start_us: u64, end_us: u64) -> TestOp {
+    (STALE, start_us, end_us, LeaseOutcome::Done(None))
 }
 
 /// A read that shows this number, this token, and these of `W`, `X`, `Z`.
-fn read(action: Action, number: u64, token: u64, marks: &str, begun_us: u64, ended_us: u64) -> TestOp {
+fn read(action: LeaseAction, number: u64, token: u64, marks: &str, start_us: u64, end_us: u64) -> TestOp {
     let (won, stale, lost) = (marks.contains('W'), marks.contains('X'), marks.contains('Z'));
-    (action, begun_us, ended_us, LeaseOutcome::Saw(Saw { number, token, won, stale, lost }))
+    (action, start_us, end_us, LeaseOutcome::Saw(ObservedLease { number, token, won, stale, lost }))
 }
 
 fn stale_item() -> Vec<TestOp> {
@@ -90,20 +90,27 @@ fn a_stale_value_is_served_as_such_until_it_is_stored() {
     }
     after_stale(&[store(2, 30, 20, 45), read(PLAIN, 1, 20, "WX", 40, 50)], true);
     // Classic reads see no marks, but the value.
-    after_stale(&[read(Action::Read(Reader::Classic), 1, 20, "", 20, 30)], true);
-    after_stale(&[read(Action::Read(Reader::Touches), 1, 20, "", 20, 30), read(PLAIN, 1, 20, "WX", 40, 50)], true);
-    after_stale(&[read(Action::Read(Reader::Touches), 1, 20, "", 20, 30), read(PLAIN, 1, 20, "ZX", 40, 50)], false);
-    after_stale(&[read(Action::Read(Reader::Classic), 2, 20, "", 20, 30)], false);
+    after_stale(&[read(LeaseAction::Read(LeaseRead::Classic), 1, 20, "", 20, 30)], true);
+    after_stale(
+        &[read(LeaseAction::Read(LeaseRead::Touches), 1, 20, "", 20, 30), read(PLAIN, 1, 20, "WX", 40, 50)],
+        true,
+    );
+    after_stale(
+        &[read(LeaseAction::Read(LeaseRead::Touches), 1, 20, "", 20, 30), read(PLAIN, 1, 20, "ZX", 40, 50)],
+        false,
+    );
+    after_stale(&[read(LeaseAction::Read(LeaseRead::Classic), 2, 20, "", 20, 30)], false);
 }
 
 #[test]
 fn what_the_winner_stores_counts_only_for_its_own_lease() {
     let winner = read(PLAIN, 1, 20, "WX", 20, 30);
-    let fill = |token, older, outcome| (Action::StoreIf { number: 2, token, older, expires: false }, 40, 50, outcome);
+    let fill =
+        |token, older, outcome| (LeaseAction::StoreIf { number: 2, token, older, expires: false }, 40, 50, outcome);
     let done = LeaseOutcome::Done(Some(40));
     after_stale(&[winner, fill(20, false, done), read(PLAIN, 2, 40, "", 60, 70)], true);
     after_stale(&[winner, fill(20, false, done), read(PLAIN, 2, 40, "ZX", 60, 70)], false);
-    after_stale(&[winner, invalidate(32, 35), fill(20, false, LeaseOutcome::Differs)], true);
+    after_stale(&[winner, invalidate(32, 35), fill(20, false, LeaseOutcome::Conflict)], true);
     after_stale(&[winner, invalidate(32, 35), fill(20, false, done)], false);
     let refilled = [winner, invalidate(32, 35), fill(20, true, done)];
     after_stale(&[&refilled[..], &[read(PLAIN, 2, 40, "WX", 60, 70)]].concat(), true);
@@ -112,8 +119,8 @@ fn what_the_winner_stores_counts_only_for_its_own_lease() {
 
 #[test]
 fn an_item_that_ends_is_won_by_a_reader_that_wants_it_longer() {
-    let recaches = Action::Read(Reader::Recaches);
-    let ending = (Action::Store { number: 1, classic: false, expires: true }, 0, 5, LeaseOutcome::Done(Some(10)));
+    let recaches = LeaseAction::Read(LeaseRead::Recaches);
+    let ending = (LeaseAction::Store { number: 1, classic: false, expires: true }, 0, 5, LeaseOutcome::Done(Some(10)));
     check(&[ending, read(recaches, 1, 10, "W", 10, 20), read(PLAIN, 1, 10, "Z", 30, 40)], true);
     check(&[ending, read(recaches, 1, 10, "W", 10, 20), read(recaches, 1, 10, "W", 30, 40)], false);
     check(&[store(1, 10, 0, 5), read(recaches, 1, 10, "W", 10, 20)], false);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Reply, Request};
 use memring_protocol::version::{Slot, Version};
 
-use super::order::{Leader, Order, WritePhase};
+use super::leader::{Leader, LeaderWrite, WritePhase};
 use crate::state::roles::Term;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
@@ -21,19 +21,19 @@ const RETRY_AFTER: Duration = Duration::from_millis(1);
 impl Leader {
     #[cold]
     pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        if let Some((from, version)) = touch(ctx, order, term) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        if let Some((from, version)) = touch(ctx, write, term) {
             return self.replicate_touch(ctx, id, from, version);
         }
-        let is_loading = ctx.load(&order.request.key, Waiter::Order(id));
-        order.phase = if is_loading { WritePhase::AwaitDisk } else { WritePhase::AwaitTerm };
-        let at = if is_loading { order.deadline } else { ctx.mono().after(RETRY_AFTER) };
+        let is_loading = ctx.load(&write.request.key, Waiter::LeaderWrite(id));
+        write.phase = if is_loading { WritePhase::AwaitDisk } else { WritePhase::AwaitTerm };
+        let at = if is_loading { write.deadline } else { ctx.mono().after(RETRY_AFTER) };
         self.writes.set_timer(at, id, ctx);
     }
 
     /// The value is here, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(Order { phase: stage @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
+        if let Some(LeaderWrite { phase: stage @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
             *stage = WritePhase::AwaitTerm;
             self.advance(ctx, id);
         }
@@ -42,21 +42,21 @@ impl Leader {
     /// What a home says to a touch without the value; `None` when the answer is lost.
     #[cold]
     pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
-        let Some(order) = self.writes.get(id) else { return };
+        let Some(write) = self.writes.get(id) else { return };
         match reply {
             None => self.on_replicate_lost(ctx, id, from),
             Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
                 self.on_acknowledgement(ctx, id, from, ack);
             }
             // It lacks the value, or is of an earlier release.
-            Some(_) if ctx.load(&order.request.key, Waiter::Touch(id, from)) => {}
+            Some(_) if ctx.load(&write.request.key, Waiter::Touch(id, from)) => {}
             Some(_) => self.send_touched(ctx, id, from),
         }
     }
 
     /// Sends a home the whole entry that a touch has made, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
-        let Some(Order { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
+        let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
             return;
         };
         let Some(made) = replication.version() else { return };
@@ -76,11 +76,11 @@ impl Leader {
 }
 
 /// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
-fn touch(ctx: &Context<'_>, order: &Order, term: Term) -> Option<(Version, Version)> {
-    let (shared, request, now) = (ctx.shared, &order.request, ctx.cluster_time());
+fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<(Version, Version)> {
+    let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let Mutation::Touch(expiry) = request.mutation else { return None };
     let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
-    if order.lookup.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
+    if write.lookup.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
         return None;
     }
     let to = Version { ballot: term.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };

@@ -7,7 +7,7 @@ const SETTLED_US: u64 = 20_000_000;
 
 /// What was asked of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
+pub enum RegisterAction {
     /// Store this number.
     Write(u64),
     /// Delete, as write number so and so.
@@ -28,11 +28,11 @@ pub enum RegisterOutcome {
     /// A read's answer.
     Saw(Option<u64>),
     /// A read that was not answered, or not by enough replicas.
-    Unread,
+    ReadFailed,
 }
 
 /// One operation of one client.
-pub type Operation = super::Operation<Action, RegisterOutcome>;
+pub type RegisterOp = super::Operation<RegisterAction, RegisterOutcome>;
 
 /// A promise broken.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,39 +41,39 @@ pub struct Violation(pub String);
 /// Every read of a register sees the newest write that was acknowledged before the read began, or a later one, or one
 /// whose fate is not known. So no acknowledged write is lost, none comes back, and reads are never stale. Of a write in doubt
 /// that was given up before the newest one began nothing must be seen any more: what was overwritten or deleted stays so.
-pub fn check_registers(history: &[Operation], registers: usize) -> Vec<Violation> {
+pub fn check_registers(history: &[RegisterOp], registers: usize) -> Vec<Violation> {
     (0..registers).flat_map(|key| check_register(history, key)).collect()
 }
 
-struct WriteSeen {
+struct RecordedWrite {
     number: u64,
     value: Option<u64>,
-    begun_us: u64,
+    start_us: u64,
     acknowledged_us: Option<u64>,
 }
 
-fn check_register(history: &[Operation], key: usize) -> Vec<Violation> {
+fn check_register(history: &[RegisterOp], key: usize) -> Vec<Violation> {
     let key_ops = || history.iter().filter(|operation| operation.key == key);
-    let writes: Vec<WriteSeen> = key_ops()
+    let writes: Vec<RecordedWrite> = key_ops()
         .filter_map(|operation| {
             let (number, value) = match operation.action {
-                Action::Write(number) => (number, Some(number)),
-                Action::Delete(number) => (number, None),
+                RegisterAction::Write(number) => (number, Some(number)),
+                RegisterAction::Delete(number) => (number, None),
                 _ => return None,
             };
-            let acknowledged_us = (operation.outcome == RegisterOutcome::Acknowledged).then_some(operation.ended_us);
-            Some(WriteSeen { number, value, begun_us: operation.begun_us, acknowledged_us })
+            let acknowledged_us = (operation.outcome == RegisterOutcome::Acknowledged).then_some(operation.end_us);
+            Some(RecordedWrite { number, value, start_us: operation.start_us, acknowledged_us })
         })
         .collect();
     let mut violations = Vec::new();
     for read in key_ops() {
         let RegisterOutcome::Saw(seen) = read.outcome else { continue };
-        let before = |write: &&WriteSeen| write.acknowledged_us.is_some_and(|at| at < read.begun_us);
+        let before = |write: &&RecordedWrite| write.acknowledged_us.is_some_and(|at| at < read.start_us);
         let newest = writes.iter().filter(before).max_by_key(|write| write.number);
-        let (newest, newest_begun_us) = newest.map_or((0, 0), |write| (write.number, write.begun_us));
+        let (newest, newest_begun_us) = newest.map_or((0, 0), |write| (write.number, write.start_us));
         let unwritten = newest == 0 && seen.is_none();
-        let pending = |write: &WriteSeen| {
-            write.acknowledged_us.is_none() && newest_begun_us < write.begun_us.saturating_add(SETTLED_US)
+        let pending = |write: &RecordedWrite| {
+            write.acknowledged_us.is_none() && newest_begun_us < write.start_us.saturating_add(SETTLED_US)
         };
         let explained =
             unwritten || writes.iter().any(|write| write.value == seen && (write.number >= newest || pending(write)));
@@ -81,7 +81,7 @@ fn check_register(history: &[Operation], key: usize) -> Vec<Violation> {
             violations.push(Violation(format!(
                 "register {key}: a read through node {} from {} us to {} us saw {seen:?}, though write {newest} was \
                  acknowledged before",
-                read.node, read.begun_us, read.ended_us
+                read.node, read.start_us, read.end_us
             )));
         }
     }
@@ -89,13 +89,13 @@ fn check_register(history: &[Operation], key: usize) -> Vec<Violation> {
 }
 
 /// Two reads of a register, one begun after the other ended, never go back, unless to a write whose fate is not known.
-pub fn check_monotonic(history: &[Operation], registers: usize) -> Vec<Violation> {
+pub fn check_monotonic(history: &[RegisterOp], registers: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for key in 0..registers {
-        let doubtful = |number: u64| {
+        let in_doubt = |number: u64| {
             history.iter().any(|operation| {
                 operation.key == key
-                    && operation.action == Action::Write(number)
+                    && operation.action == RegisterAction::Write(number)
                     && operation.outcome == RegisterOutcome::InDoubt
             })
         };
@@ -103,8 +103,8 @@ pub fn check_monotonic(history: &[Operation], registers: usize) -> Vec<Violation
             .iter()
             .filter(|operation| operation.key == key)
             .filter_map(|operation| match operation.outcome {
-                RegisterOutcome::Saw(Some(number)) if !doubtful(number) => {
-                    Some((operation.begun_us, operation.ended_us, number))
+                RegisterOutcome::Saw(Some(number)) if !in_doubt(number) => {
+                    Some((operation.start_us, operation.end_us, number))
                 }
                 _ => None,
             })
@@ -121,16 +121,17 @@ pub fn check_monotonic(history: &[Operation], registers: usize) -> Vec<Violation
 }
 
 /// A counter ends between the increments that were acknowledged and those that were tried.
-pub fn check_counter(history: &[Operation], key: usize, finally: u64) -> Vec<Violation> {
+pub fn check_counter(history: &[RegisterOp], key: usize, final_value: u64) -> Vec<Violation> {
     let increments =
-        || history.iter().filter(|operation| operation.key == key && operation.action == Action::Increment);
+        || history.iter().filter(|operation| operation.key == key && operation.action == RegisterAction::Increment);
     let tried = increments().count() as u64;
     let acknowledged =
         increments().filter(|operation| operation.outcome == RegisterOutcome::Acknowledged).count() as u64;
-    if (acknowledged..=tried).contains(&finally) {
+    if (acknowledged..=tried).contains(&final_value) {
         Vec::new()
     } else {
-        let text = format!("counter {key}: ends at {finally}, with {acknowledged} acknowledged of {tried} increments");
+        let text =
+            format!("counter {key}: ends at {final_value}, with {acknowledged} acknowledged of {tried} increments");
         vec![Violation(text)]
     }
 }
@@ -139,16 +140,16 @@ pub fn check_counter(history: &[Operation], key: usize, finally: u64) -> Vec<Vio
 mod tests {
     use super::*;
 
-    fn operation(action: Action, begun_us: u64, ended_us: u64, outcome: RegisterOutcome) -> Operation {
-        Operation { key: 0, action, node: 0, begun_us, ended_us, outcome }
+    fn operation(action: RegisterAction, start_us: u64, end_us: u64, outcome: RegisterOutcome) -> RegisterOp {
+        RegisterOp { key: 0, action, node: 0, start_us, end_us, outcome }
     }
 
-    fn acknowledged(number: u64, begun_us: u64, ended_us: u64) -> Operation {
-        operation(Action::Write(number), begun_us, ended_us, RegisterOutcome::Acknowledged)
+    fn acknowledged(number: u64, start_us: u64, end_us: u64) -> RegisterOp {
+        operation(RegisterAction::Write(number), start_us, end_us, RegisterOutcome::Acknowledged)
     }
 
-    fn saw(value: Option<u64>, begun_us: u64, ended_us: u64) -> Operation {
-        operation(Action::Read, begun_us, ended_us, RegisterOutcome::Saw(value))
+    fn saw(value: Option<u64>, start_us: u64, end_us: u64) -> RegisterOp {
+        operation(RegisterAction::Read, start_us, end_us, RegisterOutcome::Saw(value))
     }
 
     #[test]
@@ -164,22 +165,22 @@ mod tests {
 
     #[test]
     fn what_was_deleted_must_stay_so_and_what_is_in_doubt_may_be_seen() {
-        let deleted = operation(Action::Delete(2), 20, 30, RegisterOutcome::Acknowledged);
+        let deleted = operation(RegisterAction::Delete(2), 20, 30, RegisterOutcome::Acknowledged);
         let history = vec![acknowledged(1, 0, 10), deleted, saw(Some(1), 40, 50)];
         assert_eq!(check_registers(&history, 1).len(), 1);
-        let doubtful = operation(Action::Write(2), 20, u64::MAX, RegisterOutcome::InDoubt);
-        let history = vec![acknowledged(1, 0, 10), doubtful, saw(Some(2), 40, 50), saw(Some(1), 60, 70)];
+        let in_doubt = operation(RegisterAction::Write(2), 20, u64::MAX, RegisterOutcome::InDoubt);
+        let history = vec![acknowledged(1, 0, 10), in_doubt, saw(Some(2), 40, 50), saw(Some(1), 60, 70)];
         assert_eq!(check_registers(&history, 1), []);
         assert_eq!(check_monotonic(&history, 1), []);
     }
 
     #[test]
     fn what_was_given_up_before_the_newest_write_began_must_not_come_back() {
-        let doubtful = operation(Action::Write(1), 0, u64::MAX, RegisterOutcome::InDoubt);
-        for (begun_us, bad) in [(SETTLED_US - 1, false), (SETTLED_US, true)] {
-            let deleted = operation(Action::Delete(2), begun_us, begun_us + 5, RegisterOutcome::Acknowledged);
-            let history = vec![doubtful.clone(), deleted, saw(Some(1), begun_us + 10, begun_us + 20)];
-            assert_eq!(!check_registers(&history, 1).is_empty(), bad, "a delete at {begun_us} us");
+        let in_doubt = operation(RegisterAction::Write(1), 0, u64::MAX, RegisterOutcome::InDoubt);
+        for (start_us, bad) in [(SETTLED_US - 1, false), (SETTLED_US, true)] {
+            let deleted = operation(RegisterAction::Delete(2), start_us, start_us + 5, RegisterOutcome::Acknowledged);
+            let history = vec![in_doubt.clone(), deleted, saw(Some(1), start_us + 10, start_us + 20)];
+            assert_eq!(!check_registers(&history, 1).is_empty(), bad, "a delete at {start_us} us");
         }
     }
 
@@ -193,9 +194,9 @@ mod tests {
     #[test]
     fn a_counter_that_lost_or_invented_increments_is_caught() {
         let history = vec![
-            operation(Action::Increment, 0, 10, RegisterOutcome::Acknowledged),
-            operation(Action::Increment, 0, u64::MAX, RegisterOutcome::InDoubt),
+            operation(RegisterAction::Increment, 0, 10, RegisterOutcome::Acknowledged),
+            operation(RegisterAction::Increment, 0, u64::MAX, RegisterOutcome::InDoubt),
         ];
-        assert_eq!([0, 1, 2, 3].map(|finally| check_counter(&history, 0, finally).len()), [1, 0, 0, 1]);
+        assert_eq!([0, 1, 2, 3].map(|final_value| check_counter(&history, 0, final_value).len()), [1, 0, 0, 1]);
     }
 }

@@ -16,7 +16,7 @@ use super::stubs::item_of;
 
 impl Store {
     /// What must be read from a disk before the key's value is here. `None`: it is here, or nowhere.
-    pub fn away<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> Option<DiskRead> {
+    pub fn required_read<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> Option<DiskRead> {
         let key = key.into();
         self.with_shard(now, key.partition(), |shard, ctx| {
             let (addr, at) = shard.stub_of(ctx, &key)?;

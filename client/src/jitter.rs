@@ -4,19 +4,19 @@
 use std::hash::{BuildHasher, RandomState};
 
 /// A number from 0 to below 1. Each process begins at another point.
-pub(crate) fn chance() -> f64 {
+pub(crate) fn random_fraction() -> f64 {
     (RandomState::new().hash_one(0) >> 11) as f64 / (1u64 << 53) as f64
 }
 
 #[cfg(test)]
 mod tests {
-    use super::chance;
+    use super::random_fraction;
 
     #[test]
     fn chances_are_between_0_and_1_and_differ() {
-        let chances: Vec<f64> = (0..100).map(|_| chance()).collect();
-        assert!(chances.iter().all(|chance| (0.0..1.0).contains(chance)));
-        let low = chances.iter().filter(|&&chance| chance < 0.5).count();
+        let chances: Vec<f64> = (0..100).map(|_| random_fraction()).collect();
+        assert!(chances.iter().all(|random_fraction| (0.0..1.0).contains(random_fraction)));
+        let low = chances.iter().filter(|&&random_fraction| random_fraction < 0.5).count();
         assert!((10..90).contains(&low), "{low} of a hundred are in the lower half");
     }
 }

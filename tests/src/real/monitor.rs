@@ -19,7 +19,7 @@ const POLL_PERIOD: Duration = Duration::from_millis(500);
 
 /// What nodes' gauges have shown since the first look.
 #[derive(Debug, Default)]
-pub(super) struct Gauges {
+pub(super) struct Monitor {
     pub(super) resident_bytes: u64,
     pub(super) hint_bytes: u64,
     pub(super) evictions: u64,
@@ -41,15 +41,15 @@ impl RunningTotal {
     }
 }
 
-impl Gauges {
+impl Monitor {
     /// Of a cluster that has just begun: what its start has counted is not counted here.
     pub(super) fn new(cluster: &RealCluster) -> Self {
-        let mut gauges = Self::default();
-        gauges.sample(cluster);
-        for counter in gauges.unmet.iter_mut().chain(&mut gauges.refounded) {
+        let mut monitor = Self::default();
+        monitor.sample(cluster);
+        for counter in monitor.unmet.iter_mut().chain(&mut monitor.refounded) {
             counter.sum = 0;
         }
-        gauges
+        monitor
     }
 
     pub(super) fn sample(&mut self, cluster: &RealCluster) {
@@ -73,19 +73,19 @@ impl Gauges {
     /// Looks again and again for so long.
     pub(super) fn watch(&mut self, cluster: &RealCluster, time: Duration) {
         let deadline = Deadline::after(time);
-        while !deadline.is_over() {
+        while !deadline.has_passed() {
             self.sample(cluster);
             pause(POLL_PERIOD.min(time));
         }
     }
 
     /// Whether a node has gone beyond its limits.
-    pub(super) fn is_beyond(&self) -> bool {
+    pub(super) fn exceeds_limits(&self) -> bool {
         self.resident_bytes > RESIDENT_BYTES_MAX || self.hint_bytes > HINT_BYTES_MAX
     }
 
     /// The last look before a node's process ends.
-    pub(super) fn look_last(&mut self, cluster: &RealCluster, number: usize) {
+    pub(super) fn sample_before_exit(&mut self, cluster: &RealCluster, number: usize) {
         self.sample_node(cluster, number);
         self.unmet[number].last = 0;
         self.refounded[number].last = 0;

@@ -9,16 +9,16 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Met, Weather};
-use super::pressure::{Pressure, memory_of};
-use super::runs::{Clients, Ending, SimReport, conclude};
-use crate::check::checks::Violation;
+use super::network::{Coverage, NetConditions};
+use super::pressure::{MemoryPressure, memory_of};
+use super::runs::{FinalState, MixedClients, SimReport, verify};
+use crate::check::registers::Violation;
 
 /// How long a name may have two processes that run, or none, after all else is well.
 const SETTLED_WITHIN: Duration = Duration::from_secs(20);
 
 /// How long until the ring is whole again.
-const WHOLE_WITHIN: Duration = Duration::from_secs(90);
+const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 
 /// A supervisor starts a process again after so long.
 const RESTARTS_AFTER: Duration = Duration::from_secs(1);
@@ -53,12 +53,12 @@ const CAUSES: [DuplicateCause; 7] = [
 ];
 
 /// What a long run of seeds has met.
-pub const KINDS: [&str; 9] =
+pub const COVERAGE: [&str; 9] =
     ["beside", "woken", "thawed", "dozed", "together", "deaf", "isolated", "the first lives on", "the second lives on"];
 
 impl DuplicateCause {
     fn kind(self) -> &'static str {
-        KINDS[CAUSES.iter().position(|cause| *cause == self).expect("one of them")]
+        COVERAGE[CAUSES.iter().position(|cause| *cause == self).expect("one of them")]
     }
 }
 
@@ -69,60 +69,60 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     // The last place is the second process's.
     let options = ClusterOptions { nodes: members + 1, expect: Some(members), ..ClusterOptions::default() };
     let mut cluster = Cluster::new(options, seed);
-    Pressure::prepare(&mut cluster, memory_of(seed), seed);
+    MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
     let (first, second) = (random.random_range(0..members), members);
     cluster.names[second] = cluster.names[first];
     (0..members).for_each(|node| cluster.start(node));
     let all: Vec<usize> = (0..members).collect();
-    assert!(cluster.run_until(WHOLE_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
-    Pressure::begin(&mut cluster);
-    let mut clients = Clients::new(seed, memory_of(seed));
+    assert!(cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
+    MemoryPressure::begin(&mut cluster);
+    let mut clients = MixedClients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
     // Clocks of machines that are cloned differ.
     cluster.skew_ms[second] = [0, 0, -60_000, 60_000][random.random_range(0..4)];
     let mut run = DuplicateNameRun { cluster, clients, random, first, second };
-    run.pass(500);
+    run.run_for(500);
     let cause = CAUSES[run.random.random_range(0..CAUSES.len())];
     let fault = run.random.random_range(0..4);
     if fault == 0 {
-        run.cluster.network.weather = Weather::foul();
+        run.cluster.network.conditions = NetConditions::degraded();
     }
     run.start_duplicate(cause);
     run.cluster.network.heal();
-    run.cluster.network.weather = Weather::fair();
+    run.cluster.network.conditions = NetConditions::good();
     let mut violations = run.settle();
     let survivor = if run.cluster.is_running(first) { first } else { second };
-    let ending: Vec<usize> = all.iter().map(|node| if *node == first { survivor } else { *node }).collect();
-    run.until_whole(&ending, cause);
+    let survivors: Vec<usize> = all.iter().map(|node| if *node == first { survivor } else { *node }).collect();
+    run.until_healthy(&survivors, cause);
     // The very same that a case of real nodes does: one other member at a time is away.
-    run.lose_each_for_a_while(&ending);
-    run.until_whole(&ending, cause);
+    run.pause_each(&survivors);
+    run.until_healthy(&survivors, cause);
     let which = if survivor == first { "the first lives on" } else { "the second lives on" };
-    let met = Met::from([(cause.kind(), 1), (which, 1)]);
-    let past = format!("{cause:?} of {first}, trouble {fault}");
-    let ending = Ending { members: ending, with_tombstones: true, past, met };
-    let mut report = conclude(seed, &mut run.cluster, &ending, &mut run.clients);
-    violations.iter().for_each(|violation| eprintln!("seed {seed}: {}, {}", violation.0, ending.past));
+    let coverage = Coverage::from([(cause.kind(), 1), (which, 1)]);
+    let log = format!("{cause:?} of {first}, trouble {fault}");
+    let state = FinalState { members: survivors, with_tombstones: true, log, coverage };
+    let mut report = verify(seed, &mut run.cluster, &state, &mut run.clients);
+    violations.iter().for_each(|violation| eprintln!("seed {seed}: {}, {}", violation.0, state.log));
     report.violations.append(&mut violations);
     report
 }
 
 struct DuplicateNameRun {
     cluster: Cluster,
-    clients: Clients,
+    clients: MixedClients,
     random: StdRng,
     first: usize,
     second: usize,
 }
 
 impl DuplicateNameRun {
-    fn pass(&mut self, ms: u64) {
+    fn run_for(&mut self, ms: u64) {
         self.clients.run(&mut self.cluster, Duration::from_millis(ms));
     }
 
-    fn pass_some(&mut self, ms: std::ops::Range<u64>) {
+    fn run_for_random(&mut self, ms: std::ops::Range<u64>) {
         let ms = self.random.random_range(ms);
-        self.pass(ms);
+        self.run_for(ms);
     }
 
     fn start_duplicate(&mut self, cause: DuplicateCause) {
@@ -131,7 +131,7 @@ impl DuplicateNameRun {
             DuplicateCause::Beside => {
                 for _ in 0..self.random.random_range(1..5) {
                     self.cluster.start(second);
-                    self.pass(RESTARTS_AFTER.as_millis() as u64);
+                    self.run_for(RESTARTS_AFTER.as_millis() as u64);
                     if self.cluster.is_running(second) {
                         // It has not heard yet that it is one too many.
                         return;
@@ -145,26 +145,26 @@ impl DuplicateNameRun {
                 } else {
                     self.cluster.pause(first)
                 }
-                self.pass_some(0..2_000);
+                self.run_for_random(0..2_000);
                 self.cluster.start(second);
                 let asleep = if cause == DuplicateCause::Dozed { 2_500..3_500 } else { 3_500..9_000 };
-                self.pass_some(asleep);
+                self.run_for_random(asleep);
                 if is_frozen {
                     self.cluster.thaw(first)
                 } else {
                     self.cluster.resume(first)
                 }
-                self.pass_some(0..3_000);
+                self.run_for_random(0..3_000);
             }
             DuplicateCause::Together => {
                 self.cluster.crash(first);
-                self.pass_some(0..4_000);
+                self.run_for_random(0..4_000);
                 self.cluster.start(first);
                 if self.random.random_bool(0.5) {
-                    self.pass_some(0..400);
+                    self.run_for_random(0..400);
                 }
                 self.cluster.start(second);
-                self.pass_some(0..5_000);
+                self.run_for_random(0..5_000);
             }
             DuplicateCause::Deaf => {
                 match self.random.random_range(0..3) {
@@ -173,15 +173,15 @@ impl DuplicateNameRun {
                     _ => self.cluster.network.split(&[first], &[second]),
                 }
                 self.cluster.start(second);
-                self.pass_some(500..9_000);
+                self.run_for_random(500..9_000);
             }
             DuplicateCause::Isolated => {
                 let others: Vec<usize> = (0..self.cluster.size()).filter(|node| *node != first).collect();
                 self.cluster.network.split(&[first], &others);
                 self.cluster.unreachable.insert(first);
-                self.pass_some(0..3_000);
+                self.run_for_random(0..3_000);
                 self.cluster.start(second);
-                self.pass_some(500..9_000);
+                self.run_for_random(500..9_000);
             }
         }
     }
@@ -193,28 +193,28 @@ impl DuplicateNameRun {
         };
         let (both, until) = ((self.first, self.second), self.cluster.now_us() + SETTLED_WITHIN.as_micros() as u64);
         while left(&self.cluster, both) != 1 && self.cluster.now_us() < until {
-            self.pass(100);
+            self.run_for(100);
         }
         self.cluster.unreachable.clear();
         let left = left(&self.cluster, both);
         if left == 1 { Vec::new() } else { vec![Violation(format!("{left} processes of one name run"))] }
     }
 
-    fn until_whole(&mut self, members: &[usize], cause: DuplicateCause) {
-        let until = self.cluster.now_us() + WHOLE_WITHIN.as_micros() as u64;
+    fn until_healthy(&mut self, members: &[usize], cause: DuplicateCause) {
+        let until = self.cluster.now_us() + HEALTHY_WITHIN.as_micros() as u64;
         while !self.cluster.is_healthy(members) {
-            self.pass(100);
+            self.run_for(100);
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
             assert!(self.cluster.now_us() < until, "not whole in time after {cause:?} of {}: {views:#?}", self.first);
         }
     }
 
-    fn lose_each_for_a_while(&mut self, members: &[usize]) {
+    fn pause_each(&mut self, members: &[usize]) {
         for node in members {
             self.cluster.pause(*node);
-            self.pass_some(500..2_500);
+            self.run_for_random(500..2_500);
             self.cluster.resume(*node);
-            self.pass(1_000);
+            self.run_for(1_000);
         }
     }
 }

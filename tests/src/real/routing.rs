@@ -23,7 +23,7 @@ use super::node::NodeProcess;
 const KEYS: usize = 2000;
 
 /// Gets of each key in a round.
-const GETS_A_KEY: usize = 10;
+const GETS_PER_KEY: usize = 10;
 
 /// Tasks that ask at a time.
 const TASKS: usize = 64;
@@ -38,7 +38,7 @@ const AROUND_A_KILL: Duration = Duration::from_secs(3);
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
 /// Gets at level one go straight to a home: on three nodes with two copies, where one node of three is none, and on four.
-pub fn straight(binary: &str, logs: &Path) -> Result<(), String> {
+pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
     // Two copies are read and written at level one.
     let more = ["--replicas", "2"];
     let mut cluster = started(binary, &more, &logs.join("straight"))?;
@@ -48,7 +48,7 @@ pub fn straight(binary: &str, logs: &Path) -> Result<(), String> {
     check_round("three nodes", &runtime, &client, &cluster)?;
 
     cluster.add(binary, &more)?.start()?;
-    cluster.wait_whole()?;
+    cluster.wait_healthy()?;
     let epoch = |client: &Client| {
         client.topology().ring().map(|ring| (ring.config().members.len(), ring.config().is_in_transition()))
     };
@@ -91,17 +91,17 @@ fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealClu
 pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
     let mut cluster = started(binary, &[], &logs.join("killed"))?;
     let seeds: Vec<String> = cluster.clients().iter().map(SocketAddr::to_string).collect();
-    let is_over = Arc::new(AtomicBool::new(false));
+    let is_done = Arc::new(AtomicBool::new(false));
     let (ready, filled) = std::sync::mpsc::channel();
     let reads = {
-        let is_over = Arc::clone(&is_over);
+        let is_done = Arc::clone(&is_done);
         move || -> Result<ReadTally, String> {
             let runtime = runtime()?;
             runtime.block_on(async move {
                 let client = Client::connect(seeds).await.map_err(error_text)?;
                 fill(&client).await?;
                 let _ = ready.send(());
-                Ok(read_until(&client, &is_over).await)
+                Ok(read_until(&client, &is_done).await)
             })
         }
     };
@@ -113,12 +113,12 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
             cluster.nodes[1].kill();
             super::clock::pause(AROUND_A_KILL);
             cluster.nodes[1].start()?;
-            cluster.wait_whole()?;
+            cluster.wait_healthy()?;
             super::clock::pause(AROUND_A_KILL);
             Ok(())
         };
         let outcome = faults();
-        is_over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         (reads.join().expect("the reader does not panic"), outcome)
     });
     outcome?;
@@ -147,14 +147,14 @@ struct ReadTally {
     first_failure: Option<String>,
 }
 
-async fn read_until(client: &Client, is_over: &Arc<AtomicBool>) -> ReadTally {
+async fn read_until(client: &Client, is_done: &Arc<AtomicBool>) -> ReadTally {
     let next = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
     for _ in 0..TASKS {
-        let (client, is_over, next) = (client.clone(), Arc::clone(is_over), Arc::clone(&next));
+        let (client, is_done, next) = (client.clone(), Arc::clone(is_done), Arc::clone(&next));
         tasks.spawn(async move {
             let mut tally = ReadTally::default();
-            while !is_over.load(Ordering::Relaxed) {
+            while !is_done.load(Ordering::Relaxed) {
                 let began = now_us();
                 let read = client.get(key(next.fetch_add(1, Ordering::Relaxed) % KEYS)).await;
                 tally.count += 1;
@@ -208,7 +208,7 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
             client.flush_all(None).await.map_err(error_text)?;
             fill(&client).await?;
             read_all(&client).await?;
-            say_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)
+            call_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)
         })?;
     }
     for server in &servers {
@@ -222,7 +222,7 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
 }
 
 /// Every call once, in a way that tells whether it did what it says. The inner error names the one that did not.
-async fn say_everything(client: &Client) -> Result<Result<(), &'static str>, Error> {
+async fn call_everything(client: &Client) -> Result<Result<(), &'static str>, Error> {
     let check = |holds: bool, what: &'static str| if holds { Ok(()) } else { Err(what) };
     let all = async {
         client.delete("e").await?;
@@ -272,7 +272,7 @@ pub fn every_call(binary: &str, logs: &Path) -> Result<(), String> {
     let runtime = runtime()?;
     let client = connect(&runtime, &cluster)?;
     runtime.block_on(async {
-        say_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)?;
+        call_everything(&client).await.map_err(error_text)?.map_err(str::to_owned)?;
         fill(&client).await?;
         client.flush_all(None).await.map_err(error_text)?;
         match client.get(key(1)).await.map_err(error_text)? {
@@ -319,7 +319,7 @@ async fn read_all(client: &Client) -> Result<(), String> {
     for task in 0..TASKS {
         let client = client.clone();
         tasks.spawn(async move {
-            for number in (0..KEYS * GETS_A_KEY).skip(task).step_by(TASKS) {
+            for number in (0..KEYS * GETS_PER_KEY).skip(task).step_by(TASKS) {
                 let (number, value) = (number % KEYS, client.get(key(number % KEYS)).await.map_err(error_text)?);
                 if value.is_none_or(|value| value.bytes != format!("value of {number}")) {
                     return Err(format!("{} is not what was set", key(number)));

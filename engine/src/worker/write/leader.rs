@@ -78,7 +78,7 @@ pub(crate) enum WritePhase {
 
 /// A write being ordered.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct LeaderWrite {
     pub(crate) origin: WriteOrigin,
     pub(crate) request: WriteRequest,
     pub(crate) phase: WritePhase,
@@ -94,7 +94,7 @@ pub(crate) struct Order {
 /// The writes that a thread orders, and the takeovers that they wait for.
 #[derive(Debug)]
 pub(crate) struct Leader {
-    pub(super) writes: Ops<Order>,
+    pub(super) writes: Ops<LeaderWrite>,
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
@@ -104,7 +104,7 @@ pub(crate) struct Leader {
 impl Leader {
     pub(super) fn new() -> Self {
         Self {
-            writes: Ops::new(Timer::Order),
+            writes: Ops::new(Timer::LeaderWrite),
             takeovers: BTreeMap::new(),
             flush_sync: FlushSyncQueue::default(),
             local_replies: VecDeque::new(),
@@ -113,7 +113,7 @@ impl Leader {
 
     /// Who asked for an order.
     pub(crate) fn origin(&self, id: OpId) -> Option<WriteOrigin> {
-        self.writes.get(id).map(|order| order.origin)
+        self.writes.get(id).map(|write| write.origin)
     }
 
     /// Orders a write, or names the node that can.
@@ -146,8 +146,8 @@ impl Leader {
         }
         let unordered = is_unordered(&request);
         let (phase, notified_at) = (WritePhase::AwaitTerm, ctx.mono());
-        let order = Order { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
-        let id = self.writes.insert(order);
+        let write = LeaderWrite { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
+        let id = self.writes.insert(write);
         if unordered {
             self.write_unordered(ctx, id)
         } else {
@@ -161,8 +161,8 @@ impl Leader {
 
     /// Goes on with an order that waits for the lead, or has looked.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.writes.get(id) else { return };
-        let partition = order.request.key.partition();
+        let Some(write) = self.writes.get(id) else { return };
+        let partition = write.request.key.partition();
         // The copy must be complete, and this node must know the latest flushes.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
@@ -172,14 +172,14 @@ impl Leader {
         }
         for _ in 0..2 {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
-            let Some(order) = self.writes.get(id) else { return };
-            if term.ballot <= order.request.above {
+            let Some(write) = self.writes.get(id) else { return };
+            if term.ballot <= write.request.above {
                 break;
             }
-            if term.ballot > order.request.upto {
+            if term.ballot > write.request.upto {
                 return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
-            match apply_ordered(ctx, order, term) {
+            match apply_ordered(ctx, write, term) {
                 ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
                 ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
                 ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),
@@ -188,7 +188,7 @@ impl Leader {
                 }
                 ApplyResult::Unchanged(outcome, newest) => return self.confirm(ctx, id, term.ballot, outcome, newest),
                 ApplyResult::Undecided(outcome) => {
-                    confirm_again_later(ctx, order, term.ballot);
+                    confirm_again_later(ctx, write, term.ballot);
                     return self.confirm(ctx, id, term.ballot, outcome, None);
                 }
                 ApplyResult::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
@@ -202,32 +202,32 @@ impl Leader {
     }
 
     fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
-        if let Some(order) = self.writes.close(id, ctx) {
-            self.answer(ctx, order.origin, reply);
+        if let Some(write) = self.writes.close(id, ctx) {
+            self.answer(ctx, write.origin, reply);
         }
     }
 
     /// This node does not lead the partition: name the one that does, or take over.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let partition = order.request.key.partition();
-        order.phase = WritePhase::AwaitTerm;
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let partition = write.request.key.partition();
+        write.phase = WritePhase::AwaitTerm;
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let holder = ctx.shared.store.promised(partition).holder();
         let other = holder.filter(|slot| {
             Some(*slot) != ctx.topology.me() && replicas.contains(slot) && ctx.shared.is_usable(ctx.topology, *slot)
         });
         match other {
-            Some(slot) if !order.request.takeover => {
-                let origin = order.origin;
+            Some(slot) if !write.request.takeover => {
+                let origin = write.origin;
                 self.writes.discard(id, ctx);
                 self.answer(ctx, origin, WriteReply::Redirect(slot));
             }
             _ => {
                 // One takeover is enough: if another node takes over later, this one must follow it.
-                order.request.takeover = false;
-                let deadline = order.deadline;
-                let (above, upto) = (order.request.above, order.request.upto);
+                write.request.takeover = false;
+                let deadline = write.deadline;
+                let (above, upto) = (write.request.above, write.request.upto);
                 // Set first: a takeover that fails at once sets an earlier timer.
                 self.writes.set_timer(deadline, id, ctx);
                 if !self.take_over(ctx, partition, id, above, upto) {
@@ -239,9 +239,9 @@ impl Leader {
 
     /// A set or delete at level one.
     fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.writes.get(id) else { return };
-        let (outcome, entry) = apply_unordered(ctx, &order.request);
-        let (origin, partition) = (order.origin, order.request.key.partition());
+        let Some(write) = self.writes.get(id) else { return };
+        let (outcome, entry) = apply_unordered(ctx, &write.request);
+        let (origin, partition) = (write.origin, write.request.key.partition());
         // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
         // too.
         let answers_now = ctx.topology.layout().is_some_and(|layout| {
@@ -260,13 +260,13 @@ impl Leader {
     /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
     /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
     fn start_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
-        let Some(order) = self.writes.get_mut(id) else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
-        let key = order.request.key.clone();
+        let key = write.request.key.clone();
         let changes_ended = ctx.shared.roles.changes_ended(key.partition());
         let look = QuorumLookup::new(layout.replicas(key.partition()), me);
         let epoch = ctx.topology.epoch();
-        order.phase = WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, look, changes_ended }));
+        write.phase = WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, look, changes_ended }));
         for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {
                 epoch,
@@ -294,9 +294,9 @@ impl Leader {
         reply: Option<Reply>,
     ) {
         let now = ctx.cluster_time();
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let partition = order.request.key.partition();
-        let look = match &mut order.phase {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let partition = write.request.key.partition();
+        let look = match &mut write.phase {
             WritePhase::Lookup(lookup) if lookup.ballot == ballot => &mut lookup.look,
             _ => return,
         };
@@ -308,7 +308,7 @@ impl Leader {
             Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
             Some(ReadResult::Found(entry, _))
-                if ctx.shared.store.is_flushed(now, &order.request.key, entry.version.stamp) =>
+                if ctx.shared.store.is_flushed(now, &write.request.key, entry.version.stamp) =>
             {
                 // That home does not know of a flush yet.
                 look.on_absent(from, EvictionMark::NONE);
@@ -318,7 +318,7 @@ impl Leader {
                 // This term is over and no home lets it look any more. The leader of the later term must order the
                 // write.
                 ctx.shared.store.raise_promised(partition, later);
-                order.phase = WritePhase::AwaitTerm;
+                write.phase = WritePhase::AwaitTerm;
                 return self.advance(ctx, id);
             }
             Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
@@ -327,34 +327,34 @@ impl Leader {
     }
 
     fn check_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let WritePhase::Lookup(lookup) = &order.phase else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let WritePhase::Lookup(lookup) = &write.phase else { return };
         match lookup.look.verdict() {
             QuorumState::Pending => {}
-            QuorumState::Reached if !grace_is_over && lookup.can_learn_more(ctx, &order.request.key) => {
-                let at = ctx.mono().after(LOOKUP_GRACE).min(order.deadline);
+            QuorumState::Reached if !grace_is_over && lookup.can_learn_more(ctx, &write.request.key) => {
+                let at = ctx.mono().after(LOOKUP_GRACE).min(write.deadline);
                 self.writes.set_timer(at, id, ctx);
             }
             QuorumState::Reached => {
-                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut order.phase, WritePhase::AwaitTerm) {
-                    order.lookup = Some(lookup);
+                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut write.phase, WritePhase::AwaitTerm) {
+                    write.lookup = Some(lookup);
                 }
                 self.advance(ctx, id);
             }
             QuorumState::Impossible => {
                 // Nothing has changed yet. A home may be back in a moment.
-                order.phase = WritePhase::AwaitTerm;
-                let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(order.deadline);
+                write.phase = WritePhase::AwaitTerm;
+                let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(write.deadline);
                 self.writes.set_timer(retry_at, id, ctx);
             }
         }
     }
 
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(order) = self.writes.get_mut(id) else { return };
-        let overdue = ctx.mono() >= order.deadline;
-        let (origin, partition) = (order.origin, order.request.key.partition());
-        match &mut order.phase {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let overdue = ctx.mono() >= write.deadline;
+        let (origin, partition) = (write.origin, write.request.key.partition());
+        match &mut write.phase {
             WritePhase::AwaitFlushState | WritePhase::AwaitTerm | WritePhase::AwaitDisk | WritePhase::Lookup(_)
                 if overdue =>
             {
@@ -380,16 +380,16 @@ impl Leader {
 
     /// A part of a large value has moved, so the order waits longer. Returns who asked, and whether to tell them now.
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
-        let order = self.writes.get_mut(id)?;
+        let write = self.writes.get_mut(id)?;
         let now = ctx.mono();
-        order.progress_at = Some(now);
-        order.deadline = order.deadline.max(now.after(WRITE_TIMEOUT));
-        let must_notify = now.since(order.notified_at) >= PROGRESS_INTERVAL;
+        write.progress_at = Some(now);
+        write.deadline = write.deadline.max(now.after(WRITE_TIMEOUT));
+        let must_notify = now.since(write.notified_at) >= PROGRESS_INTERVAL;
         if must_notify {
-            order.notified_at = now;
+            write.notified_at = now;
         }
-        let (origin, deadline) = (order.origin, order.deadline);
-        if matches!(order.phase, WritePhase::Lookup(_)) {
+        let (origin, deadline) = (write.origin, write.deadline);
+        if matches!(write.phase, WritePhase::Lookup(_)) {
             self.writes.set_timer(deadline, id, ctx);
         }
         Some((origin, must_notify))

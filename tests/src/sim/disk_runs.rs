@@ -1,0 +1,81 @@
+//! Runs of whole clusters through faults, while nodes leave all values on disk time and again, and find them there after restarts.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::cluster::Cluster;
+use super::network::Coverage;
+use super::pressure::{MemoryPressure, memory_of};
+use super::runs::{
+    FinalState, MixedClients, SimReport, check_bounds, print_violations, random_cluster, run_episodes, verify,
+};
+use super::value_disk::DiskFault;
+use super::workload::RegisterWorkload;
+use crate::check::registers::{RegisterOutcome, check_monotonic, check_registers};
+
+/// What a long run of seeds has met on bad disks.
+pub const COVERAGE: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk", "values moved", "bytes restored"];
+
+const FAULTS: [DiskFault; 4] = [DiskFault::Slow, DiskFault::Torn, DiskFault::Lost, DiskFault::Full];
+
+/// With disks that have room and no fault: all promises hold.
+pub fn run_on_disks(seed: u64) -> SimReport {
+    let (mut cluster, state, mut clients) =
+        run_moving_to_disk(seed, 1024, MixedClients::new(seed, memory_of(seed)), |_, _| {});
+    verify(seed, &mut cluster, &state, &mut clients)
+}
+
+/// With small disks that have faults, all at a time too. Any read may miss, but none sees what was overwritten or deleted.
+pub fn run_on_bad_disks(seed: u64) -> SimReport {
+    let (mut coverage, mut clients) = (Coverage::new(), MixedClients::new(seed, memory_of(seed)));
+    // No counters: one that is lost counts no further.
+    clients.workload = RegisterWorkload::new(12, 0, seed);
+    let (mut cluster, state, mut clients) = run_moving_to_disk(seed, 5, clients, |cluster, random| {
+        if random.random_bool(0.05) {
+            let kind = Some(random.random_range(0..2 * FAULTS.len())).filter(|kind| *kind < FAULTS.len());
+            cluster.value_files[random.random_range(0..cluster.size())].set_fault(kind.map(|kind| FAULTS[kind]));
+            kind.inspect(|kind| *coverage.entry(COVERAGE[*kind]).or_default() += 1);
+        }
+    });
+    MemoryPressure::end(&mut cluster);
+    let workload = &mut clients.workload;
+    workload.finish(&mut cluster);
+    workload.read_everything(&mut cluster);
+    let is_failed = |outcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
+    let failed = workload.history.iter().filter(|operation| is_failed(operation.outcome)).count();
+    let done = workload.history.len() - failed;
+    workload.history.retain(|operation| operation.outcome != RegisterOutcome::Saw(None));
+    let mut violations = check_registers(&workload.history, workload.registers());
+    violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
+    violations.extend(check_bounds(&mut cluster, &state.members));
+    print_violations(seed, &violations, &state);
+    for (kind, name) in COVERAGE[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
+        coverage.insert(kind, state.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
+    }
+    SimReport { violations, done, failed, searched: 0, unchecked: 0, coverage }
+}
+
+fn run_moving_to_disk(
+    seed: u64,
+    segments: u32,
+    mut clients: MixedClients,
+    mut inject: impl FnMut(&Cluster, &mut StdRng),
+) -> (Cluster, FinalState, MixedClients) {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x6469_736b_7321);
+    let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory_of(seed), Some(segments));
+    clients.workload.create_counters(&mut cluster);
+    let mut disks = StdRng::seed_from_u64(seed ^ 0x6177_6179);
+    run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, time| {
+        let mut left = time;
+        while !left.is_zero() {
+            inject(cluster, &mut disks);
+            cluster.move_to_disk(disks.random_range(0..cluster.size()));
+            let part = Duration::from_millis(disks.random_range(1..80)).min(left);
+            clients.run(cluster, part);
+            left -= part;
+        }
+    });
+    (cluster, FinalState::of(&faults), clients)
+}
