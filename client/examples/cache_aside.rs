@@ -8,14 +8,14 @@ use std::time::Duration;
 use memring_client::{Client, Error, Loading};
 use serde::{Deserialize, Serialize};
 
-/// What takes long to compute. The cache keeps it as JSON.
+/// A value that is expensive to compute. The cache stores it as JSON.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 struct Report {
     title: String,
     visits: u64,
 }
 
-/// Three tasks ask for the same value. Prints how often it was computed.
+/// Three tasks request the same value. Prints how often it was computed.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
     let cache = Client::connect([server]).await?;
     cache.delete("report").await?;

@@ -1,4 +1,4 @@
-//! Errors of writes: which failed writes are safe to repeat.
+//! Write errors: which failed writes are safe to retry.
 //!
 //! `cargo run --package memring-client --example errors 127.0.0.1:11211`
 
@@ -22,7 +22,7 @@ async fn count_visit(cache: &Client) -> Result<Option<u64>, Error> {
     }
 }
 
-/// Sets and deletes are safe to repeat: with `repeating_writes` the client does it.
+/// Sets and deletes are safe to retry: with `retrying_writes` the client does it.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
     let cache = Client::connect([server]).await?.naming_servers();
     cache.retrying_writes().set_for("visits", "0", Duration::from_secs(60)).await?;

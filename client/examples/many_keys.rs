@@ -1,4 +1,4 @@
-//! Many keys in one call: the client asks a replica for each key. A failed node does not affect the other keys.
+//! Many keys in one call: the client reads each key from a replica. A failed node does not affect the other keys.
 //!
 //! `cargo run --package memring-client --example many_keys 127.0.0.1:11211`
 

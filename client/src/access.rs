@@ -1,17 +1,15 @@
-//! How a client comes to talk to servers that do not talk to everybody.
-//!
-//! Must not know the servers.
+//! The credentials and TLS settings for connecting to servers.
 
 use crate::login::Login;
 use crate::tls::Tls;
 
-/// A login and TLS, each if servers want it. [`Access::default`] has neither.
+/// An optional login and optional TLS. [`Access::default`] has neither.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), memring_client::Error> {
-/// use memring_client::{Access, Client, Login, Options, Tls};
+/// use memring_client::{Access, Client, Login, Options};
 ///
-/// let access = Access::default().tls(Tls::with_ca("ca.crt")?).login(Login::new("user", "password")?);
+/// let access = Access::default().login(Login::new("user", "password")?);
 /// let cache = Client::connect_by(access, ["cache.example:11211"], Options::default()).await?;
 /// # Ok(())
 /// # }
@@ -24,13 +22,13 @@ pub struct Access {
 }
 
 impl Access {
-    /// With this login. It is sent only to servers that require one.
+    /// Sets the login. It is sent only to servers that require one.
     #[must_use]
     pub fn login(self, login: Login) -> Self {
         Self { login: Some(login), ..self }
     }
 
-    /// With TLS to every server, but not on Unix sockets, which lead to this host alone.
+    /// Enables TLS to every server, except over Unix sockets, which stay on this host.
     #[must_use]
     pub fn tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }

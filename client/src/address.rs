@@ -1,6 +1,4 @@
-//! How servers are written.
-//!
-//! Must not look names up or connect.
+//! Parses server addresses.
 
 use std::net::Ipv6Addr;
 
@@ -18,7 +16,7 @@ pub fn with_port(server: &str) -> String {
     with_port_or(server, PORT)
 }
 
-/// The same, with another default port.
+/// Like [`with_port`], with another default port.
 pub fn with_port_or(server: &str, port: u16) -> String {
     if server.parse::<Ipv6Addr>().is_ok() {
         return format!("[{server}]:{port}");

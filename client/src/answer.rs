@@ -1,6 +1,4 @@
-//! Joins reply lines to one answer for each request.
-//!
-//! Must not know sockets. Of a request it knows only how its answer ends.
+//! Assembles reply lines into one answer per request.
 
 use bytes::Bytes;
 use memring_protocol::text::{MetaCode, ReplyLine, meta_flag};
@@ -18,7 +16,7 @@ pub struct Value {
     pub bytes: Bytes,
     /// The client flags it was stored with.
     pub flags: u32,
-    /// The cas token, when it was asked for.
+    /// The cas token, if it was requested.
     pub cas: Option<u64>,
 }
 
@@ -26,7 +24,7 @@ pub struct Value {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Answer {
-    /// The hits, in the order of the request. A key that was asked twice comes twice.
+    /// The hits, in request order. A key that was requested twice appears twice.
     Values(Vec<Value>),
     /// The value was stored.
     Stored,
@@ -36,13 +34,13 @@ pub enum Answer {
     Exists,
     /// There is no such item.
     NotFound,
-    /// The item is gone.
+    /// The item was deleted.
     Deleted,
     /// The item has its new expiry.
     Touched,
     /// Done.
     Ok,
-    /// An item that was only looked at, if there is one.
+    /// The item that [`Pipeline::peek`](crate::Pipeline::peek) found, if any.
     Item(Option<Item>),
     /// The number after incr or decr.
     Number(u64),
@@ -58,22 +56,22 @@ pub enum Answer {
     Refused(String),
     /// `SERVER_ERROR` and this text: the request may have been applied.
     Failed(String),
-    /// What a read with a lease has found.
+    /// The result of a read with a lease.
     Leased(Leased),
 }
 
-/// A value, and who is to load a new one.
+/// The result of a read with a lease: the current value, and whether this client should reload it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leased {
     /// `None` while it is loaded for the first time.
     pub value: Option<Bytes>,
-    /// Whether this client is to load it.
+    /// Whether this client has won the lease and should load the value.
     pub won: bool,
     /// The item's cas token.
     pub cas: u64,
 }
 
-/// An answer without its last line.
+/// An answer whose last line has not arrived yet.
 #[derive(Debug)]
 pub(crate) struct PartialAnswer {
     expected: AnswerForm,
@@ -132,7 +130,7 @@ impl PartialAnswer {
     }
 }
 
-/// An answer that refuses any request.
+/// Converts an error line, which can answer any request, into an answer.
 pub(crate) fn refusal(line: ReplyLine<'_>) -> Option<Answer> {
     match line {
         ReplyLine::Error(message) => Some(Answer::Refused(text_or(message, "ERROR"))),
@@ -147,9 +145,9 @@ pub(crate) fn refusal(line: ReplyLine<'_>) -> Option<Answer> {
 pub(crate) enum MetaCommand {
     /// `mg` for a value; answers as get.
     Get,
-    /// `mg` for all that makes an item.
+    /// `mg` for the value, flags and TTL of an item.
     Item,
-    /// `mg` that asks only whether there is an item.
+    /// `mg` that only checks whether the item exists.
     Exists,
     /// `mg` without a value; answers like touch.
     Touch,
@@ -199,7 +197,7 @@ fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
     })
 }
 
-/// The answer to `mg key v c N R`. An item that was made to keep the place is empty, and somebody has won it.
+/// Parses the answer to `mg key v c N R`. A placeholder is an empty item whose lease some client has won.
 fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
     let [won, lost] = [b'W', b'Z'].map(|letter| meta_flag(flags, letter).is_some());
     let is_placeholder = value.is_empty() && (won || lost);
@@ -211,7 +209,7 @@ pub(crate) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
-/// People read statistics and errors. Text that is not UTF-8 is shown as well as possible, and not refused.
+/// Converts statistics and error messages to text. They are for people, so invalid UTF-8 is replaced and not refused.
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -1,7 +1,6 @@
 //! Requests in the binary protocol, with the same answers as in the text protocol.
 //!
-//! They serve two cases: a memcached that allows no other protocol, and keys that no text command can carry. Must not know
-//! how a connection is opened.
+//! They serve two cases: a memcached that allows no other protocol, and keys that no text command can carry.
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_protocol::binary::{BinaryRequest, BinaryResponse, BinaryResponseStep, Status};
@@ -275,7 +274,7 @@ fn single_answer(expected: &ExpectedResponse, response: BinaryResponse<'_>) -> A
     }
 }
 
-/// An error in the words of the text protocol, where callers rely on them.
+/// Translates an error, using the text protocol's wording where callers depend on it.
 fn error_answer(response: BinaryResponse<'_>) -> Answer {
     let message = text(response.value);
     if response.is(Status::TooLarge) {

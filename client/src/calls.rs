@@ -1,6 +1,4 @@
 //! The commands of memcached as methods of a connection.
-//!
-//! Must not know how requests are sent and answers received.
 
 use memring_protocol::text::{Direction, RingDescription, StoreVerb, read_ring_text};
 
@@ -9,7 +7,8 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::pipeline::Pipeline;
 
-/// Calls. An exptime is in seconds: 0 for ever, negative at once, up to 30 days from now, above that a unix time.
+/// The memcached commands. An exptime is in seconds: 0 never expires, a negative one expires at once, up to 30 days is
+/// relative to now, and more is a unix time.
 impl Connection {
     /// The value of a key, if there is one.
     pub async fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Error> {
@@ -36,7 +35,7 @@ impl Connection {
         self.call(|requests| requests.get_and_touch(exptime, &[key], true), |answer| value_of(key, answer)).await
     }
 
-    /// Stores a value in any case.
+    /// Stores a value unconditionally.
     pub async fn set(&mut self, key: &[u8], value: &[u8], flags: u32, exptime: i32) -> Result<(), Error> {
         let read = |answer| match answer {
             Answer::Stored => Ok(()),
@@ -55,12 +54,12 @@ impl Connection {
         self.call(|requests| requests.store(StoreVerb::Replace, key, value, flags, exptime), is_stored).await
     }
 
-    /// Adds bytes after the value. Returns false if there is none, or no room for them.
+    /// Adds bytes after the value. Returns false if there is no value, or no memory for them.
     pub async fn append(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Error> {
         self.call(|requests| requests.store(StoreVerb::Append, key, value, 0, 0), is_stored).await
     }
 
-    /// Adds bytes before the value. Returns false if there is none, or no room for them.
+    /// Adds bytes before the value. Returns false if there is no value, or no memory for them.
     pub async fn prepend(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Error> {
         self.call(|requests| requests.store(StoreVerb::Prepend, key, value, 0, 0), is_stored).await
     }

@@ -1,7 +1,5 @@
 //! One connection to one server: it sends requests and reads their answers in order, with a deadline and limited
 //! buffers.
-//!
-//! Must not know the bytes of requests and answers, the commands (`calls`), nor which server has a key.
 
 use std::io;
 use std::time::Duration;
@@ -21,7 +19,7 @@ use crate::negotiate::{self, Protocol};
 use crate::pipeline::{AnswerForm, Pipeline};
 use crate::stream::Stream;
 
-/// Bytes to make room for before each read: a few replies of ordinary values.
+/// The capacity to reserve before each read: enough for a few replies with ordinary values.
 pub(crate) const READ_BYTES: usize = 16 * 1024;
 
 /// A buffer that a call has made larger than this is freed after the call.
@@ -30,7 +28,7 @@ const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;
 /// The limits of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// How long a call may take, and connecting too. 1 s: far above any healthy answer, and below a user's patience.
+    /// How long a call, or connecting, may take. 1 s: far above any healthy answer, and shorter than a user would wait.
     pub deadline: Duration,
     /// Bytes of all requests of one call. 64 MiB.
     pub request_bytes_max: usize,
@@ -56,14 +54,14 @@ impl Default for Limits {
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
-    /// As it was named, or its address.
+    /// The server's name as given, or its address.
     server: String,
     protocol: Protocol,
     received: BytesMut,
     limits: Limits,
     /// Every reply so far belonged to its request.
     in_step: bool,
-    /// Only its memory is used again.
+    /// Kept only to reuse its allocation.
     requests: Pipeline,
 }
 
@@ -139,12 +137,13 @@ impl Connection {
         self.protocol == Protocol::Binary
     }
 
-    /// The stream and the server's name, for an answer of another form; `None` if replies are on their way.
+    /// Returns the stream and the server's name, for reading an answer with a special format. Returns `None` if replies
+    /// are outstanding.
     pub(crate) fn into_stream(self) -> Option<(Stream, String, Limits)> {
         self.in_step.then_some((self.stream, self.server, self.limits))
     }
 
-    /// Whether another call can succeed. `false` after an error that leaves replies on their way.
+    /// Whether another call can succeed. `false` after an error that leaves replies outstanding.
     pub fn is_in_step(&self) -> bool {
         self.in_step
     }
@@ -287,7 +286,7 @@ async fn receive(
                     if bytes > bytes_max {
                         return Err(Error::AnswerTooLarge { bytes, bytes_max });
                     }
-                    // Room for the announced value, or for a few small replies.
+                    // Reserve capacity for the announced value, or for a few small replies.
                     received.reserve((needed - received.len()).max(READ_BYTES));
                     if reader.read_buf(received).await.map_err(Error::Broken)? == 0 {
                         return Err(Error::unanswered(received));

@@ -1,7 +1,7 @@
-//! The list of a server's items: `lru_crawler metadump`.
+//! Lists a server's items with `lru_crawler metadump`.
 //!
-//! A server sends it as fast as it is read. memcached holds up work of its own while it waits for a reader, so read it
-//! quickly. Must not know what the items are wanted for.
+//! A server sends the list as fast as it is read. memcached delays its own work while it waits for the reader, so read
+//! quickly.
 
 use std::io;
 
@@ -15,10 +15,11 @@ use crate::error::Error;
 use crate::pipeline::Pipeline;
 use crate::stream::Stream;
 
-/// Bytes to make room for before each read: some hundred lines.
+/// The capacity to reserve before each read: enough for a few hundred lines.
 const READ_BYTES: usize = 64 * 1024;
 
-/// By the hash table, which misses fewer items. Older versions of memcached know only the LRU.
+/// The commands to try, in order. Dumping by hash table misses fewer items, but older versions of memcached can only
+/// dump the LRU.
 const REQUESTS: [&[u8]; 2] = [b"lru_crawler metadump hash\r\n", b"lru_crawler metadump all\r\n"];
 
 /// An item in a list, without its value.
@@ -32,7 +33,7 @@ pub struct Listed {
     pub accessed: u64,
     /// The cas token. On one server, what is stored later has a greater one.
     pub cas: u64,
-    /// Bytes that it takes, with its key and what the server notes of it.
+    /// The item's size in bytes, including its key and the server's metadata.
     pub bytes: u64,
 }
 
@@ -42,18 +43,18 @@ pub struct Dump {
     stream: Stream,
     server: String,
     received: BytesMut,
-    /// The first line, if it is no OK.
+    /// The first line of the list, if the server sent no OK before it.
     first: Option<Bytes>,
     limits: Limits,
     is_finished: bool,
 }
 
 impl Connection {
-    /// Lists all items of this server. Of a memring node these are its own copies, partition by partition in their order.
+    /// Lists all items of this server. A memring node lists its own copies, in the order of their partitions.
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] with `BUSY` if memcached's crawler has other work, which happens now and then: ask again later.
+    /// [`Error::Refused`] with `BUSY` if memcached's crawler has other work, which happens now and then. Retry later.
     pub async fn dump(self) -> Result<Dump, Error> {
         if self.is_binary() {
             return Err(Error::InvalidRequest("the binary protocol cannot list keys"));
@@ -113,11 +114,11 @@ impl Connection {
 }
 
 impl Dump {
-    /// The next item; `None` at the end of the list.
+    /// Returns the next item, or `None` at the end of the list.
     ///
     /// # Errors
     ///
-    /// [`Error::Failed`] if the server has not listed all: ask again later.
+    /// [`Error::Failed`] if the server has aborted the list. Retry later.
     pub async fn next(&mut self) -> Result<Option<Listed>, Error> {
         if self.is_finished {
             return Ok(None);

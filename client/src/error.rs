@@ -1,18 +1,18 @@
-//! Why a call can fail, and what that means for the operation.
+//! The errors of calls, and whether the operation may have been applied.
 //!
-//! An error says in one line which server it is of, what happened, and why. A connection's error has its server inside of the
-//! `io::Error`, so that programs match it as ever. The caller decides whether to retry, by `may_have_been_applied`. Must not know
-//! how.
+//! An error's message names the server, what happened and why, on one line. Connection errors keep the server's name
+//! inside the `io::Error`, so that callers can still match on its kind. Callers use `may_have_been_applied` to decide
+//! whether to retry.
 
 use std::io;
 use std::time::Duration;
 
 use memring_tls::TlsError;
 
-/// What a server of TLS answers to plain words (RFC 8446, 5.1 and 6).
+/// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
-/// What is wrong with it then.
+/// The error message for that case.
 const SPEAKS_TLS: &str = "it speaks TLS, and this connection does not";
 
 /// Why a call failed.
@@ -34,7 +34,7 @@ pub enum Error {
         /// The limit in bytes.
         bytes_max: usize,
     },
-    /// Nothing was sent, for this reason: no server can be asked now, or there was no room during the whole call.
+    /// Nothing was sent, for this reason: no server is available, or the queue stayed full until the deadline.
     #[error("nothing was sent: {0}")]
     NotSent(&'static str),
     /// No connection could be made. Nothing was sent.
@@ -45,7 +45,7 @@ pub enum Error {
     Tls {
         /// The server, or the file that cannot be used.
         at: String,
-        /// What is wrong, for people.
+        /// A description of the problem.
         why: String,
     },
     /// An earlier call failed or was dropped half way, so later replies would go to the wrong requests. Nothing was
@@ -83,12 +83,12 @@ pub enum Error {
     /// quorum was not reached. The connection can still be used.
     #[error("the server failed: {0}")]
     Failed(String),
-    /// A stored value is not of the type that was asked for, or a value cannot be written as JSON. Nothing was changed.
+    /// A stored value is not of the requested type, or a value cannot be written as JSON. Nothing was changed.
     #[error("{key}: {why}")]
     Json {
-        /// The key, for people.
+        /// The key, escaped for display.
         key: String,
-        /// What is wrong, for people.
+        /// A description of the problem.
         why: String,
     },
     /// An error that does not name its server by itself. Only a [`Client`](crate::Client) with
@@ -97,13 +97,13 @@ pub enum Error {
     At {
         /// The server, as `host:port`.
         server: String,
-        /// What it did.
+        /// The server's error.
         why: Box<Error>,
     },
 }
 
-/// A connection's error with the server at the other end. By itself it reads like the error alone: many programs name the server
-/// in words of their own.
+/// An I/O error with the name of its server. It displays only the error, because many programs name the server
+/// themselves.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
 struct ServerIoError {
@@ -124,17 +124,17 @@ impl ServerIoError {
     }
 }
 
-/// Whither the connection was, if the error tells.
+/// Returns " to SERVER" if the error names its server, and an empty string otherwise.
 fn server_suffix(error: &io::Error) -> String {
     ServerIoError::in_error(error).map(|of| format!(" to {}", of.server)).unwrap_or_default()
 }
 
-/// Why no connection was made in this time.
+/// The error for a connection attempt that timed out.
 pub(crate) fn timed_out(timeout: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {timeout:?}"))
 }
 
-/// The same error once more.
+/// Clones an `io::Error`, which does not implement `Clone`.
 fn copy(error: &io::Error) -> io::Error {
     match (ServerIoError::in_error(error), error.raw_os_error()) {
         (Some(ServerIoError { server, why }), _) => ServerIoError::wrap(server, copy(why)),
@@ -167,7 +167,7 @@ impl Error {
         }
     }
 
-    /// Whether certainly no server received anything, so that another one may be asked.
+    /// Whether certainly no server received anything, so that another one may be tried.
     pub(crate) fn is_unsent(&self) -> bool {
         matches!(self, Self::NotSent(_) | Self::Connect(_) | Self::Tls { .. } | Self::OutOfStep)
     }
@@ -177,8 +177,8 @@ impl Error {
         matches!(self, Self::Deadline(_) | Self::Broken(_) | Self::Closed | Self::OutOfProtocol(_))
     }
 
-    /// The same as an error of this server, by whatever name it was reached. One that has refused this client's certificate says
-    /// so when it is sent something, and takes nothing then.
+    /// Attaches the server's name to an I/O error. A server that has refused the client's certificate reports this only
+    /// after the first request, which it has not applied, so that case becomes [`Error::Tls`].
     pub(crate) fn of_server(self, server: &str) -> Self {
         match self {
             Self::Broken(error) => match TlsError::of(&error).filter(|error| error.is_refusal()) {
@@ -190,7 +190,7 @@ impl Error {
         }
     }
 
-    /// The same with the name of the server, if it does not tell that yet and has one.
+    /// Wraps the error in [`Error::At`], if it concerns a server and does not name it yet.
     pub(crate) fn at(self, server: &str) -> Self {
         match self {
             Self::NotSent(_)
@@ -204,7 +204,7 @@ impl Error {
         }
     }
 
-    /// Why there is no answer but this beginning of one.
+    /// The error for a connection that closed after sending only these bytes.
     pub(crate) fn unanswered(received: &[u8]) -> Self {
         if received.starts_with(TLS_ALERT) { Self::OutOfProtocol(SPEAKS_TLS.to_owned()) } else { Self::Closed }
     }

@@ -1,14 +1,12 @@
-//! Times to live as the protocol counts them.
-//!
-//! Must not know commands.
+//! Converts a TTL to the protocol's exptime.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Seconds above which an exptime is a date: 30 days.
 const RELATIVE_MAX_S: u64 = 30 * 24 * 60 * 60;
 
-/// The exptime of an item that is to live for so long, for every call that takes a number. Parts of a second count as a whole one.
-/// What ends after January 2038, such as [`Duration::MAX`], lives for ever. [`Duration::ZERO`] has expired at once.
+/// Converts a TTL to an exptime, for every call that takes a number. Fractions of a second are rounded up. A TTL that
+/// reaches past January 2038, such as [`Duration::MAX`], never expires. [`Duration::ZERO`] expires at once.
 ///
 /// ```
 /// use std::time::Duration;

@@ -1,6 +1,6 @@
-//! Whole items, for programs that copy them: value, client flags and time to live.
+//! Complete items with value, client flags and TTL, for programs that copy them.
 //!
-//! They travel as meta commands, and binary keys as base64. Must not know connections.
+//! They are transferred with meta commands, and binary keys in base64.
 
 use std::io::Write;
 
@@ -51,7 +51,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Asks whether a get would hit, without counting as a use of the item. The answer is
+    /// Checks whether a get would hit, without counting as a use of the item. The answer is
     /// [`Answer::Exists`](crate::Answer::Exists) or [`Answer::NotFound`](crate::Answer::NotFound).
     ///
     /// # Errors
@@ -93,7 +93,7 @@ fn put_key(key: &[u8], is_binary: bool, line: &mut Vec<u8>) -> Result<bool, Erro
     Ok(in_base64)
 }
 
-/// The answer to [`Pipeline::peek`]. A value that is marked as stale, or that a client is about to make, is none.
+/// Parses the answer to [`Pipeline::peek`]. A stale value, or the placeholder of a lease, counts as a miss.
 pub(crate) fn read(flags: &[u8], value: &[u8]) -> Option<Option<Item>> {
     let has = |letter| meta_flag(flags, letter).is_some();
     if has(b'X') || (has(b'Z') && value.is_empty()) {

@@ -3,7 +3,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-/// A number from 0 to below 1. Each process begins at another point.
+/// Returns a random number from 0 to below 1. Each process gets a different sequence.
 pub(crate) fn random_fraction() -> f64 {
     (RandomState::new().hash_one(0) >> 11) as f64 / (1u64 << 53) as f64
 }

@@ -1,26 +1,26 @@
 //! An async memcached client, for memring and for memcached.
 //!
-//! [`Client`] is a whole cache: a cluster or some servers. It learns the ring from any node and sends each key straight
-//! to a node that has it. If that one fails, it asks the next. Many tasks share its few connections, and their gets
-//! travel together. [`Connection`] is one server, with one call at a time or a [`Pipeline`] of them.
+//! [`Client`] talks to a memring cluster or a set of memcached servers. It learns the ring from any node, sends each
+//! key directly to a node that has it, and tries the next if that one fails. Many tasks share its few connections, and
+//! their gets are batched. [`Connection`] talks to one server, with one call at a time or a [`Pipeline`] of them.
 //!
-//! Both have deadlines and limited buffers, and errors that say whether the operation may have been applied. The parts
-//! that decide (coalescing, breaker, budget, routing, topology) take time and chance as arguments, so tables test them.
-//! Tasks of tokio carry out the rest. Must not know what a server does with a key, nor the bytes of the protocol, which
-//! belong to `memring_protocol::text`.
+//! Both have deadlines and limited buffers, and their errors show whether the operation may have been applied. The
+//! decision logic (coalescing, breaker, retry budget, routing, topology) takes time and randomness as arguments, so
+//! that it can be tested without I/O. Tokio tasks do the rest. This crate must not know what a server does with a key,
+//! nor the bytes of the protocol, which belong to `memring_protocol::text`.
 //!
 //! ```text
-//! Client ── client/    commands, attempts, the retry budget, the view of the cluster
-//!           routing    which server, and which one next        topology/  who is there, and where keys belong
-//!           link/      a server: queues, drivers, coalescing, the breaker
-//! Connection ── one method a command; run: sends requests, reads as many Answers in the same order
-//! Pipeline ── requests as bytes, and what each one expects
-//! binary, negotiate ── the same for the binary protocol; which protocol a server allows
-//! dump, item ── lists of items, and whole items, for programs that copy them
-//! exptime ── times to live as the protocol counts them
-//! address, stream ── how servers are written, and the way to them
-//! access, login, tls ── what they want to know first
-//! Error ── what went wrong, and whether the operation may have been applied all the same
+//! Client ── client/    commands, retries, the retry budget, the view of the cluster
+//!           routing    the order of servers to try        topology/  the servers, and the placement of keys
+//!           link/      one server: queues, drivers, coalescing, the breaker
+//! Connection ── one method per command; run: sends a pipeline and reads its Answers in order
+//! Pipeline ── encoded requests, and the form of each answer
+//! binary, negotiate ── the binary protocol; finding out which protocol a server allows
+//! dump, item ── lists of items, and complete items, for programs that copy them
+//! exptime ── TTLs as the protocol encodes them
+//! address, stream ── server addresses and sockets
+//! access, login, tls ── authentication and encryption
+//! Error ── what went wrong, and whether the operation may have been applied
 //! ```
 //!
 //! ```no_run

@@ -1,6 +1,4 @@
 //! Logging in, if a server requires it (`--auth-file`, memcached's `-Y` and `-S`).
-//!
-//! Must not know which server that is, nor where the password comes from.
 
 use std::fmt;
 
@@ -146,7 +144,7 @@ pub(crate) async fn text_round_trip(
 mod tests {
     use super::*;
 
-    /// What a server that answers so is asked.
+    /// Logs in to a server that gives these answers. Returns the result and the bytes that the server received.
     async fn log_in(answers: &[&str]) -> (Result<bool, String>, Vec<u8>) {
         let (mut client, mut server) = tokio::io::duplex(1024);
         let login = Login::new("bob", "pass word").expect("legal");

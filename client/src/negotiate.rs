@@ -1,6 +1,4 @@
 //! Opens a stream that is ready for requests: connected, logged in, and with a protocol that the server allows.
-//!
-//! Must not know the requests that follow.
 
 use std::time::Duration;
 
@@ -15,7 +13,7 @@ use crate::error::Error;
 use crate::login::text_round_trip;
 use crate::stream::Stream;
 
-/// What a server at its connection limit says before it closes the connection, whatever the protocol.
+/// The message that a server at its connection limit sends before it closes the connection, in either protocol.
 const TOO_MANY_CONNECTIONS: &str = "Too many open connections";
 
 /// The protocol of a connection.

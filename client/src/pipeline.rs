@@ -1,6 +1,6 @@
 //! Several requests as one piece of bytes, with the form of each answer.
 //!
-//! Every request is checked here before any of them is sent. Must not know sockets.
+//! Every request is checked here before any of them is sent.
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::level::Level;
@@ -15,7 +15,7 @@ use memring_protocol::text::{
 use crate::answer::MetaCommand;
 use crate::error::Error;
 
-/// How an answer ends.
+/// The form of an answer, which determines where it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AnswerForm {
     /// One line.
@@ -78,8 +78,8 @@ impl Pipeline {
         self.level = level;
     }
 
-    /// The values of keys, with cas tokens if wanted: get or gets. The answer is
-    /// [`Answer::Values`](crate::Answer::Values). With a [level](Self::ask_level) only one key is allowed.
+    /// Reads the values of keys, optionally with cas tokens: get or gets. The answer is
+    /// [`Answer::Values`](crate::Answer::Values). With a [level](Self::set_level) only one key is allowed.
     pub fn get<K: AsRef<[u8]>>(&mut self, keys: &[K], with_cas: bool) -> Result<(), Error> {
         check_keys(keys)?;
         if self.level.is_some() {
@@ -140,7 +140,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Reads a value with a lease of so many seconds, if there is none or if less than `renew` seconds of its life are left.
+    /// Reads a value, and requests a lease of `lease` seconds if it is missing or has less than `renew` seconds to
+    /// live.
     pub(crate) fn lease(&mut self, key: &[u8], lease: i32, renew: Option<i32>) -> Result<(), Error> {
         check_key(key)?;
         encode_meta_lease(key, lease, renew, self.level, &mut self.bytes);

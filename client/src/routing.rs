@@ -1,18 +1,16 @@
-//! Which server gets the request for a key, and which one is next.
+//! The order in which servers are tried for a key.
 //!
-//! | what | first | why |
+//! | request | first choice | why |
 //! |---|---|---|
-//! | a write | the first home | it usually orders the partition's writes, so no other node must pass the write on |
-//! | a read | the first home, in the reader's own zone if it has one there | see below |
-//! | either | then the other homes, those whose copies are complete first; then any node | any node answers for any key |
-//! | either, at memcached servers | the key's only server | |
+//! | a write | the first replica | it usually leads the partition, so no node has to forward the write |
+//! | a read | the first replica, preferring the client's zone | see below |
+//! | either | then the other replicas, those with complete copies first; then any node | any node answers for any key |
+//! | either, with memcached servers | the key's only server | |
 //!
-//! A home with a complete copy answers a read at level one by itself, and saves a message at quorum. Reads ask the
-//! first home and not each in turn. Every node is first for its share of the partitions, so the load is even. Each
-//! value stays warm at one node and not at three. Writes go there too, so a client reads what it wrote, at level one as
-//! well. The price is that a very popular key loads one node, as in any cache whose clients place the keys.
-//!
-//! Must not know connections: whether a server may be asked is an argument.
+//! A replica with a complete copy answers a read at level one by itself, and saves a message at quorum. Reads go to the
+//! first replica and do not rotate. Every node is first for its share of the partitions, so the load is even, and each
+//! value stays warm on one node instead of three. Writes go there too, so a client reads its own writes even at level
+//! one. The price is that a very popular key loads one node, as in any cache whose clients place the keys.
 
 use crate::topology::{ReplicaIndices, Server, Topology};
 
@@ -23,11 +21,11 @@ pub(crate) enum Purpose {
     Write,
 }
 
-/// The order of servers for one request, as places in the topology, each once.
+/// An iterator over the servers to try for one request, as indices into the topology. Each appears once.
 #[derive(Debug)]
 pub(crate) struct Route {
     replicas: ReplicaIndices,
-    /// Where the other nodes begin.
+    /// The index at which the search for other nodes starts.
     rotation: usize,
     position: usize,
 }
@@ -38,7 +36,7 @@ impl Route {
         let (mut replicas, rotation) = topology.locate(key);
         if replicas.len() > 1 {
             let is_far = |server: &Server| purpose == Purpose::Read && !zone.is_empty() && server.zone != zone;
-            // The sort is stable and keeps the ring's order among equal homes.
+            // The sort is stable and keeps the ring's order among equal replicas.
             replicas.sort_by_key(|replica| {
                 let server = &topology.servers()[*replica];
                 (server.synced_permille < 1000, is_far(server))
@@ -47,7 +45,7 @@ impl Route {
         Self { replicas, rotation, position: 0 }
     }
 
-    /// The next server that may be asked: homes that are up, then other nodes that are up, then the rest.
+    /// Returns the next available server: replicas that are up, then other nodes that are up, then the rest.
     pub(crate) fn next(&mut self, topology: &Topology, is_available: impl Fn(usize) -> bool) -> Option<usize> {
         let (replicas, servers) = (self.replicas.len(), topology.servers());
         loop {
@@ -144,7 +142,7 @@ mod tests {
             ring.members[2].client = None;
         });
         for key in keys() {
-            // Without an address there is no connection to ask.
+            // A server without an address has no connection.
             let way = way(&topology, "", &key, Purpose::Read, &[2]);
             assert_eq!(way.len(), 4);
             assert_eq!(way[3], 1, "{way:?}");

@@ -1,6 +1,4 @@
 //! A connection's stream: TCP, with or without TLS, or a Unix socket of this host.
-//!
-//! Must not know what is said on it.
 
 use std::io;
 use std::pin::Pin;
@@ -18,7 +16,7 @@ use crate::address::{socket_path, with_port};
 use crate::error::{Error, timed_out};
 use crate::tls::Tls;
 
-/// Connected.
+/// A connected socket.
 #[derive(Debug)]
 pub(crate) enum Stream {
     Tcp(TcpStream),
@@ -28,8 +26,8 @@ pub(crate) enum Stream {
 }
 
 impl Stream {
-    /// Connects to a server as [`with_port`] reads it, or to a socket by its path. That may take so long, and TLS again so
-    /// long.
+    /// Connects to a server, as [`with_port`] parses it, or to a Unix socket by its path. The time `limit` applies
+    /// separately to connecting and to the TLS handshake.
     pub(crate) async fn connect(server: &str, tls: Option<&Tls>, limit: Duration) -> Result<Self, Error> {
         let connected =
             timeout(limit, Self::connect_plaintext(server)).await.unwrap_or_else(|_elapsed| Err(timed_out(limit)));
@@ -55,7 +53,8 @@ impl Stream {
         }
     }
 
-    /// A stream that sends without delay: requests are written whole, so waiting for more would only slow them down.
+    /// Wraps a TCP stream and sets `TCP_NODELAY`. Requests are written complete, so waiting for more would only delay
+    /// them.
     pub(crate) fn of(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self::Tcp(stream))

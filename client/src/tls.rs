@@ -1,7 +1,6 @@
-//! TLS to servers: which ones are trusted, and what they are shown.
+//! TLS settings: the trusted CAs, the client certificate and the expected server name.
 //!
-//! Files are read again when they have changed, so a client outlives its certificates. Must not know what is said on a
-//! connection.
+//! Files are reloaded when they change, so a client keeps working when certificates are renewed.
 
 use std::fmt;
 use std::fs;
@@ -16,17 +15,17 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::address::{socket_path, with_port};
 use crate::error::Error;
 
-/// How TLS is spoken to servers: with which CAs, with which certificate of one's own, and which name is expected.
+/// TLS settings: the trusted CAs, the client certificate, and the expected server name.
 ///
-/// A server's certificate must be valid for the host by which you named the server. Other nodes of its cluster are known by
-/// address: their certificates must be valid for that, or for one of the hosts that you named. Where neither is so, say
-/// which name there is ([`Tls::with_server_name`]).
+/// A server's certificate must be valid for the host name that you connected to. The other nodes of its cluster are
+/// known by address, so their certificates must be valid for that address or for one of your host names. Otherwise, set
+/// the name with [`Tls::with_server_name`].
 ///
 /// ```no_run
 /// # fn example() -> Result<(), memring_client::Error> {
-/// use memring_client::Tls;
+/// use memring_client::{Access, Tls};
 ///
-/// let tls = Tls::with_ca("ca.crt")?.with_certificate("app.crt", "app.key")?;
+/// let access = Access::default().tls(Tls::with_ca("ca.crt")?.with_certificate("app.crt", "app.key")?);
 /// # Ok(())
 /// # }
 /// ```
@@ -34,18 +33,18 @@ use crate::error::Error;
 pub struct Tls {
     files: ClientFiles,
     expected: Option<String>,
-    /// The hosts that people named.
+    /// The host names of the seeds.
     hosts: Vec<String>,
     loaded: Arc<Mutex<LoadedConfig>>,
 }
 
-/// What was read, and from what.
+/// A loaded configuration, and the state of its files at that time.
 struct LoadedConfig {
     config: Arc<ClientConfig>,
     stamps: Vec<FileStamp>,
 }
 
-/// Another one means another file. `None` if there is none, for a moment or for good.
+/// A file's modification time and length, to detect changes. `None` if the file is missing.
 type FileStamp = Option<(SystemTime, u64)>;
 
 impl Tls {
@@ -58,29 +57,29 @@ impl Tls {
         Self::of(ClientFiles::default(), None, Vec::new())
     }
 
-    /// Trusts the CAs in this file of PEM, and no others.
+    /// Trusts only the CAs in this PEM file.
     ///
     /// # Errors
     ///
-    /// [`Error::Tls`] if the file is not what it should be, as of the others.
+    /// [`Error::Tls`] if the file is unreadable or invalid. The same holds for the other methods that take files.
     pub fn with_ca(file: impl AsRef<Path>) -> Result<Self, Error> {
         Self::of(ClientFiles { ca: Some(file.as_ref().to_owned()), own: None }, None, Vec::new())
     }
 
-    /// Shows this certificate to servers that ask for one. Both files are PEM.
+    /// Presents this certificate to servers that request one. Both files are PEM.
     pub fn with_certificate(self, cert: impl AsRef<Path>, key: impl AsRef<Path>) -> Result<Self, Error> {
         let own = Some((cert.as_ref().to_owned(), key.as_ref().to_owned()));
         Self::of(ClientFiles { own, ..self.files }, self.expected, self.hosts)
     }
 
-    /// Expects certificates for this name, whatever servers are reached by.
+    /// Expects certificates for this name, whatever address a server is reached by.
     pub fn with_server_name(self, name: &str) -> Result<Self, Error> {
         server_name(name).map_err(|error| Error::Tls { at: name.to_owned(), why: error.to_string() })?;
         Ok(Self { expected: Some(name.to_owned()), ..self })
     }
 
-    /// The same for a program that connects to these servers, and to nodes that they tell of by address: certificates of those
-    /// may be for the hosts that are named here. [`Client`](crate::Client) does it by itself.
+    /// Returns settings for a program that connects to these servers, and by address to the nodes that they report. The
+    /// certificates of those nodes may be for these servers' host names. [`Client`](crate::Client) does this itself.
     pub fn for_cluster(&self, servers: &[String]) -> Result<Self, Error> {
         let named = servers.iter().filter(|server| socket_path(server).is_none());
         Self::of(self.files.clone(), self.expected.clone(), named.map(|server| host(server)).collect())
@@ -91,7 +90,8 @@ impl Tls {
         Ok(Self { files, expected, hosts, loaded: Arc::new(Mutex::new(loaded)) })
     }
 
-    /// What the files say now. Where they say nothing, perhaps as somebody is writing them, it is what they said before.
+    /// Returns the current configuration, and reloads it if a file has changed. If that fails, perhaps because a file
+    /// is being written, the previous one stays.
     fn config(&self) -> Arc<ClientConfig> {
         let stamps = stamps(&self.files);
         let mut last = self.loaded.lock();
@@ -114,7 +114,7 @@ impl Tls {
         session.map_err(|error| Error::Tls { at: server.to_owned(), why: error.to_string() })
     }
 
-    /// Shakes hands with a server, which was named so. How long that may take is the caller's to say.
+    /// Performs the TLS handshake with `server`. The caller applies the timeout.
     pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -142,7 +142,7 @@ impl PartialEq for Tls {
 }
 
 fn load(files: &ClientFiles, hosts: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
-    // What no certificate can name is told when it is dialled.
+    // A host that is not a valid certificate name is skipped here, and reported when it is dialled.
     cluster_config(files, hosts.iter().filter_map(|host| server_name(host).ok()).collect())
 }
 
@@ -162,7 +162,7 @@ fn stamps(files: &ClientFiles) -> Vec<FileStamp> {
     files.ca.iter().chain(own).map(stamp).collect()
 }
 
-/// Without its port.
+/// Returns the server's host without its port.
 fn host(server: &str) -> String {
     let server = with_port(server);
     server.rsplit_once(':').map_or(server.as_str(), |(host, _port)| host).to_owned()

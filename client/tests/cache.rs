@@ -45,7 +45,7 @@ fn set_ring(servers: &[StandIn], epoch: u64) {
     servers.iter().for_each(|server| server.change(|nature| nature.ring = Some(text.clone())));
 }
 
-/// Keys whose first home this server is.
+/// Keys whose first replica this server is.
 fn keys_of(topology: &Topology, server: SocketAddr, count: usize) -> Vec<String> {
     let keys = (0..).map(|number| format!("key-{number}"));
     keys.filter(|key| topology.replicas(key.as_bytes())[0].address == server.to_string()).take(count).collect()
@@ -66,7 +66,7 @@ async fn each_key_goes_to_its_first_replica_and_gets_travel_together() {
             let client = client.clone();
             tasks.spawn(async move {
                 client.set(format!("{key}-"), "x", 0, 0).await.unwrap();
-                // Two tasks ask for each key.
+                // Two tasks request each key.
                 let (one, other) = tokio::join!(client.get(&key), client.get(&key));
                 assert_eq!((bytes(one.unwrap()), bytes(other.unwrap())), (Some(key.clone()), Some(key)));
             });

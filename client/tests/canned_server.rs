@@ -1,6 +1,4 @@
-//! The client against a server that knows its lines by heart: what it must be sent, and what it answers.
-//!
-//! Must not know what memcached would do; the script says.
+//! Tests the client against a scripted server, which checks each request and sends a fixed answer.
 
 use std::time::Duration;
 

@@ -79,7 +79,7 @@ async fn a_ring_is_found_by_the_name_in_its_certificates() {
     let config = folder.server(&["localhost"], Verify::None);
     let servers = [start(config.clone()).await, start(config.clone()).await, start(config).await];
     let addresses = servers.each_ref().map(|server| server.address);
-    // Nodes tell of each other by address.
+    // Nodes report each other by address.
     servers.iter().for_each(|server| server.change(|nature| nature.ring = Some(ring_of(1, &addresses))));
     let cache = connect(format!("localhost:{}", addresses[0].port()), folder.trust()).await.unwrap();
     let large = "x".repeat(900_000);

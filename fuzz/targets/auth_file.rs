@@ -1,7 +1,5 @@
-//! The file of users: whatever it holds, each line lets its user in with its own password, and a role is never read where a
-//! password has other words.
-//!
-//! Must not know what a role allows.
+//! Fuzzes the auth file. Each line must let its user log in with its own password, and extra words in a password must
+//! never be parsed as a role.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

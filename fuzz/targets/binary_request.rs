@@ -1,6 +1,5 @@
-//! Requests by the binary protocol: every step keeps its promises, pieces change nothing, and each command can be answered.
-//!
-//! Must not know what commands do.
+//! Fuzzes the binary request parser. Every step must keep its documented bounds, splitting the input must change
+//! nothing, and every command must be answerable.
 #![no_main]
 
 use bytes::{Bytes, BytesMut};

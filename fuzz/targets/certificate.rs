@@ -1,6 +1,5 @@
-//! Certificates' names and times: any bytes, and true certificates with bytes changed. What is read was there.
-//!
-//! Must not know whether a certificate is valid.
+//! Fuzzes the parsing of a certificate's names and times, with arbitrary bytes and with mutated real certificates.
+//! Whatever is parsed must be in the input.
 #![no_main]
 
 use std::sync::LazyLock;

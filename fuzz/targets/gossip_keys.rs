@@ -1,6 +1,4 @@
-//! The file of gossip keys: whatever opens seals, and what does not is explained in a line.
-//!
-//! Must not know where the file is.
+//! Fuzzes the file of gossip keys. Keys that load must be able to seal packets, and an error must be one line.
 #![no_main]
 
 use std::net::SocketAddr;

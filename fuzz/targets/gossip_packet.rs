@@ -1,6 +1,4 @@
-//! Gossip packets: whatever opens could have been sealed, and names no more than a packet can hold.
-//!
-//! Must not know what a node makes of them.
+//! Fuzzes gossip packets. Whatever decodes must be encodable, and must not name more members than a packet can hold.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

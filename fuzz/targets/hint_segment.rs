@@ -1,6 +1,5 @@
-//! Segments of hints: whatever a file holds is looked through, and what is believed of it could have been written.
-//!
-//! Must not know what becomes of hints.
+//! Fuzzes hint segments. Any file must be scanned safely, and whatever is accepted from it must be something that could
+//! have been written.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

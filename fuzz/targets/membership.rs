@@ -1,7 +1,8 @@
-//! Stories of three honest nodes whose network loses, repeats, delays and breaks packets, and lets strangers in: whatever
-//! comes, each node stays itself, knows a bounded number of members, answers with few and sound packets, and finds rest.
+//! Fuzzes membership with three honest nodes, on a network that drops, duplicates, delays and corrupts packets and
+//! injects foreign ones. Each node must keep its identity, know a bounded number of members, answer with few and valid
+//! packets, and become idle.
 //!
-//! Must not know what is a right verdict: that is the simulator's.
+//! The simulator checks whether its verdicts are right.
 #![no_main]
 
 use std::collections::VecDeque;
@@ -18,7 +19,7 @@ const NODES: u8 = 3;
 
 const CLUSTER: &str = "memring";
 
-/// Longer stories find no more, and are slow.
+/// Longer scenarios find no more, and are slow.
 const STEPS_MAX: usize = 400;
 
 /// Packets under way; later ones are lost.
@@ -85,7 +86,7 @@ impl World {
     fn step(&mut self, step: u8, script: &mut Script<'_>) {
         let node = step / 16 % NODES;
         match step % 16 {
-            // Most of the time the network works, or there would be no story.
+            // Most of the time the network works, or there would be no scenario.
             0..=5 => self.deliver(|_| {}),
             6 | 7 => self.wait(script),
             8 => drop(self.under_way.pop_front()),

@@ -1,6 +1,4 @@
-//! Frames from a peer: whatever decodes could have been sent, and a split changes nothing.
-//!
-//! Must not know what messages are for.
+//! Fuzzes the frames from a peer. Whatever decodes must be encodable, and splitting the input must change nothing.
 #![no_main]
 
 use bytes::BytesMut;
@@ -28,10 +26,10 @@ fuzz_target!(|bytes: &[u8]| {
     }
 });
 
-/// What a receiver has room for, in bytes: a server never gives leave to more than it has.
+/// The receiver's memory budget in bytes. A server never grants more send credit than that.
 const CAPACITY_BYTES: usize = 16 << 20;
 
-/// Takes frame after frame, fragments too: what is half here costs no more than was sent.
+/// Decodes all frames, including fragments. An incomplete message must hold no more bytes than were sent.
 fn check_fragments(bytes: &[u8]) {
     let (mut streams, mut buffer) = (FrameDecoder::default(), BytesMut::from(bytes));
     loop {
@@ -48,7 +46,7 @@ fn check_fragments(bytes: &[u8]) {
     }
 }
 
-/// How a message was told that is to be told again: exact kinds have this bit.
+/// The format of expiry times in a frame. The millisecond kinds have bit 0x40.
 fn expiry_format(frame: &[u8]) -> Ends {
     if frame[5] & 0x40 == 0 { Ends::Seconds } else { Ends::Milliseconds }
 }
@@ -86,7 +84,7 @@ fn check_stream(bytes: &[u8]) {
     }
 }
 
-/// What is read in place is what is decoded, or acknowledgements that come back.
+/// A borrowed message must equal the decoded one, and acknowledgements must survive a round trip.
 fn check_borrowed(bytes: &[u8]) {
     match decode_borrowed(bytes) {
         Ok(Some((InPlace::Replicate(id, view), frame_len))) => {
@@ -102,7 +100,7 @@ fn check_borrowed(bytes: &[u8]) {
             let (mut batch, mut again) = (Batch::default(), BytesMut::new());
             read.clone().for_each(|(id, acknowledgement)| batch.push(id, acknowledgement, &mut again));
             batch.end(&mut again);
-            // A frame may be fuller than a batch gets, which keeps room for the longest word: then there are two.
+            // A batch reserves space for the longest record, so a full frame may be encoded again as two.
             assert!(again.len() <= frame_len + HEADER_BYTES, "a batch grew");
             let (mut rest, mut back) = (&again[..], Vec::new());
             while !rest.is_empty() {

@@ -1,7 +1,6 @@
-//! Sealed gossip: stories of two honest processes and one with another key, whose network loses, repeats, changes and misdirects
-//! packets. A word counts once at most, and never with another key, and no answer is longer than what it answers.
-//!
-//! Must not know what gossip says.
+//! Fuzzes sealed gossip between two honest processes and one with another key, on a network that drops, duplicates,
+//! alters and misdirects packets. A message must be accepted at most once and never under another key, and no answer
+//! may be longer than its request.
 #![no_main]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +14,7 @@ const CLUSTER: &str = "memring";
 /// The last process has another key.
 const PROCESSES: usize = 3;
 
-/// Longer stories find no more.
+/// Longer scenarios find no more.
 const STEPS_MAX: usize = 200;
 
 /// Packets that the network remembers.
@@ -44,7 +43,7 @@ struct Sent {
 struct World {
     processes: [GossipSeal; PROCESSES],
     sent: Vec<Sent>,
-    /// What was said, and by whom.
+    /// The messages sent so far, with their senders.
     words: BTreeMap<Vec<u8>, usize>,
     /// What each process has taken.
     taken: [BTreeSet<Vec<u8>>; PROCESSES],

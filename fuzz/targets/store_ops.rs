@@ -1,6 +1,7 @@
-//! Any story of calls of a tiny store: it answers as a plain map that is told what was evicted, and its counts add up.
+//! Fuzzes a tiny store with arbitrary sequences of calls. It must answer like a plain map that is notified of
+//! evictions, and its counters must add up.
 //!
-//! Must not know what is right: the world that the engine's own tests use does. A story that fails is printed.
+//! The checks are those of the engine's own tests. A failing sequence is printed.
 #![no_main]
 
 use std::cell::RefCell;
@@ -21,7 +22,7 @@ thread_local! {
 
 /// What is done once, before libFuzzer takes the time of an input.
 fn prepare() {
-    // Prints the story before libFuzzer's own hook ends the process.
+    // Prints the scenario before libFuzzer's own hook ends the process.
     let hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         SCENARIO.with_borrow(|scenario| eprintln!("{scenario:?}"));

@@ -1,7 +1,5 @@
-//! Requests from a client: every step keeps its promises, pieces change nothing, and a command comes back when it is
-//! written again.
-//!
-//! Must not know what commands do.
+//! Fuzzes the text request parser. Every step must keep its documented bounds, splitting the input must change nothing,
+//! and a command must survive a round trip.
 #![no_main]
 
 use bytes::BytesMut;

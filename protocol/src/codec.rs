@@ -1,12 +1,11 @@
-//! bincode, bounded: the one module of the repository that may name it.
+//! bincode with size limits. No other module may use bincode directly.
 //!
-//! Everything decoded here came from a network, so every call has a limit, known when it is compiled: without one, a
-//! length of 2^63 in a packet aborts the process. Whoever reads a whole message from a frame also refuses what is left
-//! over ([`decode_all`]). Must not know what it encodes: the messages live with their protocols.
+//! Input comes from the network, so every call has a compile-time limit. Without one, a length of 2^63 in a packet
+//! would abort the process. [`decode_all`] also refuses trailing bytes.
 //!
-//! To stay decodable, types that come through here hold no lists of zero-sized elements (the limit counts no bytes for
-//! them), do not nest in themselves (the stack is not counted), and do not use serde's `flatten`, `untagged` or
-//! `skip_serializing_if` (bincode does not describe itself).
+//! Types that are encoded here must not hold lists of zero-sized elements (the limit counts no bytes for them), must
+//! not be recursive (the stack is not limited), and must not use serde's `flatten`, `untagged` or `skip_serializing_if`
+//! (bincode is not self-describing).
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bytes::{Buf, BufMut};
@@ -24,7 +23,7 @@ pub enum CodecError {
     /// The bytes are not a value of this type, or need more than the limit.
     #[error("cannot decode: {0}")]
     Decode(String),
-    /// A value was followed by bytes that belong to nothing.
+    /// This many bytes follow the value.
     #[error("{0} bytes left over after the value")]
     TrailingBytes(usize),
 }

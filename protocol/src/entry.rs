@@ -1,6 +1,4 @@
 //! What a replica keeps for a key: an item or a tombstone, with its version.
-//!
-//! Must not know how entries are laid out in memory (the store) or on the wire (`frame`).
 
 use bytes::Bytes;
 
@@ -8,49 +6,49 @@ use crate::version::Version;
 
 pub use crate::expiry::{Expiry, RELATIVE_EXPTIME_MAX, UnixMillis, WallOffset, exptime_to_cluster_time};
 
-/// What meta commands note on an item beside its value (protocol.txt, "Meta Get"): the same on every copy.
+/// The state that meta commands keep with an item (protocol.txt, "Meta Get"). It is the same on every copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ItemMarks(u8);
 
 impl ItemMarks {
-    /// Nothing noted.
+    /// No marks.
     pub const NONE: Self = Self(0);
-    /// Invalidated: to be served until it is fetched anew, which one client is asked to do.
+    /// The item was invalidated. It is served until one client has reloaded it.
     pub const STALE: Self = Self(1);
-    /// A client has been asked to fetch it anew.
+    /// A client has won the lease to reload the item.
     pub const WON: Self = Self(1 << 1);
-    /// Its key was sent in base64, and is shown so.
+    /// The key was sent in base64, and is shown in base64.
     pub const BINARY_KEY: Self = Self(1 << 2);
 
     const ALL: u8 = Self::STALE.0 | Self::WON.0 | Self::BINARY_KEY.0;
 
-    /// Marks by their bits; `None` if one of them means nothing.
+    /// Returns `None` if an unknown bit is set.
     pub fn from_bits(bits: u8) -> Option<Self> {
         (bits & !Self::ALL == 0).then_some(Self(bits))
     }
 
-    /// Their bits.
+    /// The marks as bits.
     pub fn bits(self) -> u8 {
         self.0
     }
 
-    /// Whether all of `other` are noted.
+    /// Whether all marks of `other` are set.
     pub fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// With `other` as well.
+    /// Returns these marks with those of `other` added.
     pub fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Without `other`.
+    /// Returns these marks with those of `other` removed.
     pub fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 }
 
-/// How one copy of an item has been read: each node's own, never sent with the item.
+/// How one copy of an item has been accessed. It is local to each node and is not replicated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AccessInfo {
     /// Whether a client has read it since it was stored.
@@ -59,7 +57,7 @@ pub struct AccessInfo {
     pub idle_s: u32,
 }
 
-/// A value with what memcached keeps beside it.
+/// A value with its memcached metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Item {
     /// The bytes a client stored.
@@ -68,13 +66,13 @@ pub struct Item {
     pub flags: u32,
     /// The cas token: the stamp of the last change of the value; a touch leaves it.
     pub cas: u64,
-    /// When it ends.
+    /// When the item expires.
     pub expiry: Expiry,
-    /// What meta commands noted on it.
+    /// The marks that meta commands have set.
     pub marks: ItemMarks,
 }
 
-/// What a version of a key says.
+/// The content of an entry: an item or a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
     /// The key has this value.
@@ -86,9 +84,9 @@ pub enum Body {
 /// One version of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its place in the order of writes.
+    /// The entry's position in the order of writes.
     pub version: Version,
-    /// What it says.
+    /// The item or tombstone.
     pub body: Body,
 }
 
@@ -101,7 +99,7 @@ impl Entry {
         }
     }
 
-    /// As [`Entry::live_item`], to be kept.
+    /// Like [`Entry::live_item`], but consumes the entry.
     pub fn into_live_item(self, now: UnixMillis) -> Option<Item> {
         match self.body {
             Body::Item(item) if !item.expiry.is_past(now) => Some(item),
@@ -118,12 +116,12 @@ impl Entry {
     }
 }
 
-/// A value that somebody else holds.
+/// A borrowed value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ValueRef<'a> {
-    /// Bytes of something larger: whoever keeps them copies them.
+    /// A slice of a larger buffer, which must be copied to be kept.
     Borrowed(&'a [u8]),
-    /// Bytes that may be kept by reference.
+    /// Reference-counted bytes, which can be kept without a copy.
     Shared(&'a Bytes),
 }
 
@@ -140,7 +138,7 @@ impl std::ops::Deref for ValueRef<'_> {
 }
 
 impl ValueRef<'_> {
-    /// To be kept: copied only if it must be.
+    /// Converts to owned bytes, copying only if necessary.
     pub fn to_bytes(self) -> Bytes {
         match self {
             Self::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
@@ -149,7 +147,7 @@ impl ValueRef<'_> {
     }
 }
 
-/// An [`Item`] whose value lies elsewhere.
+/// An [`Item`] that borrows its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ItemRef<'a> {
     /// The bytes a client stored.
@@ -158,13 +156,13 @@ pub struct ItemRef<'a> {
     pub flags: u32,
     /// The cas token, as of an [`Item`].
     pub cas: u64,
-    /// When it ends.
+    /// When the item expires.
     pub expiry: Expiry,
-    /// What meta commands noted on it.
+    /// The marks that meta commands have set.
     pub marks: ItemMarks,
 }
 
-/// A [`Body`] whose value lies elsewhere.
+/// A [`Body`] that borrows its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BodyRef<'a> {
     /// The key has this value.
@@ -173,17 +171,17 @@ pub enum BodyRef<'a> {
     Tombstone,
 }
 
-/// An [`Entry`] whose value lies elsewhere: what is stored of it is copied once, from there.
+/// An [`Entry`] that borrows its value, so that storing it takes only one copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EntryRef<'a> {
-    /// Its place in the order of writes.
+    /// The entry's position in the order of writes.
     pub version: Version,
-    /// What it says.
+    /// The item or tombstone.
     pub body: BodyRef<'a>,
 }
 
 impl<'a> EntryRef<'a> {
-    /// An entry whose value is a part of something larger: whoever keeps it copies it.
+    /// Borrows an entry whose value is a slice of a larger buffer, so that keeping the value copies it.
     pub fn borrowed(entry: &'a Entry) -> Self {
         let mut entry = Self::from(entry);
         if let BodyRef::Item(item) = &mut entry.body
@@ -203,7 +201,7 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    /// To be kept: its value is copied only if it must be.
+    /// Converts to an owned entry, copying the value only if necessary.
     pub fn to_entry(&self) -> Entry {
         let body = match self.body {
             BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) => {

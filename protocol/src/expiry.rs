@@ -1,14 +1,14 @@
-//! When items end, and how the times that clients name are read.
+//! Expiry times, and the interpretation of the exptimes that clients send.
 //!
-//! An item ends at a moment of cluster time, which only moves forward. Clients name seconds from now, which are the same on
-//! any clock, or a second of the wall clock, which may have been corrected since the cluster's time began: [`WallAhead`]
-//! tells by how much. Must not know what ends, or any clock.
+//! An item expires at a point in cluster time, which only moves forward. A client sends either seconds from now, which
+//! mean the same on any clock, or a wall-clock time. The wall clock may have been corrected since cluster time started,
+//! and [`WallOffset`] holds the difference.
 
 use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 
-/// So far, in milliseconds, the clocks of two nodes may be apart when both tell the seconds that an item has left.
+/// The clock skew between nodes, in milliseconds, that is tolerated when a remaining TTL is reported.
 const CLOCK_SKEW_MAX_MS: i64 = 100;
 
 /// A moment in cluster time, in unix milliseconds.
@@ -22,23 +22,23 @@ impl UnixMillis {
     }
 }
 
-/// How far the wall clock that clients go by is ahead of cluster time, in milliseconds: 0 until a clock is corrected.
+/// How far the wall clock is ahead of cluster time, in milliseconds. It is 0 until a clock is corrected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WallOffset(pub i64);
 
 impl WallOffset {
-    /// What the wall clock shows at this moment of cluster time.
+    /// Converts cluster time to wall-clock time.
     pub fn to_wall(self, at: UnixMillis) -> UnixMillis {
         UnixMillis(at.0.saturating_add_signed(self.0))
     }
 
-    /// The same of whole unix seconds.
+    /// Converts cluster time to wall-clock time, both in unix seconds.
     pub fn to_wall_second(self, second: u32) -> u32 {
         let wall = self.to_wall(UnixMillis(u64::from(second) * 1000)).seconds();
         u32::try_from(wall).unwrap_or(u32::MAX)
     }
 
-    /// The moment of cluster time at which the wall clock shows this.
+    /// Converts wall-clock time to cluster time.
     pub fn to_cluster(self, wall: UnixMillis) -> UnixMillis {
         UnixMillis(wall.0.saturating_add_signed(self.0.saturating_neg()))
     }
@@ -47,7 +47,8 @@ impl WallOffset {
 /// The longest time, in seconds, that an exptime counts as relative (protocol.txt, "Expiration times").
 pub const RELATIVE_EXPTIME_MAX: i64 = 60 * 60 * 24 * 30;
 
-/// The moment of cluster time that an exptime above 0 names: up to 30 days from now, or a second of the wall clock.
+/// Converts a positive exptime to cluster time. Up to 30 days it is relative to `now`; above that it is a wall-clock
+/// time.
 pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, offset: WallOffset) -> UnixMillis {
     let millis = exptime.saturating_mul(1000);
     if exptime <= RELATIVE_EXPTIME_MAX as u64 {
@@ -57,18 +58,18 @@ pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, offset: WallOffset
     }
 }
 
-/// When an item ends, the same on every copy; or never.
+/// When an item expires, or never. It is the same on every copy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Expiry(Option<NonZeroU64>);
 
 impl Expiry {
-    /// The item lives until it is evicted.
+    /// The item stays until it is evicted.
     pub const NEVER: Self = Self(None);
 
-    /// In the past whatever the clock says.
+    /// An expiry that has passed on any clock.
     pub const PAST: Self = Self(NonZeroU64::new(1000));
 
-    /// The last moment that is told apart from later ones: a file and a record keep 48 bits of milliseconds.
+    /// The latest expiry that can be represented, because files and records keep 48 bits of milliseconds.
     const LAST_MS: u64 = (1 << 48) - 1;
 
     /// At an absolute unix second; 0 counts as 1 (1970 either way).
@@ -82,7 +83,8 @@ impl Expiry {
         Self(NonZeroU64::new(unix_millis.clamp(1, Self::LAST_MS)))
     }
 
-    /// memcached's reading of an exptime: 0 never, negative at once, up to 30 days relative, above absolute.
+    /// Interprets an exptime as memcached does: 0 is never, negative is at once, up to 30 days is relative, and more is
+    /// absolute.
     pub fn from_exptime(exptime: i64, now: UnixMillis, offset: WallOffset) -> Self {
         match exptime {
             0 => Self::NEVER,
@@ -91,7 +93,7 @@ impl Expiry {
         }
     }
 
-    /// Whether an item with this expiry is gone at `now`.
+    /// Whether an item with this expiry has expired at `now`.
     #[inline]
     pub fn is_past(self, now: UnixMillis) -> bool {
         self.0.is_some_and(|at| at.get() <= now.0)
@@ -108,18 +110,18 @@ impl Expiry {
         self.0.map(|at| u32::try_from(at.get().div_ceil(1000)).unwrap_or(u32::MAX))
     }
 
-    /// The same moment as the wall clock shows it.
+    /// Converts the expiry to wall-clock time.
     pub fn on_wall(self, offset: WallOffset) -> Self {
         self.0.map_or(Self::NEVER, |at| Self::at_millis(offset.to_wall(UnixMillis(at.get())).0))
     }
 
-    /// Whether a count of seconds tells it as it is.
+    /// Whether the expiry can be expressed in seconds without rounding.
     pub fn is_whole_second(self) -> bool {
         self.0.is_none_or(|at| at.get() % 1000 == 0)
     }
 
-    /// Seconds left at `now`, a part of one counted as one, so that right after it was set it is what was set, also by the clock
-    /// of another node; below 0 once it is long past; `None` for never.
+    /// The remaining TTL in seconds, or `None` for never. It is rounded up, so that a TTL that was just set reads back
+    /// unchanged, even on another node's clock. It is negative once the expiry is long past.
     pub fn seconds_left(self, now: UnixMillis) -> Option<i64> {
         self.0.map(|at| match at.get() as i64 - now.0 as i64 {
             left @ 1.. => ((left + 999 - CLOCK_SKEW_MAX_MS) / 1000).max(1),
@@ -127,7 +129,7 @@ impl Expiry {
         })
     }
 
-    /// Whether it is a second before `other`, or more; what never ends is before nothing, and nothing before it.
+    /// Whether this expiry is at least a second before `other`. False if either is never.
     pub fn is_seconds_before(self, other: Self) -> bool {
         self.0.zip(other.0).is_some_and(|(at, other)| at.get() + 1000 <= other.get())
     }

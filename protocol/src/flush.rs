@@ -1,6 +1,4 @@
 //! The flush state of a node, which travels in pings, pages and commits.
-//!
-//! Must not know how a flush is agreed on (the node) or applied (the store).
 
 use serde::{Deserialize, Serialize};
 
@@ -11,23 +9,23 @@ use crate::version::Stamp;
 /// The longest that a paced flush may take: a week.
 pub const FLUSH_OVER_MAX_S: u32 = 7 * 24 * 60 * 60;
 
-/// The flush state of a node: ring state that joiners and returners apply before serving. Each part is merged with another
-/// node's by itself, and nothing is ever taken back, so any order of merges ends the same.
+/// A node's flush state, which joining and returning nodes apply before they serve. Each field is merged separately and
+/// only moves forward, so the order of merges does not matter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FlushState {
-    /// Every entry stamped at or below this is gone.
+    /// Every entry with a stamp up to this one is flushed.
     pub floor: Stamp,
-    /// The last flush that was asked for, other than a paced one: when asked (its identity: the later one replaces), and at
-    /// which moment. It stays when it has happened, so that none that it replaced comes back.
+    /// The latest flush that is not paced: the stamp of its request, by which a later one replaces it, and when it
+    /// takes effect. It is kept after that, so that no flush that it replaced can return.
     pub pending: Option<(Stamp, UnixMillis)>,
-    /// The last paced flush. It stays, too, when it is over.
+    /// The latest paced flush. It is also kept after it has finished.
     pub paced: Option<PacedFlush>,
 }
 
-/// A flush that goes through the partitions one after the other, evenly over a time, on all nodes alike.
+/// A flush that proceeds partition by partition at an even pace, in step on all nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PacedFlush {
-    /// Entries stamped at or below this go. Its identity, too: the later one replaces.
+    /// Entries with a stamp up to this one are flushed. A paced flush with a later stamp replaces this one.
     pub stamp: Stamp,
     /// When it begins, in cluster time.
     pub from: UnixMillis,
@@ -36,18 +34,18 @@ pub struct PacedFlush {
 }
 
 impl FlushState {
-    /// The highest stamp in it: who applies the state makes stamps above this from then on.
+    /// The highest stamp in the state. A node that applies the state issues only higher stamps from then on.
     pub fn latest(&self) -> Stamp {
         let pending = self.pending.map_or(Stamp::ZERO, |(identity, _)| identity);
         self.floor.max(pending).max(self.paced.map_or(Stamp::ZERO, |paced| paced.stamp))
     }
 
-    /// The paced flush that is not over, nor overtaken by another flush.
+    /// The paced flush, if it is neither finished nor superseded by another flush.
     pub fn running(&self, now: UnixMillis) -> Option<PacedFlush> {
         self.paced.filter(|paced| paced.stamp > self.floor && paced.reached(now) < PARTITIONS)
     }
 
-    /// How many partitions the last paced flush has been through; 0 if there was none.
+    /// How many partitions the latest paced flush has completed, or 0 if there was none.
     pub fn paced_partitions(&self, now: UnixMillis) -> u16 {
         let reached = self.running(now).map(|paced| paced.reached(now));
         reached.unwrap_or(if self.paced.is_some() { PARTITIONS } else { 0 })
@@ -55,7 +53,7 @@ impl FlushState {
 }
 
 impl PacedFlush {
-    /// How many partitions it has been through: those of the lowest numbers.
+    /// How many partitions are flushed at `now`. They are the lowest-numbered ones.
     pub fn reached(&self, now: UnixMillis) -> u16 {
         let elapsed = now.0.saturating_sub(self.from.0);
         if elapsed >= self.over_ms {
@@ -65,13 +63,13 @@ impl PacedFlush {
         (u128::from(elapsed) * u128::from(PARTITIONS) / u128::from(self.over_ms)) as u16
     }
 
-    /// When it has been through so many partitions.
+    /// The time at which this many partitions are flushed.
     pub fn reaches(&self, partitions: u16) -> UnixMillis {
         let part = (u128::from(self.over_ms) * u128::from(partitions)).div_ceil(u128::from(PARTITIONS));
         UnixMillis(self.from.0.saturating_add(u64::try_from(part).unwrap_or(u64::MAX)))
     }
 
-    /// Whether it has been through this partition.
+    /// Whether this partition is flushed at `now`.
     pub fn has_reached(&self, partition: Partition, now: UnixMillis) -> bool {
         partition.index() < usize::from(self.reached(now))
     }

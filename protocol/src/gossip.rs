@@ -1,7 +1,8 @@
-//! What nodes say over UDP: who they are, the envelope around foca's bytes, and the rumours foca carries.
+//! The gossip messages that nodes exchange over UDP: node identities, the envelope around foca's bytes, and the rumours
+//! that foca carries.
 //!
-//! Must not know when anything is sent or believed: that is the engine's membership. Packets are not authenticated; they
-//! are bounded, and decoding them never panics.
+//! The engine's membership decides when to send them and whether to believe them. Packets are not authenticated here.
+//! Their size is limited, and decoding them never panics.
 
 mod envelope;
 mod rings;
@@ -16,15 +17,15 @@ pub use self::envelope::{
     Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, PacketFlags, SENT_PACKET_BYTES_MAX,
 };
 pub use self::rings::{MergeNotice, PacketOrigin, Probe, RingListing, RingReport, RingTag};
-/// Why a piece of gossip does not read.
+/// Why a gossip message cannot be decoded.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};
 use crate::ring::{NodeName, RingId};
 
-/// A life of a node: its name, when that life began, and where it is reached. foca's identity.
+/// One generation of a node: its name, its start time and its addresses. This is foca's identity type.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct NodeId {
-    /// Its name on the ring: stays through restarts and moves.
+    /// The node's name on the ring, which survives restarts and changes of address.
     pub name: NodeName,
     /// When it started, in unix milliseconds; one more for each time it had to refute its own failure.
     pub generation: u64,
@@ -37,8 +38,8 @@ pub struct NodeId {
 }
 
 impl NodeId {
-    /// Whether both are lives of one name in different processes. One address has one process at a time: so two lives at the
-    /// same one are a process that was renewed, or the one that came after it.
+    /// Whether the two ids are different processes with the same name. An address has one process at a time, so two ids
+    /// with the same address are one process that renewed its identity, or its successor.
     pub fn is_rival_of(&self, other: &Self) -> bool {
         self.name == other.name && self.peer != other.peer
     }
@@ -55,8 +56,8 @@ impl foca::Identity for NodeId {
         self.name.clone()
     }
 
-    /// The later life wins, so a pod that restarts elsewhere replaces its old address. The other fields only make the
-    /// order total: every node must come to the same answer.
+    /// The later generation wins, so a pod that restarts elsewhere replaces its old address. The other fields only make
+    /// the order total, because every node must reach the same answer.
     fn win_addr_conflict(&self, adversary: &Self) -> bool {
         let rank = |id: &Self| (id.generation, id.peer, id.client_port, id.admin_port);
         rank(self) > rank(adversary)
@@ -87,26 +88,27 @@ impl foca::Codec<NodeId> for GossipCodec {
     }
 }
 
-/// Who sent a gossip body, and whom it tells of, without acting on it: what is needed to refuse it.
+/// The sender of a gossip body and the members that it mentions, parsed without applying it, to decide whether to
+/// refuse it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GossipSummary {
     /// The sender.
     pub sender: NodeId,
     /// The sender's incarnation.
     pub incarnation: u16,
-    /// Whether it says that the receiver counts as failed.
+    /// Whether it notifies the receiver that it counts as failed (foca's `TurnUndead`).
     pub declares_failed: bool,
-    /// Everyone it has an update on.
+    /// The members that it has an update about.
     pub mentioned: Vec<NodeId>,
 }
 
 impl GossipSummary {
-    /// Reads only who sent a gossip body.
+    /// Parses only the sender of a gossip body.
     pub fn sender_of(mut body: &[u8]) -> Result<NodeId, CodecError> {
         decode_limited::<PACKET_BYTES_MAX, foca::Header<NodeId>>(&mut body).map(|header| header.src)
     }
 
-    /// Reads a gossip body up to the rumours.
+    /// Parses a gossip body up to the rumours.
     pub fn parse(mut body: &[u8]) -> Result<Self, CodecError> {
         let header: foca::Header<NodeId> = decode_limited::<PACKET_BYTES_MAX, _>(&mut body)?;
         let mut mentioned = Vec::new();
@@ -121,51 +123,52 @@ impl GossipSummary {
     }
 }
 
-/// What travels with gossip from node to node, beside foca's own updates.
+/// A custom broadcast that foca spreads together with its own updates.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Rumour {
-    /// `reporter` has probed this life of `subject` in vain. It counts for this incarnation only: by raising its
-    /// incarnation the subject refutes it.
+    /// `reporter` has probed this generation of `subject` without an answer. The report applies to this incarnation
+    /// only, so the subject refutes it by raising its incarnation.
     Report {
-        /// Who does not answer.
+        /// The node that does not answer.
         subject: NodeName,
-        /// In which life.
+        /// The subject's generation.
         generation: u64,
-        /// And incarnation.
+        /// The subject's SWIM incarnation.
         incarnation: u16,
-        /// Who found out.
+        /// The node whose probe failed.
         reporter: NodeName,
     },
-    /// This life of `subject` ended by its own will: a restart, not a failure.
+    /// This generation of `subject` stopped on purpose, for a restart. It has not failed.
     Restarting {
-        /// Who left.
+        /// The node that stopped.
         subject: NodeName,
-        /// Which life ended.
+        /// The generation that stopped.
         generation: u64,
     },
 }
 
 impl Rumour {
-    /// Its bytes, as foca carries them.
+    /// Encodes the rumour for foca.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         encode_limited::<GOSSIP_BYTES_MAX, _>(self, &mut bytes).expect("two names fit a packet");
         bytes
     }
 
-    /// Reads what [`Rumour::to_bytes`] wrote.
+    /// Decodes what [`Rumour::to_bytes`] wrote.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         decode_exact(bytes)
     }
 
-    /// Whom it is about.
+    /// The node that the rumour is about.
     pub fn subject(&self) -> &NodeName {
         match self {
             Self::Report { subject, .. } | Self::Restarting { subject, .. } => subject,
         }
     }
 
-    /// Later lives and incarnations are newer, and an ended life is newer than any report on it.
+    /// Orders rumours about one node. Later generations and incarnations are newer, and a restart is newer than any
+    /// report on the same generation.
     fn rank(&self) -> (u64, u32) {
         match self {
             Self::Report { generation, incarnation, .. } => (*generation, u32::from(*incarnation)),
@@ -175,34 +178,37 @@ impl Rumour {
 }
 
 impl foca::Invalidates for Rumour {
-    /// So at most one incarnation of a subject is rumoured about at a time.
+    /// Keeps rumours about at most one incarnation of a subject in circulation.
     fn invalidates(&self, other: &Self) -> bool {
         self.subject() == other.subject() && (self.rank() > other.rank() || self == other)
     }
 }
 
-/// A packet, opened.
+/// A decoded gossip packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Packet<'a> {
     /// foca's bytes.
     Gossip(&'a [u8]),
-    /// Who is at this address? From a node that knows only addresses. Answered by [`Packet::Welcome`].
+    /// Requests the identity of the node at an address. Sent by a node that knows only addresses, and answered by
+    /// [`Packet::Welcome`].
     Hello(NodeId),
     /// Answer to [`Packet::Hello`].
     Welcome {
-        /// Who answers.
+        /// The answering node.
         from: NodeId,
-        /// Whom the answering node knows by the name of the asker: a life that the asker must outrank.
+        /// The identity that the answering node knows under the receiver's name. The receiver needs a higher
+        /// generation.
         known_as: Option<NodeId>,
     },
-    /// You speak, yet are suspected in this incarnation: refute it. (Lifeguard's "buddy system", Dadgar et al., 2018.)
+    /// Notifies a node that is still sending that it is suspected, so that it refutes this. (Lifeguard's "buddy
+    /// system", Dadgar et al., 2018.)
     Suspicion {
-        /// Who is suspected.
+        /// The suspected node.
         of: NodeId,
-        /// In which incarnation.
+        /// The suspected incarnation.
         incarnation: u16,
     },
-    /// Which ring is at this address? Answered by [`Packet::ProbeReply`], whatever the rings of both nodes are.
+    /// Queries the receiver's ring. Answered by [`Packet::ProbeReply`], even across rings.
     Probe(Probe),
     /// Answer to [`Packet::Probe`].
     ProbeReply(Probe),

@@ -1,8 +1,8 @@
 //! The first 64 bits of SHA-1: of one key, and of four at a time.
 //!
-//! Where the processor has instructions for SHA-1, the `sha1` crate uses them. Where it has none, the rounds are computed here:
-//! for one key with an eighth fewer instructions than by the crate's portable code, and for four keys with half as many.
-//! Must not know what is hashed.
+//! Where the processor has instructions for SHA-1, the `sha1` crate uses them. Where it has none, the rounds are
+//! computed here: for one key with an eighth fewer instructions than by the crate's portable code, and for four keys
+//! with half as many.
 
 use std::num::Wrapping;
 use std::ops::{Add, BitAnd, BitXor};
@@ -14,7 +14,7 @@ use wide::u32x4;
 /// Keys that are hashed at a time.
 pub(crate) const LANES: usize = 4;
 
-/// What fits one block with its length.
+/// The longest message that fits one SHA-1 block together with its padding.
 const ONE_BLOCK_BYTES_MAX: usize = 55;
 
 /// FIPS 180-4, 5.3.1.
@@ -23,7 +23,7 @@ const START: [u32; 5] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc
 /// The constants of twenty rounds each: FIPS 180-4, 4.2.1.
 const CONSTANTS: [u32; 4] = [0x5a82_7999, 0x6ed9_eba1, 0x8f1b_bcdc, 0xca62_c1d6];
 
-/// Of one message.
+/// Returns the first 64 bits of a message's SHA-1.
 pub(crate) fn first_bits(message: &[u8]) -> u64 {
     if message.len() > ONE_BLOCK_BYTES_MAX {
         let hash: [u8; 20] = Sha1::digest(message).into();
@@ -39,7 +39,7 @@ pub(crate) fn first_bits(message: &[u8]) -> u64 {
     joined(a.0, b.0)
 }
 
-/// Of four messages.
+/// Like [`first_bits`], for four messages at once.
 pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     if has_instructions() || messages.iter().any(|message| message.len() > ONE_BLOCK_BYTES_MAX) {
         return messages.map(first_bits);
@@ -62,7 +62,7 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     [joined(a[0], b[0]), joined(a[1], b[1]), joined(a[2], b[2]), joined(a[3], b[3])]
 }
 
-/// Whether the processor computes rounds by itself. Elsewhere than on x86 the crate knows what is best.
+/// Whether the processor has SHA-1 instructions. On other architectures than x86-64, the `sha1` crate is always used.
 fn has_instructions() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("sha");
@@ -96,7 +96,8 @@ fn schedule(block: &[u8; 64]) -> [Wrapping<u32>; 80] {
     for at in 16..32 {
         words[at] = (words[at - 3] ^ words[at - 8] ^ words[at - 14] ^ words[at - 16]).rotate_left(1);
     }
-    // From here on four words depend on earlier ones alone: the formula, put into itself.
+    // Substituting the recurrence into itself makes four consecutive words independent of each other, so they are
+    // computed together.
     for at in (32..80).step_by(4) {
         let four = |at: usize| u32x4::from_array([words[at], words[at + 1], words[at + 2], words[at + 3]]);
         let next = four(at - 6) ^ four(at - 16) ^ four(at - 28) ^ four(at - 32);
@@ -156,7 +157,7 @@ fn rounds<W: Word>(words: &[W; 80]) -> [W; 2] {
     [state[0] + W::splat(START[0]), state[1] + W::splat(START[1])]
 }
 
-/// After five rounds each variable has its own place again: nothing has to be moved.
+/// Five rounds rotate the variables back to their original roles, so no values need to be moved.
 #[inline(always)]
 fn five_rounds<W: Word>(
     [mut a, mut b, mut c, mut d, mut e]: [W; 5],

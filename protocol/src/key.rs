@@ -1,6 +1,4 @@
 //! Keys as clients send them, and where SHA-1 puts them on the ring.
-//!
-//! Must not know who owns a partition: that is `ring`.
 
 use std::fmt;
 
@@ -104,7 +102,7 @@ pub struct Key {
     digest: KeyDigest,
 }
 
-/// Keys up to this length are kept beside their count of references.
+/// Keys up to this length share one allocation with their reference count.
 const SHORT_BYTES_MAX: usize = 63;
 
 /// The bytes of a short key.
@@ -125,7 +123,7 @@ impl AsRef<[u8]> for InlineKey {
 pub struct KeyLengthError(pub usize);
 
 impl Key {
-    /// Takes the bytes as they are: which bytes a client may use is the text grammar's business.
+    /// Checks only the length. The text grammar decides which bytes a client may use.
     pub fn new(bytes: Bytes) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX {
             return Err(KeyLengthError(bytes.len()));
@@ -134,7 +132,7 @@ impl Key {
         Ok(Self { bytes, digest })
     }
 
-    /// Copies the bytes: what a key read from a connection's buffer needs, so that it does not pin the buffer.
+    /// Copies the bytes, so that a key from a connection's buffer does not pin that buffer.
     pub fn copy_from(bytes: &[u8]) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX {
             return Err(KeyLengthError(bytes.len()));
@@ -142,7 +140,8 @@ impl Key {
         Self::new(Bytes::copy_from_slice(bytes))
     }
 
-    /// As [`Key::copy_from`], for a key that is cloned soon: a short one is shared from the start, in one piece of memory.
+    /// Like [`Key::copy_from`], for a key that will be cloned soon. A short key is reference-counted from the start, in
+    /// a single allocation.
     pub fn share_copy_of(bytes: &[u8]) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > SHORT_BYTES_MAX {
             return Self::copy_from(bytes);
@@ -152,7 +151,8 @@ impl Key {
         Self::new(Bytes::from_owner(short))
     }
 
-    /// The same in memory of its own, for whoever keeps it for long: its bytes may be a part of something larger.
+    /// Copies the key into its own allocation. Use this to keep a key for long, because it may be a slice of a larger
+    /// buffer.
     #[must_use]
     pub fn detached(&self) -> Self {
         Self { bytes: Bytes::copy_from_slice(&self.bytes), digest: self.digest }
@@ -168,7 +168,7 @@ impl Key {
         self.bytes.clone()
     }
 
-    /// The key as sent, where it is not needed as a key any more.
+    /// Converts the key into its bytes.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
@@ -190,7 +190,7 @@ impl Key {
     }
 }
 
-/// A key whose bytes lie elsewhere, hashed: for whoever only asks for it and need not keep it.
+/// A borrowed key with its digest, for lookups that do not keep the key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct KeyRef<'a> {
     bytes: &'a [u8],
@@ -206,7 +206,7 @@ impl<'a> KeyRef<'a> {
         Ok(Self { bytes, digest: KeyDigest::of(bytes) })
     }
 
-    /// The same of many keys, which cost less together. Those that are no keys are left out.
+    /// Like [`KeyRef::new`] for many keys, which are cheaper to hash together. Keys of invalid length are skipped.
     pub fn each_of<C: Default + Extend<Self>>(keys: impl Iterator<Item = &'a [u8]>) -> C {
         let (mut all, mut keys) = (C::default(), keys.filter(|bytes| (1..=KEY_BYTES_MAX).contains(&bytes.len())));
         while let Some(first) = keys.next() {
@@ -225,8 +225,8 @@ impl<'a> KeyRef<'a> {
         all
     }
 
-    /// A key whose token another node tells, so that it need not be hashed again. With a wrong one it is only not found: for
-    /// lookups, not for what is to be kept.
+    /// Creates a key from the token that a peer sent, to avoid hashing it again. A wrong token only causes a miss, so
+    /// use this for lookups and never for storing.
     pub fn of_token(bytes: &'a [u8], token: Token) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX {
             return Err(KeyLengthError(bytes.len()));
@@ -259,7 +259,7 @@ impl<'a> KeyRef<'a> {
         self.digest.token().partition()
     }
 
-    /// To be kept; the bytes are copied, and not hashed again.
+    /// Copies the key without hashing it again.
     pub fn to_key(self) -> Key {
         Key { bytes: Bytes::copy_from_slice(self.bytes), digest: self.digest }
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::version::Version;
 
-/// What a node holds of a key, and what it remembers if that is no item.
+/// A node's copy of a key, and what it remembers about why there is no item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeyReport {
     /// What is in the store.

@@ -4,21 +4,21 @@ use std::fmt;
 use std::num::NonZeroU8;
 use std::str::FromStr;
 
-/// One, a majority, all, or a number of the home replicas.
+/// How many replicas must answer: one, a majority, all, or a given number.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Level {
     /// Any one replica: fastest, last write wins, no promise beyond that.
     One,
-    /// More than half of the home replicas.
+    /// More than half of the replicas.
     Quorum,
-    /// Every home replica.
+    /// Every replica.
     All,
-    /// A number of home replicas.
+    /// This many replicas.
     Count(NonZeroU8),
 }
 
 impl Level {
-    /// How many of `homes` replicas must answer. A count above `homes` stays what it is, and so cannot be met.
+    /// How many of `replicas` replicas must answer. A larger count is not capped, and so cannot be met.
     pub fn needed(self, replicas: usize) -> usize {
         match self {
             Self::One => 1,
@@ -28,13 +28,13 @@ impl Level {
         }
     }
 
-    /// Whether it asks for one replica only.
+    /// Whether a single replica is enough.
     pub fn is_one(self) -> bool {
         self.needed(usize::MAX / 2) == 1
     }
 }
 
-/// The smallest number that is more than half of `homes`.
+/// The smallest number that is more than half of `replicas`.
 pub fn majority(replicas: usize) -> usize {
     replicas / 2 + 1
 }

@@ -1,13 +1,14 @@
-//! What memring says and who owns a key.
+//! memring's protocols and the placement of keys.
 //!
-//! Plain types (key, version, entry, level, ring), memcached's text and binary protocols, and the frames that nodes exchange.
-//! It must not know sockets, clocks, randomness, async, or how anything is stored or decided: everything here is a
-//! function of its arguments. Server, client and engine share it, so that there is one grammar and one ring.
+//! This crate has the plain types (key, version, entry, level, ring), memcached's text and binary protocols, and the
+//! messages that nodes exchange. It must not know sockets, clocks, randomness, async, or how anything is stored or
+//! decided: everything here is a function of its arguments. Server, client and engine share it, so that there is one
+//! grammar and one ring.
 //!
 //! ```text
 //! key ── Token ── Partition ── ring (who owns it)
-//! version, entry, expiry (kept)          level (how many must agree)
-//! text/, binary/ (what clients say)      message, frame, codec, gossip (what nodes say)
+//! version, entry, expiry (what is stored)     level (how many replicas must answer)
+//! text/, binary/ (client to node)             message, frame, codec, gossip (node to node)
 //! ```
 
 pub mod binary;

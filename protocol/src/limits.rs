@@ -1,9 +1,9 @@
-//! Limits of what nodes say to each other, each with its reason.
+//! Size limits of the messages between nodes, each with its reason.
 
 /// Keys in one read request: a 100-key multi-get of Grafana's clients fits ten times over.
 pub const READ_KEYS_MAX: usize = 1024;
 
-/// Keys in one comparison, which is read where it lies: its body is at most 71 KB.
+/// Keys in one compare request, which is decoded in the receive buffer. Its body is at most 71 KB.
 pub const COMPARED_KEYS_MAX: usize = 256;
 
 /// Partitions in one prepare: all that one node leads in a small ring fit in sixteen requests.
@@ -18,22 +18,23 @@ pub const KNOWN_ENTRIES_MAX: usize = 1024;
 /// Fingerprints and digests in one delta request: some 36 KB, a seventh of the page that it may bring.
 pub const FINGERPRINTS_MAX: usize = 4096;
 
-/// Partitions in one survey of digests: a sixteenth of all, some 20 KB.
+/// Partitions in one anti-entropy query for digests: a sixteenth of all, about 20 KB.
 pub const DIGEST_PARTITIONS_MAX: usize = 1024;
 
 /// Items in one report of popularity: 72 KB.
 pub const POPULAR_ITEMS_MAX: usize = 8192;
 
-/// Buckets of a partition: so many digests tell where two copies of it differ.
+/// Buckets per partition. Their digests narrow down where two copies differ.
 pub const BUCKETS: usize = 64;
 
-/// Partitions in one survey of buckets: some 40 KB.
+/// Partitions in one anti-entropy query for buckets: about 40 KB.
 pub const BUCKET_PARTITIONS_MAX: usize = 64;
 
-/// Partitions in one survey of entries.
+/// Partitions in one anti-entropy query with version lists.
 pub const LISTED_PARTITIONS_MAX: usize = 256;
 
-/// Entries in one survey of entries: some 220 KB, which fits a frame of [`WHOLE_BYTES_MAX`].
+/// Entries in one anti-entropy query with version lists: about 220 KB, which fits a frame of
+/// [`UNFRAGMENTED_BYTES_MAX`].
 pub const LISTED_ENTRIES_MAX: usize = 8192;
 
 /// Counts in one reply of stats: about twice what a node with disks and 256 namespaces reports.
@@ -48,30 +49,31 @@ pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The largest body that a node sends as one frame to a peer that knows fragments: small enough not to hold up others.
 pub const UNFRAGMENTED_BYTES_MAX: usize = 256 * 1024;
 
-/// The largest frame of a fragment, header included: what a small message waits behind at most.
+/// The largest fragment frame, including its header. This bounds how long a small message waits behind a large one.
 pub const FRAGMENT_FRAME_BYTES_MAX: usize = 256 * 1024;
 
-/// Bytes of a message that its first fragment may carry, before the receiver has made room for the whole.
+/// The payload of a message's first fragment, which is sent before the receiver has reserved memory.
 pub const FIRST_FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 
-/// Messages that may travel in fragments on one link at once, one way. Their openings come to 2 MiB.
+/// Fragmented messages in progress on one link in one direction. Their first fragments total 2 MiB.
 pub const STREAMS_MAX: usize = 32;
 
-/// Bytes of acknowledgements in one frame: some thousands of them, and read before anything else of the link is.
+/// Bytes of acknowledgements in one frame. This holds a few thousand, which are all handled before the link's next
+/// frame.
 pub const ACKNOWLEDGEMENTS_BYTES_MAX: usize = 4 * 1024;
 
-/// The largest item, key and value together, that a node may be told to take (`-I`): memcached's.
+/// The largest item size limit (`-I`), for key and value together. It is the same as memcached's.
 pub const ITEM_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// The largest body of a message in fragments: the largest item with its fields, and a fetch reply that was almost full.
 pub const MESSAGE_BYTES_MAX: usize = ITEM_BYTES_MAX + 1024 * 1024;
 
-// The rest of a page beside one large item, and the fields of both, are within the megabyte.
+// The extra megabyte must hold the rest of a fetch page and the fields of one large item.
 const _: () = assert!(FETCH_REPLY_BYTES * 2 <= 1024 * 1024);
 
 /// The largest bincode body: a ring config of a thousand members with long names fits.
 pub const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-/// The longest value, in bytes, that is copied into a reply; a longer one is sent from where it lies, for copying it would
-/// cost more than the calls that are saved.
+/// The longest value, in bytes, that is copied into a reply. A longer one is sent by reference, because copying it
+/// would cost more than the system calls saved.
 pub const COPIED_VALUE_BYTES_MAX: usize = 64 * 1024;

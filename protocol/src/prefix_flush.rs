@@ -1,7 +1,7 @@
-//! The table of prefix flushes, which nodes merge with each other's.
+//! The table of prefix flushes, which nodes exchange and merge.
 //!
-//! A row says that every entry whose key starts with a prefix, and whose stamp is at most the row's, is gone. A delayed flush
-//! becomes a row at its time. Must not know how a flush is agreed on (the node) or applied (the store).
+//! A row flushes every entry whose key starts with the row's prefix and whose stamp is at most the row's. A delayed
+//! flush becomes a row when it is due.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,4 @@
-//! The ring config that members agree on; `placement` says which members it makes the homes of each partition.
-//!
-//! Must not know liveness, addresses or the engine.
+//! The ring config that members agree on. `placement` derives the replicas of each partition from it.
 
 mod placement;
 
@@ -40,7 +38,7 @@ pub struct NodeName(Arc<str>);
 pub struct NodeNameError;
 
 impl NodeName {
-    /// Checks and takes a name.
+    /// Validates a name.
     pub fn new(name: &str) -> Result<Self, NodeNameError> {
         let legal = |byte: u8| byte.is_ascii_graphic() && byte != b',';
         if name.is_empty() || name.len() > NODE_NAME_BYTES_MAX || !name.bytes().all(legal) {
@@ -91,34 +89,34 @@ pub enum MemberState {
     Alive,
     /// A probe failed. It counts as alive until the failure is confirmed.
     Suspect,
-    /// It stopped and said that it will return.
+    /// It has stopped for a restart, and will return.
     Restarting,
     /// Two members reported it, and it did not answer.
     Failed,
 }
 
-/// How far a member's move into, within or out of the ring has come.
+/// A member's status in the ring config: active, or the one change that it is undergoing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum MemberStatus {
-    /// Coming: owns partitions only in the next placement, has no vote.
+    /// Joining the ring. It owns partitions only in the next placement, and has no vote.
     Joining,
-    /// In.
+    /// A full member with no change in progress.
     Active,
-    /// Going: owns partitions only in the current placement; votes until it is gone.
+    /// Leaving the ring. It owns partitions only in the current placement, and votes until it is removed.
     Leaving,
-    /// In, and about to have another share: in the next placement it counts with this one.
+    /// A full member that has this new share in the next placement.
     Changing(Share),
-    /// In, and leading the ring's change to this number of replicas, which the next placement has. Releases up to b9dcb62 cannot
-    /// decode it, so it is proposed only when all members have asked for the change.
+    /// A full member that leads the ring's change to this number of replicas, which the next placement has. Releases up
+    /// to b9dcb62 cannot decode it, so it is proposed only when all members have requested the change.
     ChangingReplicas(u8),
 }
 
-/// Which part of the ring a member takes.
+/// A member's zone and weight, which decide which partitions it holds.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Share {
     /// Its failure domain; empty when there are none. At most [`LABEL_BYTES_MAX`].
     pub zone: String,
-    /// How much in hundredths: 100 is one full share of vnodes; 1 to [`WEIGHT_MAX`].
+    /// The weight in hundredths, from 1 to [`WEIGHT_MAX`]. 100 is one full share of vnodes.
     pub weight: u32,
 }
 
@@ -129,16 +127,16 @@ impl Share {
     }
 }
 
-/// A node in the ring config. Its address is not here: that is liveness, told by gossip.
+/// A member in the ring config. Its address is not included, because gossip distributes that.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RingMember {
-    /// Its identity.
+    /// The member's name, which identifies it.
     pub name: NodeName,
-    /// Its number.
+    /// The member's number.
     pub slot: Slot,
-    /// What it takes of the ring.
+    /// The member's zone and weight.
     pub share: Share,
-    /// Whether it is coming, in, changing or going.
+    /// Whether the member is joining, active, changing or leaving.
     pub standing: MemberStatus,
 }
 
@@ -148,16 +146,16 @@ pub const LABEL_BYTES_MAX: usize = 253;
 /// The largest weight: a hundred full shares.
 pub const WEIGHT_MAX: u32 = 10_000;
 
-/// The numbered, agreed list of ring members. Decided by a majority, replaced whole.
+/// The numbered list of ring members. A majority decides on it, and each change replaces it entirely.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RingConfig {
-    /// Which ring.
+    /// The ring that this config belongs to.
     pub ring_id: RingId,
-    /// Which config of it, from 1.
+    /// The config's number, starting at 1.
     pub epoch: Epoch,
     /// The cluster's name.
     pub cluster: String,
-    /// N: how many home replicas a partition has when there are enough nodes.
+    /// N: the number of replicas of a partition, if there are enough nodes.
     pub replicas: u8,
     /// Vnodes of a node of weight 100.
     pub vnodes: u16,
@@ -165,13 +163,13 @@ pub struct RingConfig {
     pub members: Vec<RingMember>,
 }
 
-/// What is wrong with a ring config that came from elsewhere.
+/// Why a received ring config is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed ring config: {0}")]
 pub struct RingConfigError(&'static str);
 
 impl RingConfig {
-    /// Whether it holds together: a config from the network is used only after this.
+    /// Validates the config. One from the network must not be used before this.
     pub fn check(&self) -> Result<(), RingConfigError> {
         let mut slots: Vec<Slot> = self.members.iter().map(|member| member.slot).collect();
         slots.sort_unstable();
@@ -207,7 +205,7 @@ impl RingConfig {
         self.members.iter().find(|member| member.name == *name)
     }
 
-    /// Those who decide the next config: everyone but joiners.
+    /// The members that vote on the next config: all except joining ones.
     pub fn voters(&self) -> impl Iterator<Item = &RingMember> {
         self.members.iter().filter(|member| member.standing != MemberStatus::Joining)
     }
@@ -220,7 +218,7 @@ impl RingConfig {
         })
     }
 
-    /// Whether a member is coming, changing or going, so that the current and the next placement differ.
+    /// Whether a member is joining, changing or leaving, so that the current and the next placement differ.
     pub fn is_in_transition(&self) -> bool {
         self.members.iter().any(|member| member.standing != MemberStatus::Active)
     }

@@ -1,84 +1,86 @@
-//! Messages by which nodes found a ring, join, leave and agree on the next ring config.
+//! The messages with which nodes found a ring, join it, leave it, and agree on the next ring config.
 //!
-//! One-way: each may be lost, late, doubled or out of order, and an answer is a message of its own. Must not know what
-//! follows from them: that is the engine's ring keeper.
+//! All are one-way. Each may be lost, delayed, duplicated or reordered, and a response is a separate message.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ring::{Epoch, RingConfig, RingId, Share};
 use crate::version::Slot;
 
-/// Number of a proposal for the next ring config. The life keeps a proposer that lost its memory from using one number
-/// for two values (Lamport, "Paxos Made Simple", 2.2: different proposers choose from disjoint sets of numbers).
+/// The number of a proposal for the next ring config. It includes the generation, so that a proposer that has restarted
+/// and lost its state cannot use one number for two values (Lamport, "Paxos Made Simple", 2.2: different proposers
+/// choose from disjoint sets of numbers).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct RingBallot {
     /// Compared first; 0 is below every proposal.
     pub round: u64,
     /// The proposer's slot in the config that decides.
     pub slot: u16,
-    /// The proposer's life.
+    /// The proposer's generation.
     pub generation: u64,
 }
 
-/// The latest life known of each member, the sender's own included: a start later than another has a higher number.
-/// (The crash vector of Michael et al., "Recovering Shared Objects Without Stable Storage", 2017.)
+/// The latest known generation of each member, including the sender. A later start has a higher number. (The crash
+/// vector of Michael et al., "Recovering Shared Objects Without Stable Storage", 2017.)
 pub type Generations = Vec<(Slot, u64)>;
 
-/// What nodes say about their ring.
+/// A message about ring membership.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum RingMessage {
-    /// Which ring are you in? Answered by [`RingMessage::Config`] by those who are in one.
+    /// Queries the receiver's ring. A member of a ring answers with [`RingMessage::Config`].
     Query {
-        /// The asking node's cluster.
+        /// The sender's cluster name.
         cluster: String,
     },
     /// The newest config the sender knows.
     Config(RingConfig),
-    /// Where the sender stands. Who is further answers with the config.
+    /// Announces the sender's ring and epoch. A receiver with a newer config answers with it.
     Position {
         /// Its ring.
         ring: RingId,
-        /// Its config.
+        /// The epoch of its config.
         epoch: Epoch,
         /// Whether it holds everything it owns in the next placement of that config.
         synced: bool,
     },
-    /// Let me in: from a node without a place in the ring, to any member.
+    /// A request to join, from a node outside the ring to any member.
     Join {
-        /// Its cluster.
+        /// The sender's cluster name.
         cluster: String,
-        /// What it would take of the ring.
+        /// The sender's zone and weight.
         share: Share,
     },
-    /// No: the sender is of this other cluster.
+    /// A refusal: the sender belongs to this other cluster.
     OtherCluster {
         /// The sender's cluster.
         cluster: String,
     },
-    /// May I found this ring with you in it? From a node without a ring, which knows no smaller name than its own.
+    /// Proposes to found a ring that includes the receiver. Sent by a node without a ring that knows no smaller name
+    /// than its own.
     FoundProposal {
-        /// Its cluster.
+        /// The sender's cluster name.
         cluster: String,
-        /// The ring to be; another attempt has another.
+        /// The id of the proposed ring. Each attempt uses a new one.
         ring: RingId,
     },
-    /// Yes, to a [`RingMessage::FoundProposal`].
+    /// Accepts a [`RingMessage::FoundProposal`].
     FoundConsent {
-        /// The ring to be.
+        /// The id of the proposed ring.
         ring: RingId,
-        /// The life that consents: only it may vote without asking, see [`RingMessage::Founded`].
+        /// The consenting generation. Only this one may vote without recovering its state first: see
+        /// [`RingMessage::Founded`].
         generation: u64,
-        /// What the sender would take of the ring.
+        /// The sender's zone and weight.
         share: Share,
     },
     /// The first config of a ring, from its founder.
     Founded {
         /// The config, of epoch 1.
         config: RingConfig,
-        /// The lives that consented.
+        /// The generations that consented.
         generations: Generations,
     },
-    /// About the config that follows the one of this epoch.
+    /// One step of the vote on the config that follows this epoch's.
     Vote {
         /// The ring.
         ring: RingId,
@@ -94,7 +96,8 @@ pub enum RingMessage {
         /// The sender's `--replicas`.
         replicas: u8,
     },
-    /// A [`RingMessage::Vote`] about taking a member's leave back. It has a frame kind of its own, which earlier releases refuse.
+    /// A [`RingMessage::Vote`] on cancelling a member's departure. It has a frame kind of its own, which earlier
+    /// releases refuse.
     CancelVote {
         /// The ring.
         ring: RingId,
@@ -105,18 +108,18 @@ pub enum RingMessage {
     },
 }
 
-/// The steps of single-decree Paxos for one config, and of a voter that lost its memory.
+/// The steps of single-decree Paxos for one config, and of recovering a restarted voter's state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum VoteStep {
     /// Phase 1a.
     Prepare(RingBallot),
     /// Phase 1b.
     Promise {
-        /// To which proposal.
+        /// The proposal that is promised.
         ballot: RingBallot,
         /// What the voter accepted last.
         accepted: Option<(RingBallot, RingConfig)>,
-        /// The lives it knows.
+        /// The generations that the voter knows.
         generations: Generations,
     },
     /// Phase 2a.
@@ -128,29 +131,29 @@ pub enum VoteStep {
     },
     /// Phase 2b.
     Accepted {
-        /// Which proposal.
+        /// The proposal that was accepted.
         ballot: RingBallot,
-        /// The lives it knows.
+        /// The generations that the voter knows.
         generations: Generations,
     },
-    /// No: this higher proposal was promised.
+    /// A refusal: the voter has promised this higher proposal.
     Rejected(RingBallot),
-    /// I have lost my memory, what is yours?
+    /// A restarted voter requests the other voters' state.
     Recover {
-        /// The sender's life.
+        /// The sender's generation.
         generation: u64,
     },
     /// Answer to [`VoteStep::Recover`].
     RecoverReply {
-        /// The life that asked.
+        /// The generation that sent the request.
         generation: u64,
-        /// Whether the sender may vote; if not, the rest says nothing.
+        /// Whether the sender may vote. If not, the other fields are meaningless.
         may_vote: bool,
         /// The highest proposal it promised.
         promised: RingBallot,
         /// What it accepted last.
         accepted: Option<(RingBallot, RingConfig)>,
-        /// The lives it knows.
+        /// The generations that the sender knows.
         generations: Generations,
     },
 }

@@ -1,7 +1,7 @@
-//! The total order of writes: ballots, stamps, versions.
+//! The total order of writes: ballots, stamps and versions.
 //!
-//! Must not read a clock: the engine's hybrid clock makes stamps, this file only says what they are.
-//! Hybrid logical clocks follow Kulkarni et al., "Logical Physical Clocks" (2014), packed into 64 bits.
+//! Stamps are hybrid logical clock readings (Kulkarni et al., "Logical Physical Clocks", 2014), packed into 64 bits.
+//! The engine's clock issues them.
 
 use serde::{Deserialize, Serialize};
 
@@ -105,9 +105,8 @@ impl Ballot {
         Self(round << SLOT_BITS | u64::from(slot.0))
     }
 
-    /// The smallest ballot of `slot` above `self` whose round is at least `round_min`.
-    /// Rounds start from the clock's milliseconds, so that a ballot taken after every holder of an earlier one lost its
-    /// memory is above it all the same.
+    /// The smallest ballot of `slot` above `self` whose round is at least `round_min`. Callers derive `round_min` from
+    /// the clock, so a new ballot is above an earlier one even if every node that knew that one has restarted.
     pub fn above(self, round_min: u64, slot: Slot) -> Self {
         Self::new((self.round() + 1).max(round_min), slot)
     }
@@ -122,7 +121,7 @@ impl Ballot {
         self.0 >> SLOT_BITS
     }
 
-    /// Who leads it; `None` for [`Ballot::NONE`].
+    /// The leader of this term, or `None` for [`Ballot::NONE`].
     pub fn holder(self) -> Option<Slot> {
         (self != Self::NONE).then_some(Slot((self.0 & ((1 << SLOT_BITS) - 1)) as u16))
     }
@@ -133,7 +132,7 @@ impl Ballot {
 pub struct Version {
     /// The leader's term; compared first.
     pub ballot: Ballot,
-    /// When, within the term.
+    /// Orders the writes within a term.
     pub stamp: Stamp,
 }
 
@@ -167,8 +166,8 @@ impl EvictionMark {
 
     /// Whether this version, or a newer one, may have been evicted.
     ///
-    /// The version itself counts. Once a majority has evicted it, it is never proven again, even if a late message brings it to
-    /// another replica after a client was told that the key is absent.
+    /// The version itself counts. Once a majority has evicted it, it is never proven again, even if a late message
+    /// brings it to another replica after a client was answered that the key is absent.
     #[inline]
     pub fn covers(self, version: Version) -> bool {
         self.stamp > Stamp::ZERO && (self.stamp >= version.stamp || self.ballot > version.ballot)

@@ -76,7 +76,7 @@ proptest! {
 
 #[test]
 fn consecutive_acknowledgements_take_two_bytes_each() {
-    // Every third call went there, and places were taken in some order.
+    // Every third call went there, and the indices were taken in some order.
     let id = |number: u64| RequestId((1 << 48) | ((number * 3) << 20) | ((number * 37) % 100));
     let words: Vec<Word> = (0..100).map(|number| (id(number), HELD)).collect();
     assert_eq!(batched(&words).len(), HEADER_BYTES + 2 * words.len());

@@ -176,7 +176,7 @@ fn nothing_half_received_costs_more_than_was_sent_before_there_is_leave() {
     streams.deny(RequestId(0));
     let mut one_more = fragment(OF_REQUEST, 99, REPLICATE, 1000, 0, 100);
     assert!(matches!(streams.decode(&mut one_more), Ok(Some(DecodedFrame::Started(..)))));
-    // Room for a gigabyte is address space until its bytes come.
+    // A reserved gigabyte is only address space until its bytes arrive.
     assert!(streams.grant(RequestId(1)) && !streams.grant(RequestId(1)) && streams.expects_fragments());
     assert_eq!(streams.held_bytes(), STREAMS_MAX * 100);
 }

@@ -70,7 +70,7 @@ fn check_hostile(bytes: &[u8]) -> bool {
     }
 }
 
-/// How a message was told that is to be told again: exact kinds have this bit.
+/// The format of expiry times in a frame. The millisecond kinds have bit 0x40.
 fn expiry_format(frame: &[u8]) -> ExpiryFormat {
     if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
 }

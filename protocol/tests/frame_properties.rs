@@ -63,7 +63,7 @@ proptest! {
     #[test]
     fn a_frame_may_be_split_anywhere(message in messages::message(), split in any::<proptest::sample::Index>()) {
         let bytes = encoded(&message);
-        // Every place in and around the header, and one anywhere.
+        // Every offset in and around the header, and one anywhere.
         for split in (0..=HEADER_BYTES + 1).chain([split.index(bytes.len()), bytes.len() - 1]) {
             let split = split.min(bytes.len() - 1);
             let mut buffer = BytesMut::from(&bytes[..split]);

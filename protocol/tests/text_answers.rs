@@ -1,7 +1,7 @@
-//! The grammar against memcached 1.6.45: what it called wrong must be called the same here, and what it read must be
-//! read.
+//! Compares the grammar with memcached 1.6.45: it must reject the same lines with the same errors, and accept the
+//! others.
 //!
-//! The answers are in text_answers.txt. Must not know what a command does: answers that depend on items are not in it.
+//! memcached's answers are in text_answers.txt, which omits those that depend on stored items.
 
 use memring_protocol::text::TextLimits;
 
@@ -32,7 +32,7 @@ fn every_line_is_called_wrong_or_read_as_memcached_does() {
     assert!(rows > 900, "only {rows} answers");
 }
 
-/// The errors that a client is told.
+/// The errors that are sent to a client.
 fn errors(feed: &Feed) -> Vec<&str> {
     let is_reported = |line: &&str| {
         let word = line.split(' ').next().expect("a line has a word");

@@ -1,7 +1,7 @@
-//! The grammar as tables: bytes a client sends, and what a server is told, section by section of the protocol.
+//! Table tests of the grammar: the bytes that a client sends and the parsed result, for each section of the protocol.
 //!
-//! Each stream is given whole and byte by byte, except where memcached itself answers by how the bytes arrive. Must not
-//! know what a command does: stores and replies are tested elsewhere.
+//! Each stream is parsed both in one piece and byte by byte, except where memcached's own answer depends on how the
+//! bytes arrive.
 
 use memring_protocol::text::{
     Command, Direction, ErrorReply, LineScanner, ParseStep, TextLimits, awaited_block, parse,

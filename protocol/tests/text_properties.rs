@@ -1,7 +1,7 @@
-//! What must hold for any bytes: no panic, no lost or invented byte, the same answer however the stream is cut, and
-//! every message read back as it was written.
+//! Properties that must hold for any input: no panic, no lost or invented byte, the same result however the stream is
+//! split, and a round trip for every message.
 //!
-//! Must not know what a command does. The whole search:
+//! For an exhaustive run:
 //!
 //! ```text
 //! MEMRING_CASES=1000000 cargo test --test protocol text_properties::

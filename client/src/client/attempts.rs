@@ -1,8 +1,7 @@
-//! One call, sent to one server after the other until one answers, as far as that is safe, allowed and in time.
+//! Retries: sends a call to one server after another, until one answers or a retry is unsafe, over budget or too late.
 //!
-//! Another server may be asked if the last one certainly got nothing. After any other failure only reads may be
-//! repeated, and writes for which the caller allows it. Such repeats take from the retry budget. Must not know
-//! commands.
+//! A request that certainly was not sent can always go to another server. After any other failure, only reads are
+//! retried, and writes for which the caller allows it. Those retries use the retry budget.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +15,7 @@ use crate::error::Error;
 use crate::link::LinkRequest;
 use crate::routing::{Purpose, Route};
 
-/// The error if no server can be asked.
+/// The error message if no server is available.
 pub(super) const NO_SERVER: &str = "no server may be asked now";
 
 impl Client {
@@ -56,12 +55,12 @@ impl Client {
         }
     }
 
-    /// A server's error, with its name if that is wanted.
+    /// Adds the server's name to its error, if the client is configured to.
     pub(super) fn with_server(&self, server: &str, error: Error) -> Error {
         if self.call_options.names_servers { error.at(server) } else { error }
     }
 
-    /// The last error of a call for this key, which `asked` a server, if any.
+    /// Builds the error of a failed call for `key`. `last_server` is the last server that was tried, if any.
     pub(super) fn final_error(
         &self,
         view: &ClusterView,
@@ -100,20 +99,20 @@ impl Client {
     }
 }
 
-/// A call and its limits.
+/// The timeouts and the retry policy of one call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
-    /// Its whole time, and its end.
+    /// The total time for the call, which ends at `deadline`.
     pub(super) timeout: Duration,
     deadline: Instant,
-    /// The time for one server.
+    /// The timeout for one server.
     attempt_timeout: Duration,
-    /// Whether it may be repeated although it may have been applied.
+    /// Whether the call may be retried although it may have been applied.
     may_retry: bool,
 }
 
 impl CallLimits {
-    /// The end of the time for the present server.
+    /// The deadline for the current attempt.
     pub(super) fn attempt_deadline(&self) -> Instant {
         if self.attempt_timeout >= self.timeout {
             self.deadline
@@ -122,7 +121,7 @@ impl CallLimits {
         }
     }
 
-    /// Whether to ask another server after this failure. If so, this may have taken from the budget.
+    /// Whether to try another server after this error. This may consume from the retry budget.
     pub(super) fn should_retry(&self, shared: &ClientState, error: &Error) -> bool {
         let now = Instant::now();
         if now >= self.deadline {
@@ -141,8 +140,8 @@ impl CallLimits {
     }
 }
 
-/// Whether the same servers may be asked once more. They may if only the connection had been closed, perhaps while the
-/// request waited behind others.
+/// Whether the same servers may be tried once more. They may if only the connection was closed, perhaps while the
+/// request was queued.
 pub(super) fn allows_second_round(error: &Error) -> bool {
     match error {
         Error::Broken(_) | Error::Closed => true,
@@ -152,7 +151,7 @@ pub(super) fn allows_second_round(error: &Error) -> bool {
     }
 }
 
-/// The meaning of an answer, unless it is a refusal.
+/// Converts an answer with `read`, or returns the server's refusal or failure as an error.
 pub(super) fn into_result<T>(answer: Answer, read: impl FnOnce(Answer) -> Option<T>) -> Result<T, Error> {
     match answer {
         Answer::Refused(text) => Err(Error::Refused(text)),

@@ -1,19 +1,19 @@
-//! The retry budget: how many requests may be repeated. It is a token bucket that calls fill, and time fills slowly.
+//! The retry budget: a token bucket that limits retries. Calls fill it, and so does time, slowly.
 //!
-//! Without it clients would multiply the load of servers that fail because of their load (Google's "Site Reliability
-//! Engineering", chapter 22). Must not know clocks or calls: it gets both as numbers.
+//! Without it, clients would multiply the load on servers that are already overloaded (Google's "Site Reliability
+//! Engineering", chapter 22).
 
 use std::time::Duration;
 
-/// How much a client may repeat.
+/// Limits how many requests a client retries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetryBudget {
-    /// Repeats for every hundred calls. 10.
+    /// Retries allowed per hundred calls. The default is 10.
     pub percent: u32,
-    /// Repeats allowed in each second, however few calls there are. 10.
+    /// Retries allowed per second, however few calls there are. The default is 10.
     pub floor_per_second: u32,
-    /// The most saved repeats, and the number at the start. 1,000: enough to repeat everything that is on its way to a
-    /// server that dies.
+    /// The most retries that can accumulate, and the initial number. The default of 1,000 is enough to retry everything
+    /// in flight to a server that dies.
     pub saved_max: u32,
 }
 
@@ -23,10 +23,10 @@ impl Default for RetryBudget {
     }
 }
 
-/// One repeat. The unit is a hundredth of it: what a call adds at one percent.
+/// The cost of one retry in tokens. At one percent, each call adds one token.
 const RETRY_COST: u64 = 100;
 
-/// The rest of a budget.
+/// The token bucket that enforces a [`RetryBudget`].
 #[derive(Debug)]
 pub(crate) struct RetryBucket {
     config: RetryBudget,
@@ -41,14 +41,14 @@ impl RetryBucket {
         Self { config, tokens: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
     }
 
-    /// Takes one repeat, if there is one. `now` is the time since some fixed moment, and `calls` the number of all
-    /// calls so far.
+    /// Takes one retry if the budget allows it. `now` is the time since a fixed start, and `calls` is the total number
+    /// of calls so far.
     pub(crate) fn take(&mut self, now: Duration, calls: u64) -> bool {
         let by_calls = calls.saturating_sub(self.calls).saturating_mul(u64::from(self.config.percent));
         self.calls = calls;
         let waited_ms = u64::try_from(now.saturating_sub(self.filled_at).as_millis()).unwrap_or(u64::MAX);
         let by_time = waited_ms.saturating_mul(u64::from(self.config.floor_per_second) * RETRY_COST) / 1000;
-        // The time so far is too short for one unit. It must not be lost.
+        // Keep a time that is too short to earn a token, so that it adds up.
         if by_time > 0 {
             self.filled_at = now;
         }

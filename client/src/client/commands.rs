@@ -1,7 +1,7 @@
-//! The commands of memcached as methods of a client.
+//! The memcached commands as methods of a client.
 //!
-//! Each names the answers that it can have. Any other answer means that replies and requests no longer match, and the
-//! connection is closed. Must not know servers: `attempts` asks them.
+//! Each command lists its valid answers. Any other answer means that replies and requests no longer match, and the
+//! connection is closed.
 
 use std::time::Duration;
 
@@ -19,8 +19,9 @@ use crate::link::{AnswerValidator, LinkRequest};
 use crate::pipeline::Pipeline;
 use crate::routing::Purpose;
 
-/// Calls. An exptime is in seconds: 0 for ever, negative at once, up to 30 days from now, above that a unix time.
-/// [`exptime`] makes one of a [`Duration`]. `flags` are the client's own 32 bits, kept with the value.
+/// The memcached commands. An exptime is in seconds: 0 never expires, a negative one expires at once, up to 30 days is
+/// relative to now, and more is a unix time. [`exptime`] converts a [`Duration`]. `flags` are 32 opaque bits that are
+/// stored with the value.
 impl Client {
     /// The value of a key, if there is one. Gets of several tasks that wait together are sent as one multi-get. If a
     /// server answers it with an error, which memring does only with `--unmet error`, all these gets fail.
@@ -65,7 +66,7 @@ impl Client {
         })
     }
 
-    /// Stores a value in any case.
+    /// Stores a value unconditionally.
     pub async fn set(
         &self,
         key: impl AsRef<[u8]>,
@@ -88,7 +89,7 @@ impl Client {
         self.set(key, value, 0, exptime(ttl)).await
     }
 
-    /// Stores a value for so long if the key has none. Returns whether it did.
+    /// Stores a value with this TTL if the key has none. Returns whether it did.
     pub async fn add_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<bool, Error> {
         self.add(key, value, 0, exptime(ttl)).await
     }
@@ -115,12 +116,12 @@ impl Client {
         self.store(StoreVerb::Replace, key.as_ref(), value.as_ref(), flags, exptime).await.map(is_stored)
     }
 
-    /// Adds bytes after the value. Returns false if there is none, or no room for them.
+    /// Adds bytes after the value. Returns false if there is no value, or no memory for them.
     pub async fn append(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
         self.store(StoreVerb::Append, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
     }
 
-    /// Adds bytes before the value. Returns false if there is none, or no room for them.
+    /// Adds bytes before the value. Returns false if there is no value, or no memory for them.
     pub async fn prepend(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
         self.store(StoreVerb::Prepend, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
     }
@@ -185,7 +186,7 @@ impl Client {
         self.write(key, |request| request.touch(key, exptime), is_valid, |answer| Some(answer == Answer::Touched)).await
     }
 
-    /// Lets an item live for so long from now. Returns whether there is one.
+    /// Sets an item's TTL, counted from now. Returns whether the item exists.
     pub async fn touch_for(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<bool, Error> {
         self.touch(key, exptime(ttl)).await
     }
@@ -217,13 +218,13 @@ impl Client {
         self.send(key, Purpose::Write, request, read).await
     }
 
-    /// Removes everything, now or at an exptime. One node does it for a whole memring cluster; memcached servers are
-    /// asked one after the other.
+    /// Removes everything, now or at an exptime. One node flushes an entire memring cluster; each memcached server gets
+    /// its own request.
     ///
     /// # Errors
     ///
-    /// The first server's that fails. Of memcached servers those before it are empty, and the others may still have
-    /// items.
+    /// The error of the first server that fails. The memcached servers before it are empty, and the others may still
+    /// have items.
     pub async fn flush_all(&self, exptime: Option<i32>) -> Result<(), Error> {
         let mut request = Pipeline::new();
         request.flush_all(exptime);
@@ -256,12 +257,12 @@ impl Client {
         Ok(())
     }
 
-    /// Names and values of the statistics of every server, by its address. The arguments select the kind: `stats`,
-    /// `stats items` …. None for `reset` and `detail on|off`.
+    /// Returns the statistics of every server, with its address. `arguments` selects the group, such as `items`. The
+    /// lists are empty for `reset` and `detail on|off`.
     ///
     /// # Errors
     ///
-    /// If the arguments do not form a line. A server's own failure is in its place of the result.
+    /// If the arguments contain control characters. A server's failure is returned in its element of the result.
     pub async fn stats(&self, arguments: &str) -> Result<Vec<(String, Result<Vec<(String, String)>, Error>)>, Error> {
         let mut request = Pipeline::new();
         request.stats(arguments)?;
@@ -276,7 +277,7 @@ impl Client {
         Ok(self.broadcast(request, stats).await)
     }
 
-    /// Asks every server with a known address, all at once.
+    /// Sends a request to every server with a known address, concurrently.
     async fn broadcast<T>(
         &self,
         request: impl Fn() -> LinkRequest,

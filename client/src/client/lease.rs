@@ -1,7 +1,7 @@
 //! The right to load a key's value, which a server gives to one client at a time.
 //!
-//! For a missing key the server creates an empty placeholder. The loaded value is stored by cas against the placeholder or the
-//! old value, so a delete or a write during the load wins. Must not know what is loaded, nor who waits for it.
+//! For a missing key the server creates an empty placeholder. The loaded value is stored by cas against the placeholder
+//! or the old value, so a delete or a write during the load wins.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -22,7 +22,7 @@ use crate::link::{AnswerValidator, LinkRequest};
 use crate::pipeline::{Pipeline, Release};
 use crate::routing::Purpose;
 
-/// The shortest life of a placeholder. memcached's clock moves in whole seconds, so one second can be over at once.
+/// The shortest TTL of a placeholder. memcached's clock ticks in seconds, so a TTL of one second can expire at once.
 const PLACEHOLDER_TTL_MIN_S: i32 = 2;
 
 /// The result of a read with a lease. If this client has won the lease, dropping it lets another client load the value.
@@ -33,12 +33,12 @@ pub(super) struct Lease {
     ttl_s: i32,
     /// The future that owns the lease may be dropped outside of the runtime.
     runtime: Handle,
-    /// Stops the task that extends the placeholder's life.
+    /// Stops the task that extends the placeholder's TTL.
     keep_alive: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Lease {
-    /// Reads a value, and asks for the lease if there is none or if it expires within `renew_s` seconds.
+    /// Reads a value, and requests the lease if it is missing or expires within `renew_s` seconds.
     pub(super) async fn acquire(client: &Client, key: &Bytes, ttl_s: i32, renew_s: Option<i32>) -> Result<Self, Error> {
         let (client, key, ttl_s) = (client.clone(), key.clone(), ttl_s.max(PLACEHOLDER_TTL_MIN_S));
         let request = async move {
@@ -72,7 +72,7 @@ impl Lease {
     /// Stores the loaded value. Returns `false` if the key was deleted or written since the lease began.
     pub(super) async fn store(mut self, value: &Bytes, ttl: Duration) -> bool {
         if let Some((stop, task)) = self.keep_alive.take() {
-            // A touch that is still on its way would shorten the life of the new value.
+            // A touch that is still in flight would shorten the TTL of the new value.
             drop(stop);
             let _ = task.await;
         }

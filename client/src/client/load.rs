@@ -1,8 +1,7 @@
-//! Cache-aside in one call: a value from the cache, or from a loader that runs once for all who miss it.
+//! Cache-aside in one call: returns the cached value, or runs a loader once for all callers that miss it.
 //!
-//! Of this process one task asks for a key, and of the cluster one client loads it: the node gives it a lease. While a value is
-//! renewed, everybody else gets the old one. The cache only helps: whatever fails there, the loader still answers. Must not know
-//! what is loaded.
+//! Within a process, one task requests the key. Across processes, the server gives one client a lease to load it. While
+//! a value is reloaded, everyone else gets the old one. If the cache fails, the loader still provides the value.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +15,13 @@ use super::Client;
 use super::lease::Lease;
 use crate::answer::Leased;
 
-/// How long to wait before it is looked again whether another client has loaded the value.
+/// How often to check whether another client has loaded the value.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shortest time to live.
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How a loaded value is kept.
+/// The TTL and timeouts of a value that [`Client::get_or_load`] loads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Loading {
     ttl: Duration,
@@ -31,12 +30,13 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Keeps values for so long, in whole seconds and one at least. A loader that takes longer than five seconds may run twice.
+    /// Sets the TTL, in seconds and at least one. A loader that takes longer than five seconds may run twice.
     pub fn keep_for(ttl: Duration) -> Self {
         Self { ttl, stale: Duration::ZERO, timeout: Duration::from_secs(5) }
     }
 
-    /// Keeps values for so much longer. Then the first client to ask loads a new one, and the others get the old one meanwhile.
+    /// Keeps values this much longer than their TTL. In that time, the first client to read one reloads it, and the
+    /// others get the old value.
     #[must_use]
     pub fn serve_stale_for(self, stale: Duration) -> Self {
         Self { stale, ..self }
@@ -57,7 +57,7 @@ fn seconds(time: Duration) -> i32 {
 #[derive(Debug, Default)]
 pub(super) struct Loads(Mutex<BTreeMap<Bytes, watch::Receiver<Option<Loaded>>>>);
 
-/// The result of the task that leads.
+/// The result of the task that loaded a key.
 #[derive(Clone, Debug)]
 struct Loaded {
     value: Bytes,
@@ -65,7 +65,7 @@ struct Loaded {
     is_current: bool,
 }
 
-/// This task loads a key for all.
+/// Held by the one task that loads a key for all tasks of this process.
 struct LoadGuard<'a> {
     loads: &'a Loads,
     key: Bytes,
@@ -73,7 +73,7 @@ struct LoadGuard<'a> {
 }
 
 impl Loads {
-    /// The first one to come leads; the others follow.
+    /// The first task gets a guard and loads the key. The others get a receiver for its result.
     fn enter(&self, key: &Bytes) -> Result<LoadGuard<'_>, watch::Receiver<Option<Loaded>>> {
         let mut loads = self.0.lock();
         if let Some(result) = loads.get(key) {
@@ -86,13 +86,13 @@ impl Loads {
 }
 
 impl LoadGuard<'_> {
-    /// Gives the others a value. Who comes later asks the cache.
+    /// Sends the value to the waiting tasks. Later callers read it from the cache.
     fn publish(&self, value: &Bytes, is_current: bool) {
         self.unregister();
         self.result.send_replace(Some(Loaded { value: value.clone(), is_current }));
     }
 
-    /// Nobody follows this task any more. Another one may lead by now, and stays.
+    /// Stops further tasks from waiting for this one. If another task has registered for the key since, it stays.
     fn unregister(&self) {
         let mut loads = self.loads.0.lock();
         if loads.get(&self.key).is_some_and(|result| result.same_channel(&self.result.subscribe())) {
@@ -141,8 +141,8 @@ impl Client {
         self.load_as(key.as_ref(), loading, |value| Some(value.clone()), load).await
     }
 
-    /// The same for values that `read` understands: any other one is removed and loaded anew. `load` also returns the value as
-    /// it is stored, if it can be.
+    /// Like [`Client::get_or_load`], for values that `read` can decode. Any other value is deleted and reloaded. `load`
+    /// also returns the bytes to store, if the value can be encoded.
     pub(super) async fn load_as<T, E>(
         &self,
         key: &[u8],
@@ -156,8 +156,8 @@ impl Client {
             match self.shared.loads.enter(&key) {
                 Ok(guard) => break guard,
                 Err(mut result) => {
-                    // It ends without a value if that task has failed, or is gone. An outdated value will do only if its load
-                    // began after this call, as every load but the first one has.
+                    // The wait fails if the loading task has failed or was dropped. An outdated value is acceptable
+                    // only if its load began after this call, which holds for every load but the first.
                     if let Ok(loaded) = result.wait_for(Option::is_some).await
                         && let Some(loaded) = loaded.as_ref().filter(|loaded| loaded.is_current || has_waited)
                         && let Some(value) = read(&loaded.value)
@@ -179,7 +179,7 @@ impl Client {
                         guard.publish(value, true);
                         return Ok(read);
                     }
-                    // One of those who find it removes it, and one of them loads a new one.
+                    // The value cannot be decoded. One of its readers deletes it, and one of them loads a new one.
                     if Instant::now() >= deadline || lease.delete_value().await.is_err() {
                         break Some(lease);
                     }

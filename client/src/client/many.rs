@@ -1,7 +1,7 @@
-//! Reads of many keys: the keys of one server go together, and all servers are asked at once.
+//! Multi-gets: groups the keys by server, and sends all groups concurrently.
 //!
-//! If a server does not answer, the next home of each of its keys is asked. Keys of other servers never wait longer for
-//! that one. Must not know how a line of keys is made (`link`).
+//! If a server does not answer, each of its keys goes to the next replica. That does not delay the keys of other
+//! servers.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,11 @@ use crate::routing::{Purpose, Route};
 #[derive(Debug, thiserror::Error)]
 #[error("{} of {} keys could not be read: {source}", unread.len(), values.len())]
 pub struct ManyError {
-    /// The values that were read and found, by the place of the key.
+    /// The values that were found, at the index of their key.
     pub values: Vec<Option<Value>>,
-    /// The places of the keys that could not be read, in order.
+    /// The indices of the keys that could not be read, in order.
     pub unread: Vec<usize>,
-    /// The reason, for one of them.
+    /// The error for one of those keys.
     pub source: Error,
 }
 
@@ -32,7 +32,7 @@ pub struct ManyError {
 type Group = Vec<(usize, Route)>;
 
 impl Client {
-    /// The values of keys, by their places; `None` for a key without a value.
+    /// Returns the values in the order of the keys, with `None` for a miss.
     ///
     /// # Errors
     ///
@@ -94,7 +94,7 @@ impl Client {
         Err(ManyError { values, unread, source })
     }
 
-    /// Asks for all groups at once.
+    /// Sends all groups concurrently, and waits for their answers.
     async fn send_groups<K: AsRef<[u8]>>(
         &self,
         view: &ClusterView,
@@ -107,7 +107,7 @@ impl Client {
         let mut pending = Vec::with_capacity(groups.len());
         for (server, group) in groups {
             let link = view.link(server).expect("a server that may be asked has a link");
-            // With a level of its own each key needs its own request. They wait for each other only here.
+            // With an explicit level, each key needs its own request. They are all sent before any is awaited.
             let size = if self.call_options.level.is_some() { 1 } else { BATCH_KEYS_MAX };
             let mut group = group.into_iter().peekable();
             while group.peek().is_some() {
@@ -140,7 +140,7 @@ impl Client {
     }
 }
 
-/// The keys by the next server of each, and the places of those without one.
+/// Groups the keys by the next server to try. Also returns the indices of the keys that have none left.
 fn by_server(view: &ClusterView, keys: Group) -> (Vec<(usize, Group)>, Vec<usize>) {
     let mut groups: BTreeMap<usize, Group> = BTreeMap::new();
     let mut unroutable = Vec::new();
@@ -160,7 +160,7 @@ fn values_of(answer: Answer) -> Option<Vec<Value>> {
     }
 }
 
-/// Distributes hits, which come in the order of the keys, each as often as it was asked.
+/// Stores each hit at its key's index. Hits arrive in key order, once for each time the key was requested.
 fn assign_values<K: AsRef<[u8]>>(keys: &[K], group: &Group, found: Vec<Value>, values: &mut [Option<Value>]) {
     let mut found = found.into_iter().peekable();
     for (index, _) in group {

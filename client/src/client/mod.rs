@@ -1,10 +1,9 @@
-//! A cache as one handle for many tasks. It sends each key to a server that has it.
+//! The cluster client: one handle for many tasks, which sends each key to a server that has it.
 //!
-//! Must not know bytes or sockets (`link`), nor placement (`topology`, `routing`): it joins them to calls with
-//! deadlines.
+//! It combines routing (`topology`, `routing`) and connections (`link`) into calls with deadlines.
 //!
 //! ```text
-//! typed ── load ── lease ── commands, many ── attempts ── routing ── link      tend: the topology, and trials of servers that failed
+//! typed ── load ── lease ── commands, many ── attempts ── routing ── link      refresh: the topology, and trials of failed servers
 //! ```
 
 mod attempts;
@@ -65,7 +64,7 @@ pub struct Client {
     call_options: CallOptions,
 }
 
-/// What a handle asks for besides the command.
+/// The settings that can differ between clones of a client.
 #[derive(Clone, Copy, Debug)]
 struct CallOptions {
     level: Option<Level>,
@@ -89,17 +88,17 @@ struct ClientState {
     /// The number of calls that went to another server after a failure.
     retries: AtomicU64,
     refresh_signal: Arc<Notify>,
-    /// What is loaded for the cache.
+    /// The loads that are in progress in this process.
     loads: Loads,
 }
 
 impl Client {
-    /// Finds the cluster behind these servers (`host:port`, or `host` for port 11211) with the default [`Options`]. One
-    /// node of a memring cluster is enough, and more help if it is down. Of memcached servers all are needed.
+    /// Discovers the cluster from these servers (`host:port`, or `host` for port 11211), with the default [`Options`].
+    /// One node of a memring cluster is enough, and more help if it is down. For memcached, list all servers.
     ///
     /// # Errors
     ///
-    /// The last server's, if none could be asked within the deadline.
+    /// The last server's error, if none answered within the deadline.
     pub async fn connect(seeds: impl IntoIterator<Item = impl Into<String>>) -> Result<Self, Error> {
         Self::connect_with(seeds, Options::default()).await
     }
@@ -161,35 +160,35 @@ impl Client {
         Ok(Self { shared, call_options })
     }
 
-    /// The same cache at this level: how many copies its reads ask and its writes wait for. memcached ignores it. Gets
-    /// with a level of their own are not joined to multi-gets.
+    /// Returns a handle whose reads and writes wait for this many replicas. memcached ignores the level. Gets with an
+    /// explicit level are not merged into multi-gets.
     #[must_use]
     pub fn at(&self, level: Level) -> Self {
         Self { call_options: CallOptions { level: Some(level), ..self.call_options }, ..self.clone() }
     }
 
-    /// The same cache with another time for each call.
+    /// Returns a handle with another timeout for each call.
     #[must_use]
     pub fn within(&self, deadline: Duration) -> Self {
         Self { call_options: CallOptions { deadline, ..self.call_options }, ..self.clone() }
     }
 
-    /// The same cache with writes that are repeated like reads, even if they may have been applied. Use it for writes
-    /// that may happen twice, such as a set of a value that depends only on its key.
+    /// Returns a handle that retries writes like reads, even if they may have been applied. Use it for idempotent
+    /// writes, such as a set of a value that depends only on its key.
     #[must_use]
     pub fn retrying_writes(&self) -> Self {
         Self { call_options: CallOptions { retries_writes: true, ..self.call_options }, ..self.clone() }
     }
 
-    /// The same cache, whose errors always name the server. An [`Error::Connect`], [`Error::Broken`] or [`Error::Tls`] does so
-    /// anyway. Any other error of a server comes inside of an [`Error::At`], and if no server may be asked, the error tells why no
-    /// connection could be made.
+    /// Returns a handle whose errors always name the server. [`Error::Connect`], [`Error::Broken`] and [`Error::Tls`]
+    /// do so anyway, and a server's other errors are wrapped in [`Error::At`]. If no server is available, the error
+    /// explains why connecting failed.
     #[must_use]
     pub fn naming_servers(&self) -> Self {
         Self { call_options: CallOptions { names_servers: true, ..self.call_options }, ..self.clone() }
     }
 
-    /// The present servers, and the placement of keys.
+    /// The current servers, and the placement of keys.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.shared.view.load().topology)
     }

@@ -1,6 +1,4 @@
 //! A client's options: its zone, its limits, and the placement on memcached servers.
-//!
-//! Must not know how they are applied.
 
 use std::time::Duration;
 
@@ -9,32 +7,33 @@ use crate::access::Access;
 use crate::link::LinkConfig;
 use crate::topology::Hash;
 
-/// How a client finds and asks its servers. [`Options::default`] suits a service near its cluster.
+/// How a client finds and uses its servers. [`Options::default`] suits a service near its cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The client's zone, as in a node's `--zone`. Reads ask homes in it first. Empty: no zone.
+    /// The client's zone, as in a node's `--zone`. Reads prefer replicas in it. Empty means no zone.
     pub zone: String,
     /// How keys are placed on memcached servers.
     pub hash: Hash,
     /// How long a call may take, with all its attempts. 1 s: more than a cluster needs to avoid a dead node.
     pub deadline: Duration,
-    /// How long a read, or a write that may be repeated, waits for one server before the next. 400 ms: a node needs a
-    /// third of a second to notice that another one is silent, and then answers.
+    /// How long a read, or a write that may be retried, waits for one server before it tries the next. 400 ms: a node
+    /// needs a third of a second to notice that another one is silent, and then answers.
     pub attempt: Duration,
     /// How long connecting to a server may take. 250 ms.
     pub connect_within: Duration,
-    /// About how often the client asks for the ring. After a failure it asks at once. 5 s. It costs one small request.
+    /// About how often the client refreshes the ring, which costs one small request. 5 s. After a failure it refreshes
+    /// at once.
     pub refresh: Duration,
     /// Connections to each server; 0, the default, means one for each core. A thread always uses the same one.
     pub connections: usize,
-    /// How many requests one connection may have waiting or open. 8,192. A caller without room waits.
+    /// How many requests one connection may have queued or in flight. 8,192. Further callers wait.
     pub requests_max: usize,
     /// How many bytes of requests may wait for one connection. 64 MiB. A larger request goes alone.
     pub request_bytes_max: usize,
     /// How many bytes one value of an answer may have, with its line. 64 MiB. A server that announces more is
     /// disconnected.
     pub answer_bytes_max: usize,
-    /// How many requests may be repeated.
+    /// Limits how many requests are retried.
     pub retries: RetryBudget,
 }
 

@@ -1,8 +1,8 @@
-//! The task that keeps a client's view up to date: it asks for the ring every few seconds, and at once after a failure.
-//! It also tries servers whose breaker is open.
+//! The background task that refreshes a client's topology: every few seconds, and at once after a failure. It also
+//! sends trial requests to servers whose breaker is open.
 //!
-//! The ring comes whole, as text, and is compared with the present one. Its epoch alone would not show which nodes are
-//! up. Must not know calls. The task ends with the last clone of the client.
+//! Each refresh fetches the complete ring and compares it with the current one, because the epoch alone does not show
+//! which nodes are up. The task exits when the last clone of the client is dropped.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::topology::{DiscoveryParams, Topology, discover};
 /// trouble.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// How often the cluster is asked while failures continue: gossip needs some seconds to agree.
+/// The refresh interval after a failure, because gossip needs a few seconds to converge.
 const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// How many refreshes at that pace follow a failure.
@@ -93,12 +93,12 @@ pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) 
     }
 }
 
-/// Three quarters to five quarters of a time, so that clients that started together do not stay in step.
+/// Returns 75% to 125% of `time`, so that clients that started together do not stay synchronised.
 fn jittered(time: Duration) -> Duration {
     time.mul_f64(0.75 + random_fraction() / 2.0)
 }
 
-/// Tries servers that callers may not ask, if that is due, to see whether they are back.
+/// Sends a trial request to each server whose breaker is open and due for one.
 fn try_servers(shared: &ClientState, now: Instant) {
     for link in shared.view.load().links() {
         if link.trial_at().is_some_and(|at| at <= now) && link.begin_trial() {
@@ -121,7 +121,8 @@ fn try_servers(shared: &ClientState, now: Instant) {
     }
 }
 
-/// Asks one server after the other, each time beginning with another one, until one answers. Then the seeds.
+/// Queries the servers one by one until one answers, starting with a different one in each round. Falls back to the
+/// seeds.
 async fn refresh(shared: &ClientState, round: usize) {
     let view = shared.view.load_full();
     let links: Vec<Arc<Link>> = view.links().cloned().collect();

@@ -1,6 +1,4 @@
 //! Values of one type, kept as JSON, which programs in any language read.
-//!
-//! Must not know connections: it turns values into bytes and back, around the calls of a client.
 
 use std::any::type_name;
 use std::fmt;
@@ -16,7 +14,7 @@ use super::load::Loading;
 use crate::answer::Value;
 use crate::error::Error;
 
-/// The most letters of a reason. It may quote the stored value.
+/// The maximum length of an error's reason, which may quote the stored value.
 const REASON_CHARS_MAX: usize = 200;
 
 /// A cache whose values are of type `T`: see [`Client::typed`]. It is cheap to clone.

@@ -1,6 +1,4 @@
-//! The topology of one moment, with the links to its servers. Calls use it, and it is replaced whole.
-//!
-//! Must not know how the topology was found.
+//! A snapshot of the topology with the links to its servers. Calls share it, and a refresh replaces it.
 
 use std::sync::Arc;
 
@@ -9,7 +7,7 @@ use tokio::sync::Notify;
 use crate::link::{Link, LinkConfig};
 use crate::topology::Topology;
 
-/// See the top of the file.
+/// The current topology, and a link to each of its servers.
 #[derive(Debug)]
 pub(super) struct ClusterView {
     pub(super) topology: Arc<Topology>,
@@ -18,7 +16,7 @@ pub(super) struct ClusterView {
 }
 
 impl ClusterView {
-    /// A view of a topology. Links from `before` to servers that are still there stay, with their connections.
+    /// Creates a view of a topology. It reuses the links in `before`, with their connections, for servers that remain.
     pub(super) fn of(
         topology: Topology,
         before: &[Arc<Link>],
@@ -39,7 +37,7 @@ impl ClusterView {
         self.links.get(server)?.as_ref()
     }
 
-    /// Whether callers may ask a server.
+    /// Whether the server has a known address and a closed breaker.
     pub(super) fn is_available(&self, server: usize) -> bool {
         self.link(server).is_some_and(|link| link.is_available())
     }

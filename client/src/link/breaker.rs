@@ -1,10 +1,9 @@
-//! Whether to ask a server: a circuit breaker.
+//! A circuit breaker for one server.
 //!
-//! It opens at once if no connection can be made, and after several calls in a row without an answer. While it is open,
-//! callers use other servers. The client itself sends trials, so no caller waits for a server that is still down.
-//! Several trials in a row must succeed before the breaker closes, and each failed one delays the next, up to a random
-//! time. The delay starts anew only after a longer time without failures, so an unstable server comes back ever later.
-//! Must not know clocks, connections or calls: `now` and chance are arguments.
+//! It opens at once if no connection can be made, and after several consecutive timeouts. While it is open, callers use
+//! other servers, and the client sends trial requests in the background, so no caller waits for a server that is still
+//! down. It closes after several consecutive successful trials. Each failed trial doubles the wait, with jitter. The
+//! wait is reset only after a long time without failures, so a flapping server is excluded for longer each time.
 
 use std::time::Duration;
 
@@ -47,9 +46,9 @@ pub(crate) struct Breaker {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum BreakerState {
-    /// Callers ask the server.
+    /// Callers use the server.
     Closed { silent_calls: u32, since: Option<Instant> },
-    /// They do not. The next trial is due at this time.
+    /// Callers avoid the server. The next trial is due at `trial_at`.
     Open { trial_at: Instant, succeeded: u32 },
 }
 
@@ -59,7 +58,7 @@ impl Breaker {
         Self { state: BreakerState::Closed { silent_calls: 0, since: None }, opened: 0 }
     }
 
-    /// Whether callers may ask the server.
+    /// Whether callers may use the server.
     pub(crate) fn is_closed(&self) -> bool {
         matches!(self.state, BreakerState::Closed { .. })
     }
@@ -85,7 +84,7 @@ impl Breaker {
         };
     }
 
-    /// A call, or a trial, failed. `chance` is random, from 0 to 1.
+    /// Records a failed call or trial. `jitter` is a random number from 0 to 1.
     pub(crate) fn on_failure(&mut self, failure: ServerFailure, now: Instant, jitter: f64) {
         // This call was on its way when the breaker opened, so its failure is nothing new.
         if self.trial_at().is_some_and(|trial_at| now < trial_at) {

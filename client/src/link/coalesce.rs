@@ -1,29 +1,27 @@
-//! Joins reads that wait for one connection to lines of several keys, and gives the values back to their readers. A key
-//! that several want is asked once.
-//!
-//! Must not know connections, bytes or who waits: a reader is a number.
+//! Merges the reads that wait for one connection into multi-gets, and distributes the values to their readers. A key
+//! that several readers need is requested once.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::answer::Value;
 
-/// The most keys in one line: as many as in the multi-gets of common memcached clients.
+/// The most keys in one batch: as many as in the multi-gets of common memcached clients.
 pub(crate) const BATCH_KEYS_MAX: usize = 100;
 
-/// Places of the key table: more than twice the keys, so that few collide.
+/// The size of the hash table of keys: more than twice their number, so that few collide.
 const TABLE_SIZE: usize = 256;
 
 const _: () = assert!(TABLE_SIZE >= 2 * BATCH_KEYS_MAX && BATCH_KEYS_MAX < 255);
 
-/// A reader, and the key's place among its keys.
+/// A reader, and the index of the key among that reader's keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Waiter {
     reader: u32,
     position: u32,
 }
 
-/// A key of a line.
+/// A key of a batch, and the readers that wait for it.
 #[derive(Debug)]
 struct BatchKey {
     key: Bytes,
@@ -36,30 +34,31 @@ struct BatchKey {
 pub(crate) struct GetBatch {
     with_cas: bool,
     entries: Vec<BatchKey>,
-    /// The values so far, by reader and by the key's place.
+    /// The values so far, indexed by reader and then by key.
     readers: Vec<Vec<Option<Value>>>,
     /// The key whose value or miss comes next.
     next: usize,
-    /// The key table: places in `asked`, from 1 on.
+    /// An open-addressing hash table of indices into `entries`, plus one. 0 is an empty bucket.
     table: [u8; TABLE_SIZE],
 }
 
-/// The server sent a value that is not due. The connection is out of step.
+/// The server sent a value that was not requested at this point. The connection is out of step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct UnexpectedValue;
 
 impl GetBatch {
-    /// A line without keys.
+    /// Creates an empty batch.
     pub(crate) fn new(with_cas: bool) -> Self {
         Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, table: [0; TABLE_SIZE] }
     }
 
-    /// Whether a reader's keys fit in: they need the same command and enough room. An empty line takes any.
+    /// Whether a reader's keys can join: they need the same command and must fit the limit. An empty batch accepts any
+    /// number.
     pub(crate) fn has_capacity(&self, with_cas: bool, keys: usize) -> bool {
         self.with_cas == with_cas && (self.entries.len() + keys <= BATCH_KEYS_MAX || self.entries.is_empty())
     }
 
-    /// Whether cas tokens are asked for.
+    /// Whether cas tokens are requested.
     pub(crate) fn with_cas(&self) -> bool {
         self.with_cas
     }
@@ -84,8 +83,8 @@ impl GetBatch {
         self.readers.push(slots);
     }
 
-    /// Finds a key in the line, or notes it as the next one to add. Beyond [`LINE_KEYS_MAX`] keys, which one reader may
-    /// bring, it finds none.
+    /// Returns the index of a key in the batch, or registers it as the next one to be added. One reader may exceed
+    /// [`BATCH_KEYS_MAX`], and keys beyond that are not deduplicated.
     fn find(&mut self, key: &[u8]) -> Option<usize> {
         if self.entries.len() >= BATCH_KEYS_MAX {
             return None;
@@ -131,7 +130,7 @@ impl GetBatch {
     }
 }
 
-/// FNV-1a. Keys that collide on purpose only cost a line of a hundred keys as many comparisons.
+/// FNV-1a. Deliberate collisions cost at most a hundred comparisons per key.
 fn hash(key: &[u8]) -> u64 {
     key.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }

@@ -1,7 +1,5 @@
-//! The task behind one connection: it writes waiting requests in batches, reads answers in order, and connects again
-//! when it must.
-//!
-//! Must not know what is asked or who waits (`queue`, `flight`), nor which server to ask.
+//! The task that drives one connection: it writes queued requests in batches, reads the answers in order, and
+//! reconnects when necessary.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +20,7 @@ use crate::stream::Stream;
 /// The size of a batch before it is written. Larger batches cost memory and save few system calls.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Bytes to make room for before each read: a hundred replies of ordinary values.
+/// The capacity to reserve before each read: enough for a hundred replies with ordinary values.
 const READ_BYTES: usize = 64 * 1024;
 
 /// An empty buffer that has grown larger than this is freed.
@@ -33,9 +31,9 @@ const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;
 pub(super) struct DriverConfig {
     /// `host:port` or `host`, looked up each time it connects.
     pub(super) address: Arc<str>,
-    /// What the server wants to know first.
+    /// The login and TLS settings.
     pub(super) access: Access,
-    /// How long connecting may take, and TLS, and logging in.
+    /// The timeout for each of connecting, the TLS handshake and the login.
     pub(super) connect_timeout: Duration,
     /// How long the server may send nothing while answers are due.
     pub(super) read_timeout: Duration,
@@ -89,7 +87,7 @@ async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     Ok(stream)
 }
 
-/// How a connection has ended.
+/// Why a connection was closed.
 enum SessionEnd {
     /// The queue was closed, and everything is answered.
     Closed,
@@ -112,7 +110,7 @@ struct DriverSession<'a> {
     received: BytesMut,
     /// When bytes last arrived, or an answer became due.
     progress_at: Instant,
-    /// Only its memory is used again.
+    /// Kept only to reuse its allocation.
     jobs: Vec<Job>,
 }
 
@@ -161,7 +159,7 @@ impl<'a> DriverSession<'a> {
     async fn wait(&mut self) -> Result<(), Error> {
         let (has_capacity, is_due) = (self.out.len() < BATCH_BYTES, !self.flight.is_empty());
         if has_capacity && !self.queue.is_empty() {
-            // More has arrived, but other tasks of this thread get their turn first.
+            // More requests are queued, but let the other tasks of this thread run first.
             tokio::task::yield_now().await;
             return Ok(());
         }
@@ -171,7 +169,7 @@ impl<'a> DriverSession<'a> {
             () = self.queue.wait(), if has_capacity => {}
             () = sleep_until(deadline), if is_due => return Err(Error::Deadline(self.config.read_timeout)),
         }
-        // Callers that are about to ask get their turn first, so that their requests join the same batch.
+        // Let callers that are about to send run first, so that their requests join the same batch.
         tokio::task::yield_now().await;
         Ok(())
     }
@@ -262,7 +260,7 @@ impl<'a> DriverSession<'a> {
         outcome
     }
 
-    /// Tells the callers whose answers were due how the connection has ended.
+    /// Fails all requests in flight with the reason why the connection was closed.
     fn end(&mut self, outcome: &SessionEnd) {
         let error = match outcome {
             SessionEnd::Failed(error) => error,

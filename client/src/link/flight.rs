@@ -1,7 +1,6 @@
-//! Open requests of one connection: requests become bytes, and reply lines become answers, in the same order.
+//! The requests in flight on one connection: encodes them, and matches reply lines to them in order.
 //!
-//! If a caller has gone, its answer is read and dropped, so that the next answer goes to the next caller. Must not know
-//! sockets.
+//! If a caller was dropped, its answer is read and discarded, so that the next answer goes to the next caller.
 
 use std::collections::VecDeque;
 
@@ -16,7 +15,7 @@ use crate::error::Error;
 /// A request whose answer is due.
 #[derive(Debug)]
 struct SentRequest {
-    /// The place of its first byte in everything sent on the connection.
+    /// The offset of its first byte in the connection's output stream.
     start: u64,
     kind: RequestKind,
 }
@@ -48,7 +47,7 @@ impl RequestKind {
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     due: VecDeque<SentRequest>,
-    /// The number of bytes so far.
+    /// The total number of bytes encoded so far.
     bytes_encoded: u64,
 }
 
@@ -58,8 +57,8 @@ impl InFlight {
         self.due.is_empty()
     }
 
-    /// Appends requests as bytes to `out`. Requests that wait at the same time have no order among them, so reads go
-    /// last, joined to lines of several keys.
+    /// Encodes requests into `out`. Requests that are queued at the same time have no order, so the reads go last,
+    /// merged into multi-gets.
     pub(crate) fn encode(&mut self, jobs: impl IntoIterator<Item = Job>, out: &mut BytesMut) {
         let mut batches: Vec<(Box<GetBatch>, Vec<AnswerSender>)> = Vec::new();
         for Job { request, reply_to } in jobs {
@@ -129,7 +128,7 @@ impl InFlight {
         Ok(due.kind.answer(&mut || Ok(answer.clone())))
     }
 
-    /// The first line is complete: its readers get their values.
+    /// Sends the values of the completed batch at the front to its readers.
     fn complete_batch(&mut self) -> usize {
         let Some(SentRequest { kind: RequestKind::Batch { batch, waiting }, .. }) = self.due.pop_front() else {
             unreachable!("a line is due");
@@ -141,8 +140,8 @@ impl InFlight {
         count
     }
 
-    /// The connection has ended with this error after `written` bytes. Requests after that were certainly not done.
-    /// Returns how many requests were answered.
+    /// Fails all requests after the connection was closed with `written` bytes sent. Requests that start after those
+    /// bytes were certainly not applied. Returns the number of requests.
     pub(crate) fn fail(&mut self, written: u64, error: &Error) -> usize {
         let mut count = 0;
         for due in self.due.drain(..) {

@@ -1,9 +1,7 @@
-//! A server as this client reaches it: some connections, each with a queue and a task, and a breaker.
-//!
-//! Must not know which keys the server has, nor what follows if it does not answer.
+//! The client's link to one server: several connections, each with a queue and a task, and a circuit breaker.
 //!
 //! ```text
-//! callers ── queue ── driver ── coalesce, flight ── socket          breaker: may callers ask at all?
+//! callers ── queue ── driver ── coalesce, flight ── socket          breaker: is the server available?
 //! ```
 
 mod breaker;
@@ -36,7 +34,7 @@ pub(crate) use self::coalesce::BATCH_KEYS_MAX;
 /// How a client reaches its servers.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkConfig {
-    /// What they want to know first.
+    /// The login and TLS settings.
     pub(crate) access: Access,
     /// Connections to each server.
     pub(crate) connections: usize,
@@ -52,7 +50,7 @@ pub(crate) struct LinkConfig {
     pub(crate) answer_bytes_max: usize,
 }
 
-/// What callers and drivers know of a server's health.
+/// A server's health, shared by callers and drivers.
 #[derive(Debug)]
 pub(crate) struct LinkHealth {
     breaker: Mutex<Breaker>,
@@ -62,7 +60,7 @@ pub(crate) struct LinkHealth {
     is_trial_running: AtomicBool,
     /// Why the last attempt to connect failed, if it did.
     unreachable: Mutex<Option<Error>>,
-    /// Notified when a server fails, so that the client asks for the ring again.
+    /// Notified when a server fails, so that the client refreshes the ring.
     refresh_signal: Arc<Notify>,
 }
 
@@ -99,8 +97,8 @@ impl LinkHealth {
         self.refresh_signal.notify_one();
     }
 
-    /// A connection has ended. That is no failure yet, because the next attempt to connect decides, but the cluster may
-    /// have changed.
+    /// Records a closed connection. This is not a failure, because the next attempt to connect decides that, but the
+    /// cluster may have changed.
     fn on_lost(&self) {
         self.refresh_signal.notify_one();
     }
@@ -113,7 +111,7 @@ impl LinkHealth {
     }
 }
 
-/// A server. Its connections end when this is dropped.
+/// The connections to one server. They close when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Link {
     address: Arc<str>,
@@ -147,7 +145,7 @@ impl Link {
         &self.address
     }
 
-    /// Whether callers may ask it.
+    /// Whether the breaker is closed, so that callers may use the server.
     pub(crate) fn is_available(&self) -> bool {
         self.health.is_closed.load(Ordering::Relaxed)
     }
@@ -157,7 +155,7 @@ impl Link {
         self.health.unreachable.lock().as_ref().map(Error::duplicate)
     }
 
-    /// When a trial is due, if callers may not ask and no trial is running.
+    /// When the next trial is due, if the breaker is open and no trial is running.
     pub(crate) fn trial_at(&self) -> Option<Instant> {
         if self.is_available() || self.health.is_trial_running.load(Ordering::Acquire) {
             return None;
@@ -176,7 +174,8 @@ impl Link {
         self.health.refresh_signal.notify_one();
     }
 
-    /// Sends a request and waits for its answer until `deadline`, which is `within` after the start of the call.
+    /// Sends a request and waits for its answer until `deadline`. `timeout` is the call's total time, for the error
+    /// message.
     pub(crate) async fn call(
         &self,
         request: LinkRequest,
@@ -186,7 +185,7 @@ impl Link {
         self.begin(request, deadline).await?.answer(deadline, timeout).await
     }
 
-    /// Sends a request once there is room before `deadline`. The caller waits for the answer later.
+    /// Queues a request, waiting for capacity until `deadline`. The caller awaits the answer separately.
     pub(crate) async fn begin(&self, request: LinkRequest, deadline: Instant) -> Result<PendingAnswer<'_>, Error> {
         let (reply_to, answer) = oneshot::channel();
         let queue = &self.queues[connection_index(self.queues.len())];
@@ -198,7 +197,7 @@ impl Link {
     }
 }
 
-/// An open request. If this is dropped, its answer is read and dropped too.
+/// A request that is queued or in flight. If this is dropped, its answer is discarded.
 #[derive(Debug)]
 pub(crate) struct PendingAnswer<'a> {
     link: &'a Link,
@@ -206,8 +205,8 @@ pub(crate) struct PendingAnswer<'a> {
 }
 
 impl PendingAnswer<'_> {
-    /// Waits for the answer until `deadline`, which is `within` after the start of the call. Silence counts as a
-    /// failure of the server.
+    /// Waits for the answer until `deadline`. `timeout` is the call's total time, for the error message. A timeout
+    /// counts as a failure of the server.
     pub(crate) async fn answer(self, deadline: Instant, timeout: Duration) -> Result<Answer, Error> {
         let outcome = match timeout_at(deadline, self.answer).await {
             Ok(Ok(outcome)) => outcome,
@@ -231,7 +230,8 @@ impl Drop for Link {
     }
 }
 
-/// This thread's connection. A thread always uses the same one, so that the requests of its tasks go together.
+/// Returns the index of this thread's connection. A thread always uses the same one, so that its tasks' requests are
+/// batched together.
 fn connection_index(count: usize) -> usize {
     static THREADS: AtomicUsize = AtomicUsize::new(0);
     thread_local! {

@@ -1,6 +1,6 @@
-//! Requests that wait for one connection: many callers add them, and its driver takes them out, within limits.
+//! The bounded request queue of one connection. Many callers add requests, and the driver takes them.
 //!
-//! A caller without room waits, which slows it down to the server's pace. Must not know connections, or what is asked.
+//! Callers wait while the queue is full, which slows them to the server's pace.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -23,17 +23,18 @@ pub(crate) struct QueueLimits {
     pub(crate) bytes_max: usize,
 }
 
-/// Where an answer goes. The caller may be gone.
+/// Delivers an answer to its caller, which may have been dropped.
 pub(crate) type AnswerSender = oneshot::Sender<Result<Answer, Error>>;
 
-/// A request.
+/// A request to send over a link.
 #[derive(Debug)]
 pub(crate) enum LinkRequest {
-    /// A read, which joins other readers' keys in a line. Its answer is [`Answer::Values`] with the hits in order.
+    /// A read, which is merged with other reads into a multi-get. Its answer is [`Answer::Values`] with the hits in
+    /// order.
     Read {
         /// Valid keys, at least one.
         keys: SmallVec<[Bytes; 1]>,
-        /// Whether cas tokens are wanted.
+        /// Whether to request cas tokens.
         with_cas: bool,
     },
     /// One request as bytes, and the form of its answer.
@@ -47,7 +48,7 @@ pub(crate) enum LinkRequest {
     },
 }
 
-/// The answers that a request can have, besides a refusal. Any other answer belongs to another request.
+/// Defines the valid answers to a request, besides errors. Any other answer belongs to another request.
 #[derive(Debug)]
 pub(crate) enum AnswerValidator {
     /// Those for which this is true.
@@ -87,14 +88,14 @@ pub(crate) struct Job {
     pub(crate) reply_to: AnswerSender,
 }
 
-/// The queue.
+/// The requests that wait for one connection.
 #[derive(Debug)]
 pub(crate) struct Queue {
     limits: QueueLimits,
     state: Mutex<QueueState>,
-    /// Tells the driver that a request was added.
+    /// Wakes the driver when a request is added.
     not_empty: Notify,
-    /// Tells callers that there is room.
+    /// Wakes the callers when capacity is freed.
     not_full: Notify,
 }
 
@@ -108,12 +109,13 @@ struct QueueState {
 }
 
 impl Queue {
-    /// Empty.
+    /// Creates an empty queue.
     pub(crate) fn new(limits: QueueLimits) -> Self {
         Self { limits, state: Mutex::default(), not_empty: Notify::new(), not_full: Notify::new() }
     }
 
-    /// Waits for room and adds a request. If this is dropped before, nothing was added. Fails when the queue is closed.
+    /// Waits for capacity and adds a request. If the future is dropped before that, nothing was added. Fails if the
+    /// queue is closed.
     pub(crate) async fn put(&self, job: Job) -> Result<(), Error> {
         let Err(mut job) = self.try_put(job)? else { return Ok(()) };
         loop {
@@ -128,7 +130,7 @@ impl Queue {
         }
     }
 
-    /// Adds a request if there is room, and gives it back if not.
+    /// Adds a request, or returns it if the queue is full.
     fn try_put(&self, job: Job) -> Result<Result<(), Job>, Error> {
         let bytes = job.request.bytes();
         let mut state = self.state.lock();

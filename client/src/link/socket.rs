@@ -1,6 +1,4 @@
-//! A stream that its driver reads and writes only when it is ready, as much as goes at once.
-//!
-//! Must not know what is said on it.
+//! Non-blocking reads and writes on a connection's stream, for its driver.
 
 use std::io;
 
@@ -13,7 +11,7 @@ use tokio::net::UnixStream;
 
 use crate::stream::Stream;
 
-/// See the top of the file.
+/// A TCP, TLS or Unix socket with readiness-based I/O.
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
@@ -22,7 +20,7 @@ pub(super) enum Socket {
     Unix(UnixStream),
 }
 
-/// One with TLS.
+/// A TCP stream with its TLS session.
 #[derive(Debug)]
 pub(super) struct TlsSocket {
     stream: TcpStream,
@@ -44,7 +42,7 @@ impl Socket {
         }
     }
 
-    /// Takes as much as it can at once.
+    /// Writes as many bytes as possible without blocking.
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_write(bytes),
@@ -54,7 +52,7 @@ impl Socket {
         }
     }
 
-    /// Sends what it took and could not send then.
+    /// Sends the TLS records that an earlier write has buffered.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match self {
             Self::Tls(tls) => tls.flush(),
@@ -96,7 +94,7 @@ impl TlsSocket {
         self.session.flush_to(|ciphertext| self.stream.try_write(ciphertext))
     }
 
-    /// Answers tell their length, so nobody can cut them off unseen.
+    /// Answers carry their length, so a truncated stream is always detected.
     fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         let (start, stream) = (buffer.len(), &self.stream);
         buffer.resize(start + PLAIN_BYTES_MAX, 0);

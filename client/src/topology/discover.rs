@@ -1,6 +1,4 @@
-//! Finds out what a server belongs to, by asking it.
-//!
-//! Must not know which server is asked, nor what follows from the answer.
+//! Discovers the topology by querying one server.
 
 use std::time::Duration;
 
@@ -17,7 +15,7 @@ use crate::pipeline::Pipeline;
 /// A statistic that memcached does not have.
 const MEMRING_ONLY_STAT: &str = "ring_epoch";
 
-/// What is known before anybody is asked.
+/// The inputs to a discovery.
 pub(crate) struct DiscoveryParams<'a> {
     /// The servers to use if none names others.
     pub(crate) seeds: &'a [String],
@@ -29,7 +27,7 @@ pub(crate) struct DiscoveryParams<'a> {
     pub(crate) timeout: Duration,
 }
 
-/// Asks for the ring. Nodes before 0.2 and memcached do not know it: ask them for their list of nodes.
+/// Requests the ring. memcached and nodes before 0.2 do not support that, so it falls back to their list of nodes.
 pub(crate) async fn discover(link: &Link, params: &DiscoveryParams<'_>) -> Result<Topology, Error> {
     match query(link, params, |request| request.config_get("ring")).await? {
         Answer::Config(text) => match read_ring_text(&text) {

@@ -1,8 +1,7 @@
 //! Grafana's placement on memcached servers: jump hash of the key's XXH64 over the servers' names in natural order.
 //!
 //! Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014). Names and hash as in dskit's
-//! `MemcachedJumpHashSelector`, whose order is that of github.com/facette/natsort. Must not know more of a server than
-//! its name.
+//! `MemcachedJumpHashSelector`, whose order is that of github.com/facette/natsort.
 
 use std::cmp::Ordering;
 
@@ -11,7 +10,7 @@ use twox_hash::XxHash64;
 /// Servers in their order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct JumpHash {
-    /// Their places in the list from which this was made.
+    /// The servers' indices in the original list, in natural order of their names.
     order: Vec<usize>,
 }
 
@@ -22,13 +21,13 @@ impl JumpHash {
         Self { order }
     }
 
-    /// The server of a key, as its place in the list; `None` without servers.
+    /// Returns the index of a key's server, or `None` without servers.
     pub(super) fn server_of(&self, key: &[u8]) -> Option<usize> {
         self.order.get(jump(XxHash64::oneshot(0, key), self.order.len())).copied()
     }
 }
 
-/// Figure 1 of the paper.
+/// Jump consistent hash, as printed in Lamping and Veach's paper.
 fn jump(mut key: u64, buckets: usize) -> usize {
     let (mut bucket, mut next) = (0, 0);
     while next < buckets as u64 {
@@ -58,7 +57,7 @@ fn natural(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// Runs of digits and of other characters, in turn.
+/// An iterator over alternating runs of digits and of other characters.
 struct Chunks<'a>(&'a str);
 
 impl<'a> Iterator for Chunks<'a> {

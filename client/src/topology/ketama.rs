@@ -3,7 +3,7 @@
 //!
 //! As in libmemcached with `MEMCACHED_BEHAVIOR_KETAMA_WEIGHTED` and equal weights (libmemcached/hosts.cc,
 //! `update_continuum`; hash.cc, `dispatch_host`). The names of points are `host-n` on port 11211 and `host:port-n` on
-//! others. Must not know more of a server than its address.
+//! others.
 
 use md5::{Digest, Md5};
 
@@ -19,7 +19,7 @@ const DEFAULT_PORT: &str = "11211";
 /// The circle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Ketama {
-    /// Points in order, each with its server's place in the list.
+    /// The sorted points, each with the index of its server.
     points: Vec<(u32, usize)>,
 }
 
@@ -41,7 +41,7 @@ impl Ketama {
         Self { points }
     }
 
-    /// The server of a key, as its place in the list; `None` without servers.
+    /// Returns the index of a key's server, or `None` without servers.
     pub(super) fn server_of(&self, key: &[u8]) -> Option<usize> {
         let hash = word(&Md5::digest(key), 0);
         let next = self.points.partition_point(|(point, _)| *point < hash);

@@ -1,11 +1,9 @@
-//! Topology: the servers of a cache at one moment, and the placement of keys. It is replaced whole.
-//!
-//! Must not know connections, nor which server can be asked now: `routing` uses this and the breakers.
+//! The servers of a cache at one moment, and the placement of keys. A refresh replaces the entire topology.
 //!
 //! ```text
-//! Topology ── Ring     memring that tells its ring: the server's own placement
-//!           ├ AnyNode  memring that does not: every node answers for every key
-//!           └ Modulus  memcached servers, each with keys of its own: ketama, or Grafana's jump hash
+//! Topology ── Ring          memring that reports its ring: the same placement as on the servers
+//!           ├ AnyNode       memring that does not: every node answers for every key
+//!           └ Ketama, Jump  memcached servers, each with its own keys
 //! ```
 
 mod discover;
@@ -29,7 +27,7 @@ pub(crate) use self::ring::tests as ring_tests;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Hash {
     /// Like libmemcached with `KETAMA_WEIGHTED` and equal weights, and many other clients: 160 points for each server,
-    /// MD5. If a server is added or removed at any place of the list, only its share of the keys moves. The default.
+    /// MD5. If a server is added or removed anywhere in the list, only its share of the keys moves. The default.
     #[default]
     Ketama,
     /// Like Grafana's clients (dskit): jump hash of the key's XXH64 over the names in natural order. If a server is
@@ -64,7 +62,7 @@ impl Server {
         }
     }
 
-    /// Whether it can be asked, as far as the cluster knows: its address is known and it is not down.
+    /// Whether the server's address is known and the cluster does not consider it down.
     pub fn is_up(&self) -> bool {
         !self.address.is_empty() && !matches!(self.state, MemberState::Failed | MemberState::Restarting)
     }
@@ -127,23 +125,24 @@ impl Topology {
         self.ring().map_or(Epoch(0), |ring| ring.config().epoch)
     }
 
-    /// Whether every server answers for every key, so that a server that is not a home of the key may be asked too.
+    /// Whether the servers form one cluster, in which any server answers for any key, even if it is not a replica.
     pub fn is_one_cache(&self) -> bool {
         matches!(self.placement, KeyPlacement::Ring(_) | KeyPlacement::AnyNode)
     }
 
-    /// The servers of a key, first home first: its homes on a ring, all servers if any node answers, or one of several
-    /// memcached servers.
+    /// The servers of a key in order of preference: its replicas on a ring, all servers if any node answers, or its one
+    /// memcached server.
     pub fn replicas(&self, key: &[u8]) -> Vec<&Server> {
         self.replica_indices(key).into_iter().map(|number| &self.servers[number]).collect()
     }
 
-    /// The same as places in [`Topology::servers`].
+    /// Like [`Topology::replicas`], as indices into [`Topology::servers`].
     pub(crate) fn replica_indices(&self, key: &[u8]) -> ReplicaIndices {
         self.locate(key).0
     }
 
-    /// The homes of a key, and where the order of all other servers begins. It hashes the key once.
+    /// Returns the replicas of a key, and the index at which the search for other servers starts. It hashes the key
+    /// once.
     pub(crate) fn locate(&self, key: &[u8]) -> (ReplicaIndices, usize) {
         let count = self.servers.len();
         let rotation = |token: Token| (token.0 % count.max(1) as u64) as usize;

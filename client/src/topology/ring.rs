@@ -1,8 +1,7 @@
 //! A memring ring as a node described it, with the placement that the servers' own code computes.
 //!
-//! While a member moves, the old homes still answer. Those that stay homes come first, because they answer alone, and
-//! the others would ask one more home (`engine/src/state/levels.rs`, `reads_alone`). Must not know who can be asked
-//! now.
+//! While a member moves, the old replicas still answer. Those that remain replicas come first, because they can answer
+//! a read alone, while the others would query one more replica.
 
 use std::sync::Arc;
 
@@ -14,17 +13,17 @@ use smallvec::SmallVec;
 
 use super::Server;
 
-/// The homes of a key, as places among the servers.
+/// The replicas of a key, as indices into the list of servers.
 pub(crate) type ReplicaIndices = SmallVec<[usize; 4]>;
 
-/// A ring.
+/// A memring ring: its config, the health of its members, and the placement of partitions.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ring {
     description: RingDescription,
     current: Arc<Placement>,
     /// Where the copies will be after the move under way.
     next: Option<Arc<Placement>>,
-    /// By slot: the place among the members.
+    /// Each slot's index in the list of members.
     indices: Vec<Option<u16>>,
 }
 
@@ -73,7 +72,7 @@ impl Ring {
         self.next.as_deref()
     }
 
-    /// The members that are homes of a partition now, in the ring's order.
+    /// The members that are replicas of a partition now, in the ring's order.
     pub fn replicas(&self, partition: Partition) -> impl Iterator<Item = &RingMember> {
         self.current
             .replicas_of(partition)
@@ -86,7 +85,7 @@ impl Ring {
         self.indices.get(slot.index()).copied().flatten().map(usize::from)
     }
 
-    /// The homes of a key. Those that stay homes come first.
+    /// The replicas of a key. Those that stay replicas come first.
     pub(super) fn replica_indices(&self, token: Token) -> ReplicaIndices {
         let partition = token.partition();
         let replicas = self.current.replicas_of(partition);
@@ -127,7 +126,8 @@ pub(crate) mod tests {
     use super::*;
     use crate::topology::Topology;
 
-    /// A ring of N = 3 of members with these zones and standings, named `n0` …, at `10.0.0.<number>:11211`, all well.
+    /// A ring of N = 3 whose members have these zones and statuses. They are named `n0` …, at `10.0.0.<number>:11211`,
+    /// and all alive.
     pub(crate) fn describe(epoch: u64, members: &[(&str, MemberStatus)]) -> RingDescription {
         let config = RingConfig {
             ring_id: RingId(1),

@@ -1,6 +1,7 @@
-//! A server for the client's tests: keeps items in a map, answers what it is told to be, and can fall silent or die.
+//! A mock server for the client's tests. It keeps items in a map, imitates the configured kind of server, and can fall
+//! silent or die.
 //!
-//! Reads requests with the server's own grammar. Must not know what the client is to do with its answers.
+//! It parses requests with the real server's grammar.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +26,7 @@ const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_
 /// What a server is.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Nature {
-    /// The text of the ring it tells; it knows no ring command if there is none.
+    /// The text of the ring that it reports. Without one it does not know the ring command.
     pub(crate) ring: Option<String>,
     /// Whether it has memring's own statistics.
     pub(crate) is_memring: bool,

@@ -1,6 +1,4 @@
 //! The client's side of the binary protocol: requests, and the responses to them.
-//!
-//! Must not know sockets.
 
 use bytes::{BufMut, BytesMut};
 
@@ -9,10 +7,11 @@ use super::status::Status;
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::text::{Direction, StoreVerb};
 
-/// The first line of memring's own commands, which need text commands that the binary protocol lacks.
+/// The first line that memring's CLI sends, because it needs text commands that the binary protocol lacks.
 ///
-/// Text servers take it for `version`. A node that allows only the binary protocol still accepts a text connection that starts
-/// with it. It is longer than a binary header, so a binary-only memcached closes the connection instead of waiting for more.
+/// Text servers treat it as `version`. A node that allows only the binary protocol still accepts a text connection that
+/// starts with it. It is longer than a binary header, so a binary-only memcached closes the connection instead of
+/// waiting for more.
 pub const TEXT_GREETING: &[u8] = b"version memring-text-protocol\r\n";
 
 const GET: u8 = 0x00;
@@ -121,7 +120,7 @@ pub struct BinaryResponse<'a> {
     pub value: &'a [u8],
 }
 
-/// What is at the front of a client's buffer.
+/// The result of parsing a response from the front of a client's buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BinaryResponseStep<'a> {
     /// The buffer needs at least this many bytes in all.
@@ -169,7 +168,7 @@ impl<'a> BinaryResponse<'a> {
     }
 }
 
-/// Appends a get of these keys: quiet ones, and a loud one that ends the answer.
+/// Appends a multi-get: a quiet get for each key but the last, whose normal get ends the answer.
 pub fn put_binary_get<'k>(keys: impl IntoIterator<Item = &'k [u8]>, out: &mut BytesMut) {
     let mut keys = keys.into_iter().peekable();
     while let Some(key) = keys.next() {
@@ -198,24 +197,24 @@ fn put_request(opcode: u8, extras: &[u8], key: &[u8], value: &[u8], cas: u64, ou
     out.put_slice(value);
 }
 
-/// What an answer says.
+/// A response to a request from [`put_binary_get`] or [`put_binary_set`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BinaryAnswer<'a> {
-    /// The value of a key is here; more keys were asked for.
+    /// A hit. Responses for more keys follow.
     Value,
-    /// The server could not tell the value of a key; more keys were asked for.
+    /// The server failed to read a key. Responses for more keys follow.
     Nothing,
-    /// The last key was answered, and whether there was a value.
+    /// The response for the last key, and whether it was a hit.
     End(bool),
     /// Stored.
     Stored,
-    /// An error, in words; whether the server is to blame for it.
+    /// The text of an error, and whether it is a server error.
     Error(&'a [u8], bool),
-    /// No answer: nothing that follows can be understood.
+    /// Not a valid response. The rest of the stream cannot be parsed.
     Malformed,
 }
 
-/// Reads one answer from the front of `buffer`, and how many bytes it has; `None` if it is not all there.
+/// Parses one response from the front of `buffer`, and returns it with its length, or `None` if it is incomplete.
 pub fn read_binary_answer(buffer: &[u8]) -> Option<(BinaryAnswer<'_>, usize)> {
     if buffer.first().is_some_and(|first| *first != BINARY_RESPONSE) {
         return Some((BinaryAnswer::Malformed, 0));

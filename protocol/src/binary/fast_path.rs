@@ -1,6 +1,6 @@
-//! What is sent most, read and answered with as little as possible: one get or set, and nothing behind it.
+//! The fast path for the most common input: a buffer that holds exactly one get or set.
 //!
-//! Everything else takes the way by [`parse`](super::parse). Must not know how items are kept.
+//! Everything else goes through [`parse`](super::parse).
 
 use bytes::{BufMut, BytesMut};
 
@@ -10,7 +10,7 @@ use super::status::Status;
 use crate::key::KEY_BYTES_MAX;
 use crate::text::{Command, Keys, StoreVerb};
 
-/// `get` and `getk`, loud and quiet.
+/// The opcodes of `get` and `getk`, normal and quiet.
 const GET: u8 = 0x00;
 const GETQ: u8 = 0x09;
 const GETK: u8 = 0x0c;
@@ -40,22 +40,22 @@ pub struct FastSet<'a> {
     opaque: [u8; 4],
 }
 
-/// One of them.
+/// A request that the fast path handles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FastRequest<'a> {
-    /// See [`PlainGet`].
+    /// A get of one key.
     Get(FastGet<'a>),
-    /// See [`PlainSet`].
+    /// A set without a cas token.
     Set(FastSet<'a>),
 }
 
-/// The request that is all there is in `buffer`, if it is one of them.
+/// Parses `buffer` if it holds exactly one get or set.
 #[inline]
 pub fn parse_fast(buffer: &[u8]) -> Option<FastRequest<'_>> {
     parse_get(buffer).map(FastRequest::Get).or_else(|| parse_set(buffer).map(FastRequest::Set))
 }
 
-/// The bytes of a request that is all there is in `buffer`, behind its header.
+/// Returns the header and body if `buffer` holds exactly one request with a valid key length.
 #[inline]
 fn only_body(buffer: &[u8]) -> Option<(RequestHeader, &[u8])> {
     let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
@@ -86,7 +86,7 @@ fn parse_set(buffer: &[u8]) -> Option<FastSet<'_>> {
 }
 
 impl<'a> FastRequest<'a> {
-    /// The command that the text protocol has for it.
+    /// The equivalent command of the text protocol.
     pub fn command(&self) -> Command<'a> {
         match self {
             Self::Get(get) => Command::Get { keys: Keys::one(get.key), with_cas: true },
@@ -99,7 +99,7 @@ impl<'a> FastRequest<'a> {
 }
 
 impl FastGet<'_> {
-    /// Appends all of a hit's answer but the value.
+    /// Appends the response for a hit, up to the value.
     #[inline]
     pub fn put_hit(&self, flags: u32, cas: u64, value_len: usize, out: &mut BytesMut) {
         let key = if matches!(self.opcode, GETK | GETKQ) { self.key } else { b"" };
@@ -126,7 +126,7 @@ impl FastGet<'_> {
 }
 
 impl FastSet<'_> {
-    /// Appends the answer: the item has this cas token.
+    /// Appends the success response, with the item's new cas token.
     pub fn put_stored(&self, cas: u64, out: &mut BytesMut) {
         let (opcode, opaque, status) = (SET, self.opaque, Status::Success);
         ResponseHeader { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas }.put(out);

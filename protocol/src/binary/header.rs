@@ -17,13 +17,13 @@ use bytes::{BufMut, BytesMut};
 
 use super::status::Status;
 
-/// What every request begins with, and no line of the text protocol.
+/// The magic byte of a request. No line of the text protocol starts with it.
 pub const BINARY_REQUEST: u8 = 0x80;
 
-/// What every answer begins with.
+/// The magic byte of a response.
 pub(super) const BINARY_RESPONSE: u8 = 0x81;
 
-/// See the top of the file.
+/// The size of the header of every request and response.
 pub const BINARY_HEADER_BYTES: usize = 24;
 
 /// The header of a request.
@@ -37,12 +37,12 @@ pub(super) struct RequestHeader {
     pub(super) cas: u64,
 }
 
-/// What is at the front of a buffer.
+/// The result of parsing a request header.
 pub(super) enum HeaderStep {
     Header(RequestHeader),
-    /// Too little of one.
+    /// More bytes are needed.
     Incomplete,
-    /// No request.
+    /// The bytes are not a binary request.
     Invalid,
 }
 
@@ -75,13 +75,13 @@ impl RequestHeader {
         self.body_len - self.extras_len - self.key_len
     }
 
-    /// Whether the parts are as long as the whole says, at least.
+    /// Whether the body is long enough for the extras and the key.
     pub(super) fn is_consistent(&self) -> bool {
         self.extras_len + self.key_len <= self.body_len
     }
 }
 
-/// What an answer's header says.
+/// The header of a response.
 pub(super) struct ResponseHeader {
     pub(super) opcode: u8,
     pub(super) opaque: [u8; 4],
@@ -93,7 +93,7 @@ pub(super) struct ResponseHeader {
 }
 
 impl ResponseHeader {
-    /// Appends it.
+    /// Appends the header to `out`.
     #[inline]
     pub(super) fn put(&self, out: &mut BytesMut) {
         let mut header = [0; BINARY_HEADER_BYTES];

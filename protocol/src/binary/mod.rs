@@ -1,16 +1,15 @@
-//! memcached's binary protocol, of the server's side: bytes in, the commands of the text protocol out, and back.
+//! memcached's binary protocol.
 //!
-//! memcached calls it deprecated, and clients that have it by default are still many. So it has no engine of its own: a request
-//! becomes the [`Command`](crate::text::Command) that the text protocol has for it, mostly a meta command, and only the answer is
-//! written in another way. Must not know sockets, clocks or who owns a key. Whatever a client sends is answered with a value of
-//! [`BinaryStep`], never with a panic.
+//! memcached has deprecated it, but many clients still use it by default. The engine does not know it: each request is
+//! translated to the equivalent text [`Command`](crate::text::Command), mostly a meta command, and only the response is
+//! encoded differently. Any input gives a [`BinaryStep`], never a panic.
 //!
 //! ```text
 //! bytes ── header (framing) ── request (by opcode) ──> Command        Response ── reply ──> bytes
-//!          plain (what is sent most)                                   client: the other side
+//!          fast_path (a single get or set)                            client: the client's side
 //! ```
 //!
-//! The yardstick is protocol_binary.h and what memcached 1.6.45 answers.
+//! The reference is protocol_binary.h and the behaviour of memcached 1.6.45.
 
 mod client;
 mod fast_path;

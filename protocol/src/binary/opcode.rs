@@ -1,17 +1,15 @@
-//! What a request asks for.
-//!
-//! Must not know lengths or keys.
+//! The opcodes of the binary protocol.
 
 macro_rules! opcodes {
     ($($(#[$doc:meta])* $name:ident = $loud:literal $(, quiet $quiet:literal)?;)*) => {
-        /// What a request asks for, whether quietly or not. The numbers are the protocol's.
+        /// The operation of a request, with its quiet and normal forms merged. The numbers are the protocol's.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
         pub enum Opcode {
             $($(#[$doc])* $name,)*
         }
 
         impl Opcode {
-            /// The opcode of this number, and whether it is the quiet form.
+            /// Returns the opcode with this number, and whether it is the quiet form.
             pub fn of_number(number: u8) -> Option<(Self, bool)> {
                 match number {
                     $($loud => Some((Self::$name, false)), $($quiet => Some((Self::$name, true)),)?)*
@@ -25,7 +23,7 @@ macro_rules! opcodes {
 opcodes! {
     /// The value of a key.
     Get = 0x00, quiet 0x09;
-    /// The same, with the key.
+    /// Like [`Self::Get`], and the response includes the key.
     GetK = 0x0c, quiet 0x0d;
     /// The same as [`Self::Get`], with a new exptime.
     Gat = 0x1d, quiet 0x1e;
@@ -33,15 +31,15 @@ opcodes! {
     GatK = 0x23, quiet 0x24;
     /// A new exptime; the answer has the item's flags.
     Touch = 0x1c;
-    /// Store, whatever is there.
+    /// Store unconditionally.
     Set = 0x01, quiet 0x11;
-    /// Store if nothing is there.
+    /// Store if the key has no item.
     Add = 0x02, quiet 0x12;
-    /// Store if something is there.
+    /// Store if the key has an item.
     Replace = 0x03, quiet 0x13;
-    /// Put behind what is there.
+    /// Add bytes after the existing value.
     Append = 0x0e, quiet 0x19;
-    /// Put before what is there.
+    /// Add bytes before the existing value.
     Prepend = 0x0f, quiet 0x1a;
     /// Remove.
     Delete = 0x04, quiet 0x14;
@@ -51,7 +49,7 @@ opcodes! {
     Decrement = 0x06, quiet 0x16;
     /// Remove everything.
     Flush = 0x08, quiet 0x18;
-    /// Answer, so that the client knows that all before it was answered.
+    /// Do nothing. The response shows that all earlier requests have been answered.
     Noop = 0x0a;
     /// The server's version.
     Version = 0x0b;
@@ -59,11 +57,11 @@ opcodes! {
     Stat = 0x10;
     /// Close.
     Quit = 0x07, quiet 0x17;
-    /// The ways to log in.
+    /// List the SASL mechanisms.
     SaslList = 0x20;
     /// Log in.
     SaslAuth = 0x21;
-    /// Go on with a login.
+    /// Continue a login.
     SaslStep = 0x22;
     /// The list of nodes. This opcode is an extension of Amazon ElastiCache.
     ConfigGet = 0x60;

@@ -1,6 +1,4 @@
-//! Answers, from what the text protocol would answer.
-//!
-//! Must not know how an answer came about.
+//! Encodes the text protocol's [`Response`] as a binary response.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -10,19 +8,19 @@ use super::status::Status;
 use crate::entry::Item;
 use crate::text::{Response, meta_flag};
 
-/// What an answer needs to know of its request.
+/// Encodes the response to one binary request, and keeps the parts of the request that it needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BinaryResponder {
     number: u8,
     opcode: Option<Opcode>,
     is_quiet: bool,
     opaque: [u8; 4],
-    /// Only where a miss repeats it.
+    /// The key, only for opcodes whose miss includes it.
     key: Bytes,
 }
 
 impl BinaryResponder {
-    /// Of the request at the front of `buffer`, whose header is there.
+    /// Reads the request at the front of `buffer`. Returns `None` without a complete, valid header.
     pub fn of(buffer: &[u8]) -> Option<Self> {
         let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
         let known = Opcode::of_number(header.opcode);
@@ -39,19 +37,19 @@ impl BinaryResponder {
         ResponseHeader { opcode: number, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }
     }
 
-    /// Appends an answer that is a status and its text.
+    /// Appends a response with a status and its default text.
     pub fn put_status(&self, status: Status, out: &mut BytesMut) {
         self.put_text(status, status.text(), out);
     }
 
-    /// Appends an answer that is a status and this text.
+    /// Appends a response with a status and this text.
     pub fn put_text(&self, status: Status, text: &str, out: &mut BytesMut) {
         ResponseHeader { value_len: text.len(), ..self.header(status) }.put(out);
         out.put_slice(text.as_bytes());
     }
 
-    /// Appends the answer to `out`, as [`Response::encode_around`] does for the text protocol. Nothing is appended where the
-    /// quiet form of a request has nothing to say.
+    /// Appends the response to `out`, as [`Response::encode_around`] does for the text protocol. Appends nothing if a
+    /// quiet request suppresses the response.
     pub fn encode_around(
         &self,
         response: &Response,
@@ -60,7 +58,7 @@ impl BinaryResponder {
         send_by_ref: impl FnMut(&mut BytesMut, &Bytes),
     ) {
         match Status::of_failure(response) {
-            // Statistics that there are none of.
+            // An unknown group of statistics.
             Some(_) if self.opcode == Some(Opcode::Stat) => return self.put_status(Status::NotFound, out),
             Some((status, _)) if self.is_silenced(status) => return,
             Some((status, text)) => return self.put_text(status, text, out),
@@ -84,7 +82,7 @@ impl BinaryResponder {
                 self.put_stat(b"detailed", lines, out);
                 self.put_stat(b"", b"", out);
             }
-            // Of what is left, only some say anything but that it was done.
+            // All other responses mean success.
             Response::NotFound => self.put_status(Status::NotFound, out),
             Response::Exists => self.put_status(Status::Exists, out),
             Response::NotStored => self.put_status(Status::NotStored, out),
@@ -92,8 +90,9 @@ impl BinaryResponder {
         }
     }
 
-    /// Whether a failure is told as a miss, by saying nothing. Clients send many quiet gets at once, and memcached has no error for
-    /// a sound one: Dalli and bmemcached stop reading at an error, and take the answers behind it for those to their next requests.
+    /// Whether a failure is reported as a miss, by sending nothing. Clients send many quiet gets at once, and memcached
+    /// never fails a valid one. Dalli and bmemcached stop reading at an error, and mistake the responses after it for
+    /// those to their next requests.
     fn is_silenced(&self, status: Status) -> bool {
         let gets = matches!(self.opcode, Some(Opcode::Get | Opcode::GetK | Opcode::Gat | Opcode::GatK));
         let is_valid = !matches!(status, Status::InvalidArguments | Status::UnknownCommand);
@@ -137,7 +136,7 @@ impl BinaryResponder {
         }
     }
 
-    /// What a meta command answers: a code, and the cas token among what follows.
+    /// Translates a meta command's reply line, which has a code and may have the cas token among its flags.
     fn put_meta(&self, line: &[u8], value: Option<&Bytes>, out: &mut BytesMut) {
         let line = line.trim_ascii_end();
         let (code, flags) = line.split_at(line.len().min(2));

@@ -1,6 +1,4 @@
-//! A request, by its opcode, as the command that the text protocol has for it.
-//!
-//! Must not know how it is answered.
+//! Translates a binary request to the equivalent command of the text protocol.
 
 use smallvec::SmallVec;
 
@@ -11,54 +9,54 @@ use crate::limits::ITEM_BYTES_MAX;
 use crate::message::StoreMode;
 use crate::text::{AwaitedBlock, Command, Direction, ErrorReply, Keys, MetaKey, MetaRequest, TextLimits};
 
-/// What is at the front of a buffer.
+/// The result of parsing a request from the front of a buffer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BinaryStep<'a> {
-    /// Need more bytes: at least so many in all.
+    /// More bytes are needed.
     Incomplete {
-        /// Counted from the front of the buffer.
+        /// The minimum length of the buffer.
         needed: usize,
     },
-    /// A whole request.
+    /// A complete request.
     Command {
-        /// Bytes of the buffer that were it.
+        /// The length of the request in bytes.
         consumed: usize,
-        /// What it asks for.
+        /// The equivalent text command.
         command: Command<'a>,
     },
-    /// A value over the limit, told before it comes.
+    /// A value over the size limit, reported before it has arrived.
     TooLarge {
-        /// Bytes of the buffer that were all before the value.
+        /// The length of the request up to the value.
         consumed: usize,
-        /// Bytes of the value.
+        /// The length of the value, which must be discarded.
         swallow: usize,
         /// The key.
         key: MetaKey<'a>,
-        /// Whether its old value goes.
+        /// Whether the key's old value must be removed.
         removes: bool,
     },
     /// A request that is answered with an error.
     Refused {
-        /// Bytes of the buffer that were it.
+        /// The number of bytes to remove from the buffer.
         consumed: usize,
-        /// Bytes of the stream after those that are to be thrown away.
+        /// The number of further bytes to discard from the stream.
         swallow: usize,
-        /// What to answer.
+        /// The error to send.
         error: ErrorReply,
-        /// Whether the connection ends behind the answer: nobody knows where the next request begins.
+        /// Whether to close the connection after the response, because the start of the next request is unknown.
         closes: bool,
     },
-    /// Close without a word: this is no request.
+    /// The bytes are not a request. Close the connection without a response.
     Close,
 }
 
-/// Where the flags of a meta command are written, which a request stands for.
+/// Storage for the flags of the meta command that a binary request is translated to.
 pub type MetaFlagBuffer = SmallVec<[u8; 96]>;
 
-/// The exptime of increments that are to create nothing.
+/// The exptime with which an increment or decrement does not create a missing item.
 const NEVER_CREATE: [u8; 4] = [0xff; 4];
 
-/// Reads one request from the front of `buffer`; `words` has nothing in it.
+/// Parses one request from the front of `buffer`. `flags` must be empty.
 pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, flags: &'a mut MetaFlagBuffer) -> BinaryStep<'a> {
     let header = match RequestHeader::parse(buffer) {
         HeaderStep::Header(header) => header,
@@ -97,7 +95,7 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, flags: &'a mut MetaFlagB
     BinaryStep::Command { consumed: before_value, command: command(opcode, &header, extras, key, flags) }
 }
 
-/// What [`BinaryStep::Incomplete`] waits for, if it is the value of the storage request at the front of `buffer`.
+/// Describes the value that [`BinaryStep::Incomplete`] waits for, if `buffer` starts with a storage request.
 pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     let HeaderStep::Header(header) = RequestHeader::parse(buffer) else { return None };
     let (opcode, _) = Opcode::of_number(header.opcode)?;
@@ -111,7 +109,7 @@ pub fn awaited_value(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     Some(AwaitedBlock { consumed, swallow: value_len, value_len, key, removes, quiet: false })
 }
 
-/// What is wrong with the lengths of a header, if anything is: then nobody can tell where the next request begins.
+/// Returns an error if the header's lengths are invalid for its opcode. The start of the next request is then unknown.
 fn length_error(header: &RequestHeader) -> Option<ErrorReply> {
     if !header.is_consistent() {
         return Some(ErrorReply::Unknown);
@@ -208,7 +206,7 @@ fn command<'a>(
     }
 }
 
-/// By how much to count, and from where if there is nothing yet: 8 bytes each, then an exptime.
+/// Translates the extras of an increment or decrement: the delta and the initial value, 8 bytes each, then an exptime.
 fn put_arithmetic_flags(flags: &mut MetaFlagBuffer, extras: &[u8]) {
     let Some((delta, rest)) = extras.split_first_chunk::<8>() else { return };
     let Some((initial, exptime)) = rest.split_first_chunk::<8>() else { return };
@@ -232,7 +230,7 @@ fn put(flags: &mut MetaFlagBuffer, letter: u8, number: u64) {
     flags.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// An exptime: whole seconds, never negative here. What is beyond the numbers of the text protocol is decades away.
+/// Decodes an exptime, which is never negative here. It is capped at the text protocol's maximum, `i32::MAX`.
 pub(super) fn seconds(bytes: &[u8]) -> u64 {
     let seconds = bytes.first_chunk::<4>().map_or(0, |bytes| u32::from_be_bytes(*bytes));
     u64::from(seconds).min(i32::MAX as u64)

@@ -1,7 +1,5 @@
-//! Logins: SASL with the mechanisms PLAIN (RFC 4616) and CRAM-MD5 (RFC 2195), and what a client may ask before it has
-//! logged in.
-//!
-//! Must not know who may log in, nor how far a login is.
+//! SASL logins with the mechanisms PLAIN (RFC 4616) and CRAM-MD5 (RFC 2195), and the requests that are allowed before a
+//! login.
 
 use super::header::{BINARY_HEADER_BYTES, HeaderStep, RequestHeader};
 use super::opcode::Opcode;
@@ -25,21 +23,21 @@ pub enum Mechanism {
     CramMd5,
 }
 
-/// What a client that has not logged in has sent.
+/// The result of parsing a request from a client that has not logged in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SaslStep<'a> {
-    /// Need more bytes: at least so many in all.
+    /// More bytes are needed.
     Incomplete {
-        /// Counted from the front of the buffer.
+        /// The minimum length of the buffer.
         needed: usize,
     },
-    /// It asks for the mechanisms.
+    /// A request for the list of mechanisms.
     List,
-    /// It asks for the version, which everybody may know.
+    /// A request for the version, which needs no login.
     Version,
     /// It starts a login.
     Start {
-        /// Bytes of the buffer that were it.
+        /// The length of the request in bytes.
         consumed: usize,
         /// `None` for one that is not supported.
         mechanism: Option<Mechanism>,
@@ -48,19 +46,19 @@ pub enum SaslStep<'a> {
     },
     /// It answers a challenge. As in memcached, the mechanism is that of the start, whichever this request names.
     Continue {
-        /// Bytes of the buffer that were it.
+        /// The length of the request in bytes.
         consumed: usize,
         /// The response.
         message: &'a [u8],
     },
     /// The name of the mechanism is too long.
     Invalid {
-        /// Bytes of the buffer that were it.
+        /// The length of the request in bytes.
         consumed: usize,
     },
-    /// Something for which one has to have logged in.
+    /// A request that needs a login.
     Other,
-    /// No request.
+    /// The bytes are not a request. Close the connection.
     Close,
 }
 

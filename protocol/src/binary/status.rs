@@ -1,10 +1,8 @@
 //! The status codes of answers, and the texts that go with errors.
-//!
-//! Must not know when each is due.
 
 use crate::text::{ErrorReply, Response};
 
-/// What came of a request. The numbers are the protocol's.
+/// The status of a binary response. The numbers are the protocol's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
 pub enum Status {
@@ -12,30 +10,31 @@ pub enum Status {
     Success = 0x00,
     /// There is no such item.
     NotFound = 0x01,
-    /// There is one already, or it has another cas token.
+    /// The item already exists, or has another cas token.
     Exists = 0x02,
     /// The value is over the limit.
     TooLarge = 0x03,
-    /// Lengths that do not belong to the opcode.
+    /// The request's lengths are invalid for its opcode.
     InvalidArguments = 0x04,
     /// append or prepend found nothing.
     NotStored = 0x05,
-    /// The value is no number.
+    /// The value is not a number.
     NonNumeric = 0x06,
     /// Not logged in, a wrong password, or something that the user may not do.
     AuthError = 0x20,
-    /// The login goes on.
+    /// The login needs another step.
     AuthContinue = 0x21,
     /// No such opcode.
     UnknownCommand = 0x81,
     /// No memory.
     OutOfMemory = 0x82,
-    /// Not now: too few copies took part, or a rate limit is reached. memcached itself has no use for it; its clients know it.
+    /// Too few replicas answered, or a rate limit is reached. memcached never sends this status, but its clients know
+    /// it.
     TemporaryFailure = 0x86,
 }
 
 impl Status {
-    /// The text of an answer that has no other.
+    /// The default text of a response with this status.
     pub fn text(self) -> &'static str {
         match self {
             Self::Success | Self::AuthContinue => "",
@@ -52,7 +51,7 @@ impl Status {
         }
     }
 
-    /// Status and text of an error that the text protocol has a line for.
+    /// Translates an error of the text protocol to a status and a text.
     pub(super) fn of_error(error: ErrorReply) -> (Self, &'static str) {
         let status = match error {
             ErrorReply::ObjectTooLarge => Self::TooLarge,
@@ -72,7 +71,7 @@ impl Status {
         (status, status.text())
     }
 
-    /// The same of a response that is an error, if it is.
+    /// Returns the status and text if the response is an error.
     pub(super) fn of_failure(response: &Response) -> Option<(Self, &str)> {
         match response {
             Response::Failed(error) => Some(Self::of_error(*error)),
@@ -82,7 +81,7 @@ impl Status {
     }
 }
 
-/// The text of an error line behind CLIENT_ERROR or SERVER_ERROR.
+/// The text of an error line after CLIENT_ERROR or SERVER_ERROR.
 fn without_class(error: ErrorReply) -> &'static str {
     error.as_str().split_once("_ERROR ").map_or("", |(_, text)| text)
 }

@@ -1,19 +1,17 @@
-//! Many acknowledgements in one frame: two bytes each where all is well.
+//! Packs many acknowledgements into one frame, two bytes each in the common case.
 //!
-//! A home acknowledges most of what a link brings in one turn, in the order of the requests, and in the same words. Who
-//! asks counts its requests in the upper bits of their ids; the lower [`PLACE_BITS`] say where it keeps them, and are near
-//! each other. Other ids are spelled out. Goes only to peers that know [`ACKNOWLEDGEMENTS`](super::ACKNOWLEDGEMENTS): an
-//! older one gets a frame for each.
+//! A replica acknowledges most requests of a link in one loop iteration, in order, and with the same result. The upper
+//! bits of a request id are a counter, and the lower [`INDEX_BITS`] are an index into the sender's table, so
+//! consecutive ids are close together and can be delta-encoded. Any other acknowledgement uses the long form. Only
+//! peers with the [`ACKNOWLEDGEMENTS`](super::ACKNOWLEDGEMENTS) feature get these frames; an older peer gets one frame
+//! per acknowledgement.
 //!
 //! ```text
-//! header  kind 0x88, request id: that before the first word's
-//! body    words, at least one, at most limits::ACKNOWLEDGEMENTS_BYTES_MAX bytes:
-//!         0x00..=0xfe, i8   held and synced: the count is so much above that of the request before it, the place so
-//!                           much above or below its
+//! header  kind 0x88, request id: the base for the first record's delta
+//! body    records, at least one, at most limits::ACKNOWLEDGEMENTS_BYTES_MAX bytes:
+//!         0x00..=0xfe, i8   held and synced; the deltas of counter and index from the previous id
 //!         0xff, id u64, acknowledgement (see `replicate`)
 //! ```
-//!
-//! Must not know what is acknowledged.
 
 use bytes::{BufMut, BytesMut};
 
@@ -24,27 +22,27 @@ use super::{FrameError, WIRE_VERSION, replicate};
 use crate::limits::ACKNOWLEDGEMENTS_BYTES_MAX;
 use crate::message::{Acknowledgement, RequestId};
 
-/// Bits of a request's id that are no count: [`RequestId`].
+/// The number of low bits in a [`RequestId`] that are an index and not part of the counter.
 const INDEX_BITS: u32 = 20;
 
-/// The word that is followed by an id and an acknowledgement; those below are distances.
+/// Marks a record with a full id and acknowledgement. Smaller first bytes are counter deltas.
 const LONG_FORM: u8 = 0xff;
 
-/// Bytes of the longest word: the marker, the id, and a refusal's kind, reason and number.
+/// The size of the longest record: the marker, the id, and a refusal's kind, reason and number.
 const RECORD_BYTES_MAX: usize = 1 + 8 + 1 + 1 + 8;
 
 const _: () = assert!(RECORD_BYTES_MAX <= ACKNOWLEDGEMENTS_BYTES_MAX);
 
-/// What is to be acknowledged in one frame: at most [`ACKNOWLEDGEMENTS_BYTES_MAX`] bytes of words.
+/// Collects acknowledgements for one frame, up to [`ACKNOWLEDGEMENTS_BYTES_MAX`] bytes.
 #[derive(Debug, Default)]
 pub struct AckBatch {
-    /// The frame so far, its length still to come; nothing if there are no words.
+    /// The frame so far, with its length not filled in yet. Empty if there are no records.
     frame: BytesMut,
     previous: u64,
 }
 
 impl AckBatch {
-    /// Adds a word. A batch that is full is appended to `out` first.
+    /// Adds an acknowledgement. If the batch is full, it is flushed to `out` first.
     pub fn push(&mut self, id: RequestId, acknowledgement: Acknowledgement, out: &mut BytesMut) {
         if self.frame.len() + RECORD_BYTES_MAX > HEADER_BYTES + ACKNOWLEDGEMENTS_BYTES_MAX {
             self.flush(out);
@@ -67,7 +65,7 @@ impl AckBatch {
         self.previous = id.0;
     }
 
-    /// Appends the frame, if there are words, and begins anew.
+    /// Appends the frame to `out`, unless the batch is empty, and starts a new batch.
     pub fn flush(&mut self, out: &mut BytesMut) {
         if self.frame.is_empty() {
             return;
@@ -78,13 +76,13 @@ impl AckBatch {
         self.frame.clear();
     }
 
-    /// Bytes that [`Batch::end`] will append.
+    /// The number of bytes that [`AckBatch::flush`] will append.
     pub fn bytes(&self) -> usize {
         self.frame.len()
     }
 }
 
-/// How far an id is from the one before it.
+/// The difference between a request id and the previous one.
 #[derive(Clone, Copy)]
 struct IdDelta {
     count: u8,
@@ -92,7 +90,7 @@ struct IdDelta {
 }
 
 impl IdDelta {
-    /// `None` if it is too far.
+    /// Returns `None` if the difference is too large for the short form.
     fn between(previous: u64, id: u64) -> Option<Self> {
         let count =
             (id >> INDEX_BITS).checked_sub(previous >> INDEX_BITS).filter(|count| *count < u64::from(LONG_FORM))?;
@@ -100,7 +98,7 @@ impl IdDelta {
         Some(Self { count: count as u8, index })
     }
 
-    /// `None` if there is no such id.
+    /// Returns `None` if the result is not a valid id.
     fn add_to(self, previous: u64) -> Option<u64> {
         let count = (previous >> INDEX_BITS) + u64::from(self.count);
         let index = u64::try_from(index_of(previous) + i64::from(self.index)).ok()?;
@@ -112,7 +110,7 @@ fn index_of(id: u64) -> i64 {
     (id & ((1 << INDEX_BITS) - 1)) as i64
 }
 
-/// The words of one frame, in the order that they were put. All of them have been read once: none can be wrong.
+/// An iterator over the acknowledgements of one frame, in the order sent. All records are already validated.
 #[derive(Clone, Debug)]
 pub struct Acknowledgements<'a> {
     previous: u64,
@@ -120,7 +118,7 @@ pub struct Acknowledgements<'a> {
 }
 
 impl<'a> Acknowledgements<'a> {
-    /// The words of a frame with this id.
+    /// Validates the body of a frame whose header has this id.
     pub(super) fn of(id: RequestId, body: &'a [u8]) -> Result<Self, FrameError> {
         let records = Self { previous: id.0, records: body };
         if body.is_empty() {

@@ -1,6 +1,4 @@
-//! Bodies of surveys: `codec`'s bytes, with the limits that it cannot know.
-//!
-//! Must not know what a difference means.
+//! Encodes and decodes anti-entropy messages with `codec`, and checks the lengths of their lists.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

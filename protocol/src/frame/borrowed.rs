@@ -1,8 +1,7 @@
-//! Frames that are read where they lie, in a link's buffer: those of replication and of comparisons, which are most of what
-//! busy homes say.
+//! Zero-copy decoding of the frames that busy replicas exchange most: replication, comparisons and acknowledgements.
 //!
-//! What they say is over before the buffer moves on: a home copies an entry into its store, and nothing else. All other
-//! frames, and those that are not whole, are [`Streams`](super::Streams)'. Must not know what is replicated.
+//! These messages borrow from the link's receive buffer and are handled before it advances, so a replicated entry is
+//! copied only once, into the store. [`FrameDecoder`](super::Streams) decodes all other frames.
 
 use super::acknowledgements::Acknowledgements;
 use super::header::{ACKNOWLEDGEMENTS_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET};
@@ -11,12 +10,12 @@ use super::{CompareRequestRef, FrameError, compare, replicate};
 use crate::limits::{ACKNOWLEDGEMENTS_BYTES_MAX, FRAME_BYTES_MAX};
 use crate::message::{ReplicateRef, RequestId};
 
-/// A message that lies in the buffer that it came in.
+/// A message that borrows from the receive buffer.
 #[derive(Clone, Debug)]
 pub enum BorrowedMessage<'a> {
-    /// [`Request::Replicate`](crate::message::Request::Replicate).
+    /// A borrowed [`Request::Replicate`](crate::message::Request::Replicate).
     Replicate(RequestId, ReplicateRef<'a>),
-    /// [`Request::Compare`](crate::message::Request::Compare).
+    /// A borrowed [`Request::Compare`](crate::message::Request::Compare).
     Compare(RequestId, CompareRequestRef<'a>),
     /// Many replies of the kind [`Reply::Replicate`](crate::message::Reply::Replicate).
     Acknowledgements(Acknowledgements<'a>),
@@ -26,8 +25,8 @@ const REPLICATE_KIND: u8 = FrameKind::Replicate as u8;
 const REPLICATE_MS_KIND: u8 = FrameKind::ReplicateMs as u8;
 const COMPARE_KIND: u8 = FrameKind::CompareRequest as u8;
 
-/// Reads the frame at the front of `buffer`, and says how long it is, if it is whole and of a kind that is read in place.
-/// After an error the link is over.
+/// Decodes the frame at the front of `buffer` and returns it with its length. Returns `None` if the frame is incomplete
+/// or of a kind that cannot be borrowed. After an error the link must be closed.
 pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usize)>, FrameError> {
     let body_bytes_max = match buffer.get(KIND_OFFSET) {
         Some(&(REPLICATE_KIND | REPLICATE_MS_KIND | COMPARE_KIND)) => FRAME_BYTES_MAX,

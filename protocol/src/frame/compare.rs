@@ -1,12 +1,11 @@
-//! Bodies of comparisons.
+//! Encodes and decodes the bodies of compare requests.
 //!
 //! ```text
-//! request  epoch u64, noticed u8, count u16, holdings: key, token u64, held u8 (0, or 1 and version)
+//! request  epoch u64, is_access u8, count u16, rows: key, token u64, held u8 (0, or 1 and version)
 //! reply    same u8
 //! ```
 //!
-//! A key travels with its token, so that it is hashed once in the cluster and not once a home. Must not know what is
-//! compared for.
+//! Each key is sent with its token, so that it is hashed once per request and not once per replica.
 
 use bytes::Bytes;
 
@@ -18,37 +17,37 @@ use crate::limits::COMPARED_KEYS_MAX;
 use crate::message::{CompareRequest, KeyVersion, KeyVersions};
 use crate::ring::Epoch;
 
-/// Bytes of the shortest holding.
+/// The size of the shortest row.
 const ROW_BYTES_MIN: usize = KEY_FIELD_BYTES_MIN + 8 + 1;
 
 /// The count is two bytes on the wire.
 const _: () = assert!(COMPARED_KEYS_MAX <= u16::MAX as usize);
 
-/// A [`CompareRequest`] that lies in the buffer that it came in, read once: none of its holdings can be wrong.
+/// A [`CompareRequest`] that borrows from the receive buffer. All rows are already validated.
 #[derive(Clone, Debug)]
 pub struct CompareRequestRef<'a> {
     /// As [`CompareRequest::epoch`].
     pub epoch: Epoch,
-    /// As [`CompareRequest::noticed`].
+    /// As [`CompareRequest::is_access`].
     pub is_access: bool,
     count: usize,
     rows: &'a [u8],
 }
 
 impl<'a> CompareRequestRef<'a> {
-    /// How many keys there are, at least one.
+    /// The number of keys, which is at least one.
     #[expect(clippy::len_without_is_empty, reason = "a comparison is never empty")]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Each key, and what the sender holds of it.
+    /// Iterates over the keys, each with the version that the sender holds.
     pub fn versions(&self) -> impl Iterator<Item = KeyVersion<'a>> + use<'a> {
         let mut reader = Reader::new(self.rows);
         (0..self.count).map_while(move |_| take_row(&mut reader).ok())
     }
 
-    /// To be kept.
+    /// Copies the request out of the receive buffer.
     pub fn to_request(&self) -> CompareRequest {
         let keys: Vec<u8> = self.versions().flat_map(|(key, _)| key.as_bytes()).copied().collect();
         let mut versions = KeyVersions::with_key_buffer(Bytes::from(keys), self.count);
@@ -97,7 +96,7 @@ fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {
     Ok((key, version))
 }
 
-/// A comparison asks for something.
+/// Checks that the number of keys is within the limit and not zero.
 fn check_key_count(count: usize) -> Result<(), FrameError> {
     if (1..=COMPARED_KEYS_MAX).contains(&count) {
         return Ok(());

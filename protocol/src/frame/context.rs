@@ -1,6 +1,6 @@
-//! Which trace the next request of this id belongs to: a frame of its own, sent to peers that know [`CONTEXTS`](super::CONTEXTS).
+//! The frame that links the next request to a trace. Only peers with the [`CONTEXTS`](super::CONTEXTS) feature get it.
 //!
-//! So a request that nobody traces, which is nearly every one, costs nothing. Must not know what a trace is for.
+//! It is a separate frame so that untraced requests, which are nearly all, cost nothing extra.
 //!
 //! ```text
 //! body  trace: 16 bytes, span: 8 bytes; later versions may add to it
@@ -16,19 +16,19 @@ use crate::message::RequestId;
 /// Bytes of the body.
 const BODY_BYTES: usize = 16 + 8;
 
-/// The longest body that is taken: room for what later versions add.
+/// The longest body that is accepted. Later versions may add fields.
 pub(super) const CONTEXT_BYTES_MAX: usize = 256;
 
-/// A span's place in its trace, as W3C's Trace Context and OpenTelemetry number them.
+/// The ids of a trace and a span, as in W3C Trace Context and OpenTelemetry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TraceContext {
-    /// The trace.
+    /// The trace id.
     pub trace: [u8; 16],
-    /// The span that asks.
+    /// The id of the span that sends the request.
     pub span: [u8; 8],
 }
 
-/// Appends the frame, to be followed by the request.
+/// Appends a context frame. The request with the same id must follow.
 pub fn put_context(id: RequestId, context: &TraceContext, out: &mut BytesMut) {
     put_header(WIRE_VERSION, BODY_BYTES as u32, CONTEXT_KIND, id, out);
     out.put_slice(&context.trace);

@@ -1,12 +1,11 @@
-//! Bodies of control messages: `codec`'s bytes, with the limits that it cannot know.
+//! Encodes and decodes control messages with `codec`, and checks the lengths of their lists.
 //!
-//! A pong among exact kinds has one field more, behind: wall u64, in unix milliseconds, 0 if it is not known. The digest
-//! of the table of prefix flushes, u64, may follow it.
+//! In a frame with millisecond precision, a pong is followed by the sender's wall clock: a u64 in unix milliseconds, or
+//! 0 if unknown. The digest of the table of prefix flushes (u64) may follow that.
 //!
-//! Earlier releases refuse a stats reply of more than 128 entries, and ignore names that they do not know. So a longer list travels
-//! as its first 127 entries and one more, whose name holds the others: `packed/1`, then `\nCOUNT NAME` for each.
-//!
-//! Must not know what the messages ask for.
+//! Earlier releases refuse a stats reply of more than 128 entries, and ignore names that they do not know. So a longer
+//! list travels as its first 127 entries and one more, whose name holds the others: `packed/1`, then `\nCOUNT NAME` for
+//! each.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

@@ -6,8 +6,6 @@
 //!          optionally: an eviction mark (as a version) for each partition that is given, popular items,
 //!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option
 //! ```
-//!
-//! Must not know how entries are chosen.
 
 use std::sync::Arc;
 
@@ -22,7 +20,7 @@ use crate::limits::FETCH_PARTITIONS_MAX;
 use crate::message::{FetchReply, FetchRequest, FetchedPartition};
 use crate::version::{EvictionMark, Version};
 
-/// Bytes that an entry takes in a fetch reply: what the answering side counts to end a page.
+/// The encoded size of an entry in a fetch reply. The sender uses it to decide when a page is full.
 pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
     key_len(key) + entry_len(entry)
 }

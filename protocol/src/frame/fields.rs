@@ -1,7 +1,8 @@
-//! The fields that hand-written bodies are made of.
+//! Writes the fields of hand-encoded frame bodies. `reader` reads them.
 //!
-//! Must not know messages. Layouts: a key is its length (u8) and bytes; a value its length (u32) and bytes; a version
-//! its ballot and stamp (u64 each); an option or a truth a byte 0 or 1; a choice a byte from 1 on, then its fields.
+//! A key is its length (u8) and bytes. A value is its length (u32) and bytes. A version is its ballot and stamp (u64
+//! each). A boolean, and the tag of an option, is a byte 0 or 1. An enum is a tag byte, starting at 1, followed by its
+//! fields.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -24,7 +25,7 @@ const VERSION_BYTES: usize = 8 + 8;
 /// Bytes of a tombstone: the shortest entry.
 pub(super) const ENTRY_BYTES_MIN: usize = VERSION_BYTES + 1;
 
-/// Bytes of an item beside its value, at most: where its end is told in milliseconds.
+/// The size of an item's fields without the value, with the expiry in milliseconds (the longer form).
 const ITEM_FIELDS_BYTES: usize = 4 + 8 + 8 + 1 + 4;
 
 pub(super) const TOMBSTONE: u8 = 1;
@@ -41,15 +42,15 @@ pub(super) fn key_len<'k>(key: impl Into<KeyRef<'k>>) -> usize {
     1 + key.into().len()
 }
 
-/// How a body tells when items end: as seconds (u32), rounded up, or as milliseconds (u64); 0 is never.
+/// How a frame body encodes expiry times: as seconds (u32), rounded up, or as milliseconds (u64). 0 means never.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpiryFormat {
     /// In seconds, which every node understands.
     Seconds,
-    /// In seconds, and what does not end at one is [`FrameError::Fraction`]: as long as it is not known what the other side
-    /// understands.
+    /// In seconds, but an expiry that would need rounding fails with [`FrameError::Fraction`]. Used until the peer's
+    /// features are known.
     WholeSecondsOnly,
-    /// In milliseconds, to a peer that knows [`MILLISECONDS`](super::MILLISECONDS).
+    /// In milliseconds, for a peer with the [`MILLISECONDS`](super::MILLISECONDS) feature.
     Milliseconds,
 }
 
@@ -65,17 +66,17 @@ pub(super) fn entry_len(entry: &Entry) -> usize {
 pub(super) struct Writer<'a> {
     out: &'a mut BytesMut,
     start: usize,
-    /// Large values that are not copied, and where in `out` they belong; `None` where the body must be one piece.
+    /// Large values that are not copied, with their offsets in `out`. `None` if the body must be contiguous.
     external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
     expiry_format: ExpiryFormat,
-    /// Whether an end was told later than it is.
+    /// Whether an expiry was rounded up to a whole second.
     is_rounded: bool,
 }
 
-/// A value that is kept out of the body that it belongs to.
+/// A large value that is part of a body but is not copied into its buffer.
 pub(super) struct ExternalValue {
-    /// Bytes written before it.
+    /// The offset in the buffer at which the value belongs.
     pub(super) at: usize,
     pub(super) value: Bytes,
 }
@@ -87,22 +88,22 @@ impl<'a> Writer<'a> {
         Self { out, start, external: None, external_bytes: 0, expiry_format: ExpiryFormat::Seconds, is_rounded: false }
     }
 
-    /// The same, with values above [`WHOLE_BYTES_MAX`] put into `apart` instead.
+    /// Like `new`, but values larger than [`UNFRAGMENTED_BYTES_MAX`] go into `external` and are not copied.
     pub(super) fn with_external_values(out: &'a mut BytesMut, external: &'a mut Vec<ExternalValue>) -> Self {
         Self { external: Some(external), ..Self::new(out) }
     }
 
-    /// Tells the ends of items in this way.
+    /// Sets the format of expiry times.
     pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
         Self { expiry_format, ..self }
     }
 
-    /// Whether moments are told in milliseconds.
+    /// Whether times are encoded in milliseconds.
     pub(super) fn has_millis(&self) -> bool {
         self.expiry_format == ExpiryFormat::Milliseconds
     }
 
-    /// Whether all was told as well as it must be.
+    /// Fails if an expiry was rounded although the format forbids that.
     pub(super) fn finish(self) -> Result<(), FrameError> {
         if self.is_rounded && self.expiry_format == ExpiryFormat::WholeSecondsOnly {
             return Err(FrameError::Fraction(self.out.len() - self.start));
@@ -155,7 +156,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Keys and values are what lets a body grow: refused before they are copied, not after.
+    /// Checks the body's size limit before a key or value is copied. No other field can be large.
     fn check_capacity(&self, bytes: usize) -> Result<(), FrameError> {
         let body_len = self.out.len() - self.start + self.external_bytes + bytes;
         let max = if self.external.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
@@ -178,7 +179,7 @@ impl<'a> Writer<'a> {
     pub(super) fn item(&mut self, item: &ItemRef<'_>) -> Result<(), FrameError> {
         self.check_capacity(ITEM_FIELDS_BYTES + item.value.len())?;
         if self.has_millis() {
-            // In one piece: entries are what homes send most.
+            // One write for all fields, because entries are what replicas send most.
             let mut fields = [0; ITEM_FIELDS_BYTES];
             fields[..4].copy_from_slice(&item.flags.to_le_bytes());
             fields[4..12].copy_from_slice(&item.cas.to_le_bytes());
@@ -202,7 +203,7 @@ impl<'a> Writer<'a> {
         self.u32(access_info.idle_s);
     }
 
-    /// An option: a byte 0 or 1, then what it holds.
+    /// Writes an option: a byte 0 or 1, then its value if it has one.
     pub(super) fn option<T>(&mut self, option: Option<T>, put: impl FnOnce(&mut Self, T)) {
         self.bool(option.is_some());
         if let Some(value) = option {
@@ -239,18 +240,18 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// What `codec` writes behind the fields so far.
+    /// The underlying buffer, for `codec` to append to.
     pub(super) fn buffer(&mut self) -> &mut BytesMut {
         self.out
     }
 }
 
-/// The error of a choice that does not exist.
+/// The error for an invalid tag or value of the field `what`.
 pub(super) fn invalid_value(what: &'static str, tag: u8) -> FrameError {
     FrameError::Value { what, value: u64::from(tag) }
 }
 
-/// The error of a list that is too long, or empty where it may not be.
+/// Checks that a list has at most `max` elements.
 pub(super) fn check_count(what: &'static str, count: usize, max: usize) -> Result<(), FrameError> {
     if count > max { Err(FrameError::Count { what, count, max }) } else { Ok(()) }
 }

@@ -1,14 +1,15 @@
-//! Messages too long for one frame, taken apart: their fragments, and the leave to send them.
+//! Splits a message that is too long for one frame into fragments, with flow control by send credits.
 //!
-//! A long message is a stream of fragments, named by its request id, in order but with other frames in between. The
-//! first one says how long it is and carries at most limits::OPENING_BYTES_MAX; the rest waits for the receiver's leave,
-//! which it gives once it has room for the whole. Must not know how fragments are put together (`streams`).
+//! The fragments of a message share its request id. They arrive in order, but other frames may come between them. The
+//! first fragment announces the total length and carries at most `limits::FIRST_FRAGMENT_BYTES_MAX` bytes. The sender
+//! then waits for a credit, which the receiver grants once it has memory for the complete message. `streams`
+//! reassembles the fragments.
 //!
 //! ```text
 //! fragment  kind 0x06 of a request, 0x86 of a reply; id: the message's
-//!           message's kind u8, length of its body u32, bytes of it sent before u32, bytes
-//! leave     kind 0x87 for a request, 0x07 for a reply: the way back; id: the message's
-//!           1 send the rest | 2 never: the receiver has dropped it
+//!           message's kind u8, length of its body u32, offset of this fragment u32, bytes
+//! credit    kind 0x87 for a request, 0x07 for a reply (it travels in the opposite direction); id: the message's
+//!           1 granted: send the rest | 2 denied: the receiver has dropped the message
 //! ```
 
 use std::collections::VecDeque;
@@ -26,30 +27,30 @@ use super::{FrameError, WIRE_VERSION};
 use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
 use crate::message::{Acknowledgement, ControlReply, Message, Refusal, Reply, RequestId, WriteReply};
 
-/// Bytes of a fragment beside its part of the message: its frame's header and its own fields.
+/// The overhead of a fragment in bytes: the frame header and the fragment's own fields.
 pub const FRAGMENT_FIELDS_BYTES: usize = HEADER_BYTES + FIELDS_BYTES;
 
 const FIELDS_BYTES: usize = 1 + 4 + 4;
 
-// An opening is a fragment.
+// The first fragment must fit a fragment frame.
 const _: () = assert!(FRAGMENT_FIELDS_BYTES + FIRST_FRAGMENT_BYTES_MAX <= FRAGMENT_FRAME_BYTES_MAX);
 
 const GRANTED: u8 = 1;
 const DENIED: u8 = 2;
 
-/// One frame in pieces, to be sent one behind the other.
+/// One frame as a list of buffers, to be sent in order.
 pub type Fragment = SmallVec<[Bytes; 4]>;
 
-/// What the receiver says to a long message.
+/// The receiver's answer to the first fragment of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SendCredit {
-    /// There is room: send the rest.
+    /// The receiver has reserved memory: send the remaining fragments.
     Granted,
-    /// There never will be; nothing was done.
+    /// The receiver has dropped the message without acting on it.
     Denied,
 }
 
-/// A message on its way in fragments. Its large values are held, not copied.
+/// A message that is being sent in fragments. Its large values are referenced, not copied.
 #[derive(Debug)]
 pub struct FragmentedMessage {
     kind: FrameKind,
@@ -60,7 +61,8 @@ pub struct FragmentedMessage {
 }
 
 impl FragmentedMessage {
-    /// `written` is the body without the values that are kept apart, whose places count from `start` bytes before it.
+    /// `written` is the body without the external values. Their offsets refer to a buffer in which the body begins at
+    /// `start`.
     pub(super) fn new(
         kind: FrameKind,
         id: RequestId,
@@ -80,22 +82,22 @@ impl FragmentedMessage {
         Self { kind, id, pieces, body_len, sent: 0 }
     }
 
-    /// Its request's id: the stream's name.
+    /// The request id, which identifies the message's fragments.
     pub fn id(&self) -> RequestId {
         self.id
     }
 
-    /// Bytes of its body.
+    /// The length of the body in bytes.
     pub fn body_len(&self) -> usize {
         self.body_len
     }
 
-    /// Bytes that are not in fragments yet.
+    /// The number of bytes not yet returned in a fragment.
     pub fn unsent_bytes(&self) -> usize {
         self.body_len - self.sent
     }
 
-    /// The next fragment: the opening, or as much as one may carry.
+    /// Returns the next fragment. The first one is limited to [`FIRST_FRAGMENT_BYTES_MAX`].
     pub fn next_fragment(&mut self) -> Fragment {
         let max =
             if self.sent == 0 { FIRST_FRAGMENT_BYTES_MAX } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
@@ -114,7 +116,8 @@ impl FragmentedMessage {
         fragment
     }
 
-    /// The whole message as one frame, for a peer that does not know fragments. Fails if it is too long for that.
+    /// Returns the message as a single frame, for a peer that does not support fragments. Fails if it is too long for
+    /// that.
     pub fn into_frame(mut self) -> Result<Fragment, FrameError> {
         let length = self.unsent_bytes();
         if length > FRAME_BYTES_MAX {
@@ -129,7 +132,8 @@ impl FragmentedMessage {
         Ok(frame)
     }
 
-    /// What stands for the reply when this never arrives: to a request, that nothing was done.
+    /// The reply to substitute if this message cannot be delivered: a `Busy` refusal, which means that nothing was
+    /// done.
     pub fn refusal(&self) -> Message {
         Message::Reply(
             self.id,
@@ -161,7 +165,7 @@ impl FragmentedMessage {
     }
 }
 
-/// Appends a leave for the message of this id: `of_reply` says which way that goes.
+/// Appends a credit frame for the message with this id. `is_for_reply` is set if that message is a reply.
 pub fn put_credit(id: RequestId, is_for_reply: bool, credit: SendCredit, out: &mut BytesMut) {
     put_header(WIRE_VERSION, 1, if is_for_reply { REPLY_CREDIT_KIND } else { REQUEST_CREDIT_KIND }, id, out);
     out.put_u8(match credit {
@@ -181,7 +185,7 @@ pub(super) fn take_credit(body: &[u8]) -> Result<SendCredit, FrameError> {
     Ok(credit)
 }
 
-/// A fragment that came.
+/// The fields and payload of a received fragment.
 pub(super) struct ReceivedFragment<'a> {
     pub(super) kind: FrameKind,
     pub(super) body_len: usize,

@@ -1,6 +1,4 @@
 //! The fixed header of a frame and the kinds of frames.
-//!
-//! Must not know bodies.
 
 use bytes::{BufMut, BytesMut};
 
@@ -12,35 +10,35 @@ use crate::ring_message::RingMessage;
 /// Bytes of a frame before its body.
 pub const HEADER_BYTES: usize = 16;
 
-/// Where in a header the kind is.
+/// The offset of the kind byte in a header.
 pub(super) const KIND_OFFSET: usize = 5;
 
-/// The kind of the first frame of a link. No [`Kind`]: it cannot stand between messages.
+/// The kind of a link's first frame. It is not a [`FrameKind`], because it is invalid between messages.
 pub(super) const PREAMBLE_KIND: u8 = 0x00;
 
-/// The kinds of frames that are no messages: pieces of one, and what the other side says to that. No [`Kind`]s either.
+/// The kinds of fragments and send credits. They are not messages, and so not [`FrameKind`]s.
 pub(super) const REQUEST_FRAGMENT_KIND: u8 = 0x06;
 pub(super) const REPLY_FRAGMENT_KIND: u8 = 0x86;
 pub(super) const REPLY_CREDIT_KIND: u8 = 0x07;
 pub(super) const REQUEST_CREDIT_KIND: u8 = 0x87;
 
-/// The kind of a frame that says something of the request behind it: no [`Kind`] either.
+/// The kind of a frame with the trace context of the next request.
 pub(super) const CONTEXT_KIND: u8 = 0x0b;
 
-/// The kind of a frame that is many messages: no [`Kind`] either.
+/// The kind of a frame with a batch of acknowledgements.
 pub(super) const ACKNOWLEDGEMENTS_KIND: u8 = 0x88;
 
 /// Replies have this bit, requests do not.
 const REPLY_BIT: u8 = 0x80;
 
-/// A kind with this bit is the one without it, but for moments: when items end is told in milliseconds, and a pong tells
-/// what its sender's wall clock shows.
+/// Set in the millisecond variant of a kind: expiry times are in milliseconds, and a pong includes the sender's wall
+/// clock.
 const MILLIS_BIT: u8 = 0x40;
 
-/// Flags that may be missed; the others change how the body is read.
+/// Flags that a receiver may ignore. The others change how the body is decoded.
 const IGNORABLE_FLAGS: u16 = 0x00ff;
 
-/// What a body is. The numbers are the wire's: never reuse one.
+/// The type of message in a frame. The numbers are part of the wire format: never reuse one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FrameKind {
     ReadRequest = 0x01,
@@ -57,8 +55,8 @@ pub(super) enum FrameKind {
     RecoveryRequest = 0x13,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// Like the vote on a cancelled drain, a control request that earlier releases cannot decode. They refuse an unknown kind, but end
-    /// the link for an unknown body.
+    /// Like the vote on a cancelled drain, a control request that earlier releases cannot decode. It has a kind of its
+    /// own because they refuse an unknown kind, but close the link on an unknown body.
     WantsReplicasRequest = 0x1c,
     WriteRequestMs = 0x42,
     ReplicateMs = 0x43,
@@ -111,7 +109,7 @@ impl FrameKind {
         Self::CancelVoteRequest,
     ];
 
-    /// The kind of this number.
+    /// Returns the kind with this wire number, if it is known.
     pub(super) fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|&known| known as u8 == number)
     }
@@ -120,13 +118,13 @@ impl FrameKind {
         self as u8 & REPLY_BIT != 0
     }
 
-    /// Whether it tells moments exactly.
+    /// Whether the body encodes times in milliseconds.
     #[inline]
     pub(super) fn has_millis(self) -> bool {
         self as u8 & MILLIS_BIT != 0
     }
 
-    /// The kind that tells the same with exact moments; the same one if it tells none.
+    /// Returns the millisecond variant of this kind, or the kind itself if it has none.
     #[inline]
     pub(super) fn with_millis(self) -> Self {
         match self {
@@ -189,8 +187,8 @@ pub(super) struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// Reads the header at the front of `buffer`; `None` if it is not all there. The length is checked as soon as it is
-    /// there, so that nobody waits for a body that will be refused.
+    /// Parses the header at the front of `buffer`, or returns `None` if it is incomplete. The length is checked as soon
+    /// as it has arrived, so that nobody waits for a body that will be refused.
     pub(super) fn peek(buffer: &[u8], body_bytes_max: usize) -> Result<Option<Self>, FrameError> {
         let Some((length, _)) = buffer.split_first_chunk::<4>() else { return Ok(None) };
         let body_len = u32::from_le_bytes(*length) as usize;
@@ -233,7 +231,7 @@ impl FrameHeader {
     }
 }
 
-/// A frame being written: its header is out, its length is not known.
+/// A frame whose header is written, but whose length is not known yet.
 #[must_use]
 pub(super) struct OpenFrame {
     start: usize,

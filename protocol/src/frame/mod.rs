@@ -1,9 +1,8 @@
-//! Messages between nodes as frames of bytes, and back.
+//! The wire format between nodes: encodes messages as frames, and decodes them.
 //!
-//! Must not know sockets, links or what a message is for. Every byte here may come from a stranger: nothing panics, and
-//! nothing is allocated for a length or a count before it is known to be bounded.
+//! Input is untrusted: nothing here panics, and nothing is allocated for a length or a count before it is checked.
 //!
-//! A frame is a header of [`HEADER_BYTES`] bytes and a body; all numbers are little-endian.
+//! A frame is a header of [`HEADER_BYTES`] bytes and a body. All numbers are little-endian.
 //!
 //! ```text
 //! at  size  field
@@ -15,33 +14,32 @@
 //! 16     -  body
 //! ```
 //!
-//! How old and new nodes mix:
+//! Compatibility between releases:
 //!
-//! - Another wire version ends the link: the bodies would mean something else.
-//! - An unknown request kind is consumed and told as [`FrameError::UnknownRequest`], so that the server can refuse that
-//!   one request and go on. An unknown reply kind ends the link: nobody asked for it.
-//! - Surveys are asked of anyone: a node that does not know them refuses each, and its copies are not compared.
-//! - So are recovery requests, refetches and touches: after a refusal the node gets a fetch, or the whole entry.
-//! - So is the report on a key: a node that refuses it is named as unable to answer.
-//! - Votes about taking a leave back have a kind of their own, so that a node that does not know that move refuses them.
-//! - Flags 0..8 say things that may be missed: unknown ones are ignored. Flags 8..16 change how the body is read: an
-//!   unknown one ends the link.
-//! - A new field of a hot body needs a new kind, announced by a feature bit of the [`Preamble`].
-//! - A body above limits::WHOLE_BYTES_MAX goes in fragments to a peer that knows [`FRAGMENTS`]: see `fragment`.
-//! - Acknowledgements go many to a frame to a peer that knows [`ACKNOWLEDGEMENTS`]: see `acknowledgements`.
-//! - When items end is told in milliseconds to a peer that knows [`MILLISECONDS`], by kinds of their own: 0x40 above those
-//!   that tell it in seconds. Their bodies differ in that, and in that a pong ends with what its sender's wall clock shows.
-//! - A peer that knows [`CONTEXTS`] is told which trace a request belongs to, if it belongs to one: see `context`.
-//! - Only a peer that knows [`EVICTIONS`] gets eviction marks and the reason for a resend: see
-//!   [`Message::without_eviction_fields`]. Any other peer refuses a report of popularity.
-//! - Only a peer that knows [`PREFIX_FLUSHES`] gets prefix flushes in pongs and fetch replies: see
-//!   [`Message::without_prefix_fields`]. Any other peer refuses a request about them.
+//! - Another wire version closes the link, because the bodies would mean something else.
+//! - An unknown request kind is consumed and reported as [`FrameError::UnknownRequest`], so that the server can refuse
+//!   that one request and continue. An unknown reply kind closes the link, because nobody requested it.
+//! - Some requests are sent to any peer, and older peers refuse them. After a refused anti-entropy query, the peer's
+//!   copies are not compared. After a refused recovery request, refetch or touch, the peer gets a fetch or the complete
+//!   entry. A peer that refuses a key report is listed as unable to answer.
+//! - Votes on cancelling a drain have their own kind, so that a node that does not know this move refuses them.
+//! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
+//! - A new field in a hot-path body needs a new kind, announced by a feature bit in the [`Preamble`].
+//! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments.
+//! - [`ACKNOWLEDGEMENTS`]: acknowledgements are batched into one frame.
+//! - [`MILLISECONDS`]: kinds with bit 0x40 encode expiry times in milliseconds and not in seconds, and their pongs
+//!   include the sender's wall clock.
+//! - [`CONTEXTS`]: a traced request is preceded by its trace context.
+//! - [`EVICTIONS`]: messages include eviction marks and the reason for a resend (see
+//!   [`Message::without_eviction_fields`]). Other peers refuse a report of popularity.
+//! - [`PREFIX_FLUSHES`]: pongs and fetch replies include prefix flushes (see [`Message::without_prefix_fields`]). Other
+//!   peers refuse a request about them.
 //!
-//! Bodies that carry keys and values (read, write, replicate, the entries of a fetch) are written by hand: fixed
-//! fields, then the bytes as they are. The rest is `codec`'s. Keys and values are copied out of the read buffer: a slice
-//! of it would pin the whole buffer for as long as one small item of it is stored. Those of a replicate and of a comparison
-//! are not even that: see `in_place`. A value that is most of a message that came in fragments is a slice of it, for that has an allocation of
-//! its own.
+//! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
+//! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
+//! pin the entire buffer for as long as one small item is stored. There are two exceptions. Replicate and compare
+//! requests are borrowed (see `borrowed`). A value that makes up most of a fragmented message is a slice of it, because
+//! such a message has its own allocation.
 
 mod acknowledgements;
 mod anti_entropy;
@@ -89,67 +87,67 @@ pub use self::preamble::{
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 
-/// The wire version spoken here.
+/// The version of the wire format that this release uses.
 pub const WIRE_VERSION: u8 = 1;
 
-/// Why a message is not a frame, or bytes are not a message.
+/// An error in encoding or decoding a frame.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// A body passes [`FRAME_BYTES_MAX`], or what a message in fragments may have.
+    /// A body exceeds [`FRAME_BYTES_MAX`], or the limit for fragmented messages.
     #[error("a body of {0} bytes passes the limit")]
     TooLong(usize),
-    /// A list passes its limit, or is empty where it may not be.
+    /// A list exceeds its limit, or is empty although it must not be.
     #[error("{count} {what}: 1 to {max} are allowed")]
     Count {
-        /// Of what.
+        /// The name of the list.
         what: &'static str,
-        /// How many.
+        /// Its length.
         count: usize,
-        /// How many are allowed.
+        /// Its limit.
         max: usize,
     },
-    /// Another wire version.
+    /// The frame has another wire version.
     #[error("wire version {0} is not {WIRE_VERSION}")]
     Version(u8),
-    /// A kind that cannot stand here.
+    /// The frame's kind is unknown, or invalid at this point.
     #[error("frame kind {0:#04x} is unknown")]
     Kind(u8),
-    /// A kind of request that a newer node may know: its frame is consumed, and the link can go on.
+    /// A request of an unknown kind, probably from a newer node. Its frame is consumed, and the link stays usable.
     #[error("request kind {kind:#04x} is unknown")]
     UnknownRequest {
-        /// Whom to answer.
+        /// The id to send the refusal to.
         id: RequestId,
-        /// What was asked.
+        /// The frame's kind.
         kind: u8,
     },
-    /// A flag that changes how the body is read.
+    /// The frame has an unknown flag that changes how the body is decoded.
     #[error("flags {0:#06x} are unknown")]
     Flags(u16),
-    /// The body ends inside a field, or could not hold as many things as it says.
+    /// The body ends inside a field, or is too short for the number of elements that it announces.
     #[error("a body ends too soon")]
     Short,
-    /// Bytes behind the last field.
+    /// The body has this many bytes after its last field.
     #[error("a body has {0} bytes too many")]
     Trailing(usize),
-    /// A number that the field does not have.
+    /// A field has an invalid value.
     #[error("{value} is not a {what}")]
     Value {
-        /// The field.
+        /// The name of the field.
         what: &'static str,
-        /// The number.
+        /// The invalid value.
         value: u64,
     },
-    /// Not a key.
+    /// A key has an invalid length.
     #[error(transparent)]
     Key(#[from] KeyLengthError),
-    /// Not a control message, or one past its limit.
+    /// A bincode body is malformed or exceeds its limit.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// An item does not end at a whole second, and only those may be told: see [`Ends::OnlySeconds`]. With the bytes that the
-    /// body would have, large values aside.
+    /// An expiry is not a whole second, which [`ExpiryFormat::WholeSecondsOnly`] requires. Holds the size that the body
+    /// would have without its large values.
     #[error("an item ends at a part of a second")]
     Fraction(usize),
-    /// A fragment that its sender could not have sent here.
+    /// A fragment violates the protocol.
     #[error("a fragment {0}")]
     Fragment(&'static str),
     /// The first frame of a link is not a preamble: the peer is no memring node.
@@ -158,19 +156,19 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// Whether the link must be closed: the place where the next frame begins, or its meaning, is not known.
+    /// Whether the link must be closed, because the start or the meaning of the next frame is unknown.
     pub fn is_fatal(&self) -> bool {
         !matches!(self, Self::UnknownRequest { .. })
     }
 }
 
-/// Appends one whole frame that every node understands. Fails only if the message passes a limit, and then leaves `out` as
-/// it was.
+/// Appends the message as one frame that every release understands. Fails only if the message exceeds a limit, and then
+/// leaves `out` unchanged.
 pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
     encode_unfragmented(message, ExpiryFormat::Seconds, out)
 }
 
-/// As [`encode`], for a peer that understands `ends`.
+/// Like [`encode`], for a peer that supports `expiry_format`.
 pub fn encode_unfragmented(
     message: &Message,
     expiry_format: ExpiryFormat,
@@ -188,7 +186,7 @@ pub fn encode_unfragmented(
     result
 }
 
-/// As [`encode_in_pieces`], for a replicate whose key and value lie elsewhere.
+/// Like [`encode_or_fragment`], for a replicate request that borrows its key and value.
 pub fn encode_replicate(
     id: RequestId,
     replicate: &ReplicateRef<'_>,
@@ -200,9 +198,9 @@ pub fn encode_replicate(
     })
 }
 
-/// Appends one whole frame if the body is at most [`WHOLE_BYTES_MAX`]; otherwise leaves `out` as it was and returns the
-/// message, to be sent in fragments. Fails only if it passes a limit or cannot be told by `ends`, and then leaves `out` as it
-/// was too.
+/// Appends the message as one frame if its body is at most [`UNFRAGMENTED_BYTES_MAX`]. Otherwise leaves `out` unchanged
+/// and returns the message, to be sent in fragments. Fails, also without changing `out`, if the message exceeds a limit
+/// or `expiry_format` cannot express it.
 pub fn encode_or_fragment(
     message: &Message,
     expiry_format: ExpiryFormat,
@@ -241,14 +239,14 @@ fn encode_or_fragment_body(
     Ok(Some(message))
 }
 
-/// Takes one frame from the front of `buffer`; `None` if it is not all there yet.
+/// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete.
 ///
-/// After [`FrameError::UnknownRequest`] the frame is consumed; after any other error the link is over.
+/// After [`FrameError::UnknownRequest`] the frame is consumed. After any other error the link must be closed.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let kind = header.known_kind();
-    // A kind that ends the link does so before its body is waited for.
+    // Report a fatal kind at once, without waiting for the body.
     if let Err(error @ FrameError::Kind(_)) = kind {
         return Err(error);
     }

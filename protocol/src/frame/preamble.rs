@@ -1,7 +1,7 @@
-//! The first frame of each side of a link: who it is, and what it speaks.
+//! The first frame that each side of a link sends: its identity and the features that it supports.
 //!
-//! Must not know who may dial. Its layout holds for every wire version, so that nodes of different versions can tell
-//! each other apart: later versions may only add fields behind, which this one skips, and flags are not looked at.
+//! The layout is the same in every wire version, so that nodes of different versions can identify each other. Later
+//! versions may only append fields, which this one skips. The header's flags are ignored.
 //!
 //! ```text
 //! header   kind 0x00, wire version: the sender's, request id 0
@@ -23,7 +23,7 @@ use crate::key::Token;
 use crate::message::RequestId;
 use crate::ring::{NODE_NAME_BYTES_MAX, NodeName, RingId};
 
-/// The largest preamble, header included: the one allocation that a stranger can cause.
+/// The largest preamble, including its header. This is the only allocation that an unidentified peer can cause.
 pub const PREAMBLE_BYTES_MAX: usize = 512;
 
 const MAGIC: [u8; 8] = *b"memring\0";
@@ -31,21 +31,21 @@ const MAGIC: [u8; 8] = *b"memring\0";
 /// Bytes of the fields before the name's.
 const FIXED_BYTES: usize = MAGIC.len() + 8 + 8 + 8 + 1;
 
-// The longest name fits, with room for later fields.
+// The longest name fits, and leaves space for later fields.
 const _: () = assert!(HEADER_BYTES + FIXED_BYTES + NODE_NAME_BYTES_MAX + 128 <= PREAMBLE_BYTES_MAX);
 // A name's length is one byte on the wire.
 const _: () = assert!(NODE_NAME_BYTES_MAX <= u8::MAX as usize);
 
-/// Feature: messages may come in fragments, and a link that is dialled is answered with a preamble before anything else.
+/// Feature: the node accepts fragmented messages, and answers an incoming link with its own preamble first.
 pub const FRAGMENTS: u64 = 1;
 
-/// Feature: acknowledgements may come many to a frame.
+/// Feature: the node accepts several acknowledgements in one frame.
 pub const ACKNOWLEDGEMENTS: u64 = 1 << 1;
 
-/// Feature: it may be told in milliseconds when items end.
+/// Feature: the node accepts expiry times in milliseconds.
 pub const MILLISECONDS: u64 = 1 << 2;
 
-/// Feature: before a request it may be told which trace that belongs to.
+/// Feature: the node accepts a trace context before a request.
 pub const CONTEXTS: u64 = 1 << 3;
 
 /// Feature: it decodes eviction marks, the popularity of fetched items, and the reason for a resend.
@@ -66,43 +66,43 @@ pub struct LinkRing {
     pub predecessor: Option<RingId>,
 }
 
-/// What each side of a link says first: the one that dialled, and, if that knows [`FRAGMENTS`], the other.
+/// The first message on a link. The dialling side sends one, and gets one back if it supports [`FRAGMENTS`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preamble {
-    /// The wire version it speaks.
+    /// The sender's wire version.
     pub wire_version: u8,
-    /// What it understands beyond that version, one bit each; unknown bits are ignored.
+    /// The sender's feature bits. Unknown bits are ignored.
     pub features: u64,
     /// [`cluster_hash`] of its cluster's name.
     pub cluster: u64,
-    /// Who it is.
+    /// The sender's name.
     pub sender: NodeName,
-    /// Its start, as in [`crate::message::NodeStatus::generation`].
+    /// The sender's generation, as in [`crate::message::NodeStatus::generation`].
     pub generation: u64,
-    /// Where peers reach it: tells apart two processes of one name. Nodes of 0.1.0 do not say.
+    /// The sender's peer address, which distinguishes two processes with the same name. Release 0.1.0 omits it.
     pub address: Option<SocketAddr>,
-    /// Its ring, sent only with an address. Earlier releases do not say.
+    /// The sender's ring, sent only together with an address. Earlier releases omit it.
     pub ring: Option<LinkRing>,
 }
 
 /// Why a peer's link is not accepted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PreambleError {
-    /// It would not understand us.
+    /// The peer uses another wire version.
     #[error("{sender} speaks wire version {theirs}, this node {WIRE_VERSION}")]
     WireVersion {
-        /// Who dialled.
+        /// The peer's name.
         sender: NodeName,
-        /// What it speaks.
+        /// The peer's wire version.
         theirs: u8,
     },
-    /// It is misdirected.
+    /// The peer belongs to another cluster.
     #[error("{0} belongs to a cluster of another name")]
     Cluster(NodeName),
 }
 
 impl Preamble {
-    /// What this node says first.
+    /// Creates this node's preamble, with all features that this release supports.
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
@@ -115,7 +115,7 @@ impl Preamble {
         }
     }
 
-    /// Whether a node of `cluster_name` may go on with a link that begins so.
+    /// Checks that the sender has this node's wire version and belongs to the cluster `cluster_name`.
     pub fn check(&self, cluster_name: &str) -> Result<(), PreambleError> {
         if self.wire_version != WIRE_VERSION {
             return Err(PreambleError::WireVersion { sender: self.sender.clone(), theirs: self.wire_version });
@@ -127,7 +127,7 @@ impl Preamble {
     }
 }
 
-/// A cluster's name in 64 bits. Guards against mistakes, not against attackers: those are the keys' and TLS's business.
+/// Hashes a cluster's name to 64 bits. This guards against mistakes; gossip keys and TLS guard against attackers.
 pub fn cluster_hash(cluster_name: &str) -> u64 {
     Token::of(cluster_name.as_bytes()).0
 }
@@ -166,14 +166,15 @@ pub fn encode_preamble(preamble: &Preamble, out: &mut BytesMut) {
     [ring, predecessor].into_iter().for_each(|ring| out.put_u64_le(ring.map_or(0, |ring| ring.0)));
 }
 
-/// Whether the bytes begin with a preamble; `None` while that cannot be told.
+/// Whether the bytes begin with a preamble, or `None` if there are too few to decide.
 pub fn is_preamble(bytes: &[u8]) -> Option<bool> {
     bytes.get(KIND_OFFSET).map(|kind| *kind == PREAMBLE_KIND)
 }
 
-/// Takes a preamble from the front of `buffer`; `None` if it is not all there yet. After an error the link is over.
+/// Decodes and consumes a preamble from the front of `buffer`, or returns `None` if it is incomplete. After an error
+/// the link must be closed.
 pub fn decode_preamble(buffer: &mut BytesMut) -> Result<Option<Preamble>, FrameError> {
-    // A client that dialled the wrong port sends text, whose first four letters are a large number: it is told at once.
+    // A client on the wrong port sends text, whose first four bytes decode as a huge length. It is rejected at once.
     let Ok(header) = FrameHeader::peek(buffer, PREAMBLE_BYTES_MAX - HEADER_BYTES) else {
         return Err(FrameError::NotPreamble);
     };
@@ -205,7 +206,7 @@ fn take_ring(reader: &mut Reader<'_>) -> Option<LinkRing> {
     Some(LinkRing { ring: (flags & 1 != 0).then_some(ring), predecessor: (flags & 2 != 0).then_some(predecessor) })
 }
 
-/// `None` where the sender does not say, or says it in a later way.
+/// Returns `None` if the sender omitted its address, or used a later format.
 fn take_address(reader: &mut Reader<'_>) -> Option<SocketAddr> {
     let ip = match reader.u8().ok()? {
         4 => IpAddr::from(<[u8; 4]>::try_from(reader.bytes(4).ok()?).ok()?),

@@ -1,12 +1,10 @@
-//! Bodies of reads.
+//! Encodes and decodes the bodies of read requests and replies.
 //!
 //! ```text
-//! request  epoch u64, want u8 (1 value, 2 digest, 3 look: ballot u64), noticed u8, count u16, keys
-//! reply    count u16, results: 1 absent | 2 digest: version | 3 found: entry, seen | 4 refused: refusal | 5 later
-//!          | 6 maybe evicted: the eviction mark as a version
+//! request  epoch u64, mode u8 (1 value, 2 digest, 3 lookup: ballot u64), is_access u8, count u16, keys
+//! reply    count u16, results: 1 absent | 2 digest: version | 3 found: entry, access info | 4 refused: refusal
+//!          | 5 later | 6 maybe evicted: the eviction mark as a version
 //! ```
-//!
-//! Must not know how a read is decided.
 
 use super::FrameError;
 use super::fields::{Writer, check_count, invalid_value};
@@ -111,7 +109,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, Fra
     Ok(results)
 }
 
-/// A read asks for something.
+/// Checks that the number of keys is within the limit and not zero.
 fn check_key_count(count: usize) -> Result<(), FrameError> {
     if count == 0 {
         return Err(FrameError::Count { what: "keys of a read", count, max: READ_KEYS_MAX });

@@ -1,6 +1,6 @@
-//! The fields that hand-written bodies are made of, read; written by `fields`, which tells their layouts.
+//! Reads the fields of hand-encoded frame bodies. `fields` writes them and documents their layouts.
 //!
-//! Must not know messages. Nothing is allocated for a length or a count that the bytes there could not bear out.
+//! Nothing is allocated for a length or a count that the remaining bytes could not hold.
 
 use bytes::Bytes;
 
@@ -17,9 +17,9 @@ use crate::version::{Ballot, Slot, Stamp, Version};
 /// Takes fields from the front of a body.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
-    /// The body, if it is an allocation of its own that a value may be a part of.
+    /// The body, if it has its own allocation, which a large value may share.
     shared: Option<&'a Bytes>,
-    /// Whether the ends of items are told in milliseconds.
+    /// Whether expiry times are in milliseconds.
     has_millis: bool,
 }
 
@@ -28,12 +28,12 @@ impl<'a> Reader<'a> {
         Self { rest: body, shared: None, has_millis: false }
     }
 
-    /// Reads a body whose allocation is given away with the value that is most of it.
+    /// Creates a reader that returns a value as a slice of `body`, without copying, if it is more than half of it.
     pub(super) fn from_shared(body: &'a Bytes) -> Self {
         Self { rest: body, shared: Some(body), has_millis: false }
     }
 
-    /// Reads a body that tells the ends of items in milliseconds, or not.
+    /// Sets whether expiry times are in milliseconds.
     #[inline]
     pub(super) fn with_millis(self, has_millis: bool) -> Self {
         Self { has_millis, ..self }
@@ -43,7 +43,7 @@ impl<'a> Reader<'a> {
         self.has_millis
     }
 
-    /// Nothing may be behind the last field.
+    /// Checks that no bytes remain after the last field.
     pub(super) fn finish(self) -> Result<(), FrameError> {
         if self.rest.is_empty() { Ok(()) } else { Err(FrameError::Trailing(self.rest.len())) }
     }
@@ -84,14 +84,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An empty list for `count` things of at least `bytes_each` bytes. A count that the rest of the body cannot hold
-    /// is refused before anything is allocated for it.
+    /// Allocates a list for `count` elements of at least `bytes_each` encoded bytes. A count that the rest of the body
+    /// cannot hold is refused before anything is allocated.
     pub(super) fn list<T>(&self, count: usize, bytes_each: usize) -> Result<Vec<T>, FrameError> {
         self.check_count(count, bytes_each)?;
         Ok(Vec::with_capacity(count))
     }
 
-    /// Whether the rest of the body can hold `count` things of at least `bytes_each` bytes.
+    /// Checks that the rest of the body can hold `count` elements of at least `bytes_each` bytes.
     pub(super) fn check_count(&self, count: usize, bytes_each: usize) -> Result<(), FrameError> {
         if count > self.rest.len() / bytes_each { Err(FrameError::Short) } else { Ok(()) }
     }
@@ -100,13 +100,13 @@ impl<'a> Reader<'a> {
         Ok(self.key_ref()?.to_key())
     }
 
-    /// A key where it lies.
+    /// Reads a key without copying it.
     pub(super) fn key_ref(&mut self) -> Result<KeyRef<'a>, FrameError> {
         let length = usize::from(self.u8()?);
         Ok(KeyRef::new(self.bytes(length)?)?)
     }
 
-    /// So many keys, one behind the other. They share one copy of their bytes: who keeps one of many, keeps all.
+    /// Reads `count` consecutive keys. They share one allocation, so keeping one key keeps the bytes of all.
     pub(super) fn keys(&mut self, count: usize) -> Result<Vec<Key>, FrameError> {
         let mut keys = self.list(count, KEY_FIELD_BYTES_MIN)?;
         if count == 1 {
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         self.bytes(length)
     }
 
-    /// A part of the body, to be kept.
+    /// Converts a slice of the body into owned bytes.
     fn to_bytes(&self, bytes: &[u8]) -> Bytes {
         match self.shared {
             // A smaller part would pin more than itself for as long as it is stored.
@@ -197,7 +197,7 @@ impl<'a> Reader<'a> {
         Ok(self.to_entry(&entry))
     }
 
-    /// An entry whose value stays where it lies.
+    /// Reads an entry without copying its value.
     pub(super) fn entry_ref(&mut self) -> Result<EntryRef<'a>, FrameError> {
         let version = self.version()?;
         let body = match self.u8()? {
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
         Ok(EntryRef { version, body })
     }
 
-    /// An entry of this body, to be kept.
+    /// Converts an entry that borrows from this body into an owned one.
     pub(super) fn to_entry(&self, entry: &EntryRef<'_>) -> Entry {
         let body = match &entry.body {
             BodyRef::Tombstone => Body::Tombstone,
@@ -228,7 +228,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What `codec` reads.
+    /// The unread part of the body, for `codec` to consume.
     pub(super) fn rest(&mut self) -> &mut &'a [u8] {
         &mut self.rest
     }

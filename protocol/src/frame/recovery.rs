@@ -1,4 +1,4 @@
-//! Bodies of recovery requests: `codec`'s bytes, with the limits that it cannot know.
+//! Encodes and decodes recovery requests with `codec`, and checks the lengths of their lists.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

@@ -5,8 +5,6 @@
 //!                  optionally: 1 restore: stamp u64 | 2 replay: popularity
 //! acknowledgement  1 held: synced u8 | 2 fenced: ballot u64 | 3 refused: refusal
 //! ```
-//!
-//! Must not know what a fence means.
 
 use super::fields::{Writer, invalid_value};
 use super::reader::Reader;
@@ -68,7 +66,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Replicate, FrameEr
     Ok(Replicate { epoch, fence, key: key.to_key(), entry, resend })
 }
 
-/// The request, its key and value where they lie.
+/// Decodes the request without copying its key and value.
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let fence = if reader.bool()? { Some(Ballot(reader.u64()?)) } else { None };

@@ -1,9 +1,9 @@
-//! The receiving side of a link: frames in, whole messages out, whatever way they came.
+//! The receiving side of a link: decodes frames, and reassembles fragmented messages.
 //!
-//! A message in fragments is put together in one allocation of exactly its length, which is taken when the receiver gives
-//! leave and touched as bytes come: one that announces much and sends little costs what it sent, and at most
-//! limits::OPENING_BYTES_MAX before there is leave. Nothing of it is seen before its last byte is there. Must not know
-//! when there is room, or links.
+//! A fragmented message gets one allocation of exactly its length when the receiver grants the send credit. Its pages
+//! are touched only as bytes arrive, so a peer that announces much and sends little costs only what it sent, and at
+//! most `limits::FIRST_FRAGMENT_BYTES_MAX` before the credit. The message is decoded after its last byte has arrived.
+//! The caller decides when to grant a credit.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +19,23 @@ use super::{FrameError, Reader, decode, take_body};
 use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX};
 use crate::message::{Message, RequestId};
 
-/// What was taken from the front of a link's bytes.
+/// The result of decoding one frame.
 #[derive(Clone, PartialEq, Debug)]
 pub enum DecodedFrame {
-    /// A whole message. If it came in fragments, its stream is over.
+    /// A complete message, from a single frame or from its last fragment.
     Message(Message),
-    /// A message of so many bytes has begun: it waits for [`Streams::go_on`] or [`Streams::decline`].
+    /// The first fragment of a message with this many bytes. It waits for [`FrameDecoder::grant`] or
+    /// [`FrameDecoder::deny`].
     Started(RequestId, usize),
-    /// Some of a message came; there is more to come.
+    /// A further fragment of a message that is still incomplete.
     Partial(RequestId),
-    /// The peer's word about a message that this side sends.
+    /// The peer's credit for a message that this side is sending.
     Credit(RequestId, SendCredit),
-    /// The trace that the request of this id belongs to, which follows.
+    /// The trace context of the request with this id, which follows.
     Context(RequestId, TraceContext),
 }
 
-/// The messages that are half here.
+/// Decodes the frames of one link, and holds its partly received messages.
 #[derive(Debug, Default)]
 pub struct FrameDecoder {
     open: BTreeMap<RequestId, PartialMessage>,
@@ -49,12 +50,13 @@ struct PartialMessage {
 }
 
 impl FrameDecoder {
-    /// Takes one frame from the front of `buffer`; `None` if it is not all there yet. Errors are as in [`decode`]. Frames
-    /// that only [`read_in_place`](super::read_in_place) takes, it must have been given first.
+    /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete. Errors are as
+    /// in [`decode`]. Call [`decode_borrowed`](super::decode_borrowed) first, because only that decodes batched
+    /// acknowledgements.
     pub fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         match buffer.get(KIND_OFFSET) {
             Some(&(REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND | REQUEST_CREDIT_KIND | REPLY_CREDIT_KIND)) => {}
-            // It is not whole, or it would have been read.
+            // The frame is incomplete, or `decode_borrowed` would have consumed it.
             Some(&ACKNOWLEDGEMENTS_KIND) => return Ok(None),
             Some(&CONTEXT_KIND) => return decode_context(buffer),
             _ => return Ok(decode(buffer)?.map(DecodedFrame::Message)),
@@ -71,7 +73,8 @@ impl FrameDecoder {
         Ok(Some(decoded))
     }
 
-    /// Makes room for a message that has begun. False if there is no such memory: it is dropped then, as if declined.
+    /// Allocates memory for a message whose first fragment has arrived. Returns false, and drops the message, if the
+    /// allocation fails.
     pub fn grant(&mut self, id: RequestId) -> bool {
         let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.has_credit) else { return false };
         let mut body = Vec::new();
@@ -85,17 +88,17 @@ impl FrameDecoder {
         true
     }
 
-    /// Drops a message that has begun: the peer is told [`Leave::Never`] and sends no more of it.
+    /// Drops a partly received message. The peer gets [`Leave::Denied`] and sends no more of it.
     pub fn deny(&mut self, id: RequestId) {
         self.open.remove(&id);
     }
 
-    /// Whether more of a message is to come that was given leave.
+    /// Whether a message with a granted credit is still incomplete.
     pub fn expects_fragments(&self) -> bool {
         self.open.values().any(|partial| partial.has_credit)
     }
 
-    /// Bytes held of messages that are not whole.
+    /// The number of bytes received for incomplete messages.
     pub fn held_bytes(&self) -> usize {
         self.open.values().map(|partial| partial.body.len()).sum()
     }

@@ -4,8 +4,6 @@
 //! refetch  codec: RefetchRequest
 //! touch    key, codec: (epoch, from, to, an option of the expiry in unix milliseconds)
 //! ```
-//!
-//! Must not know why values stay behind.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

@@ -1,21 +1,22 @@
-//! Bodies of writes.
+//! Encodes and decodes the bodies of write requests and replies.
 //!
 //! ```text
-//! request    epoch u64, copies u8, options u8 (1 takeover, 2 background), above u64, upto u64, patience u32, key, mutation
+//! request    epoch u64, copies u8, options u8 (1 takeover, 2 background), above u64, upto u64, timeout u32, key, mutation
 //! mutation   1 store: mode u8 (1 set | 2 add | 3 replace | 4 append | 5 prepend), compare?, accept older u8, token?,
-//!            create u8, new | 2 count: step, compare?, token?, expiry?, create? (number u64, expiry)
-//!            | 3 fetch: expiry?, recache? (expiry), recache after touch u8, create? (expiry), token?, unnoticed u8
-//!            | 4 touch: expiry | 5 remove: compare?, instead? (stale u8, empty? (flags u32), expiry?, token?) | 6 confirm
+//!            create u8, new | 2 arithmetic: step, compare?, token?, expiry?, create? (number u64, expiry)
+//!            | 3 meta get: expiry?, recache? (expiry), recache after touch u8, create? (expiry), token?, is peek u8
+//!            | 4 touch: expiry | 5 remove: compare?, invalidate? (stale u8, empty? (flags u32), expiry?, token?)
+//!            | 6 confirm | 7 get and touch: expiry
 //! step       1 up: u64 | 2 down: u64
 //! new        flags u32, expiry u32 (0 never), binary key u8, value
 //! reply      1 done: outcome | 2 redirect: slot u16 | 3 refused: refusal | 4 in doubt: acknowledged u8, needed u8
 //!            | 5 deposed: slot u16
 //! outcome    1 stored: token u64, bytes u32 | 2 not stored | 3 exists | 4 not found | 5 deleted | 6 touched
-//!            | 7 number: u64, token u64, before, expiry | 8 item: item, seen, before (expiry), won u8, created u8
+//!            | 7 number: u64, token u64, before, expiry | 8 item: item, access info, before (expiry), won u8, created u8
 //!            | 9 miss | 10 not numeric | 11 too large | 12 out of memory
 //! ```
 //!
-//! `x?` is an option; compare and token are u64. Must not know what a mutation does.
+//! `x?` is an option. `compare` and `token` are cas tokens (u64).
 
 use super::FrameError;
 use super::fields::{Writer, invalid_value};

@@ -1,7 +1,5 @@
 //! The envelope around a gossip packet: version, features, cluster and ring.
 //!
-//! Must not know what a body means.
-//!
 //! ```text
 //! magic+version 1 | features 1 | kind 1 | cluster 8 | tag, if kind has bit 7: flags 1, ring 8 | body: foca's bytes, or a bincode value
 //! ```
@@ -41,43 +39,43 @@ const MAGIC_AND_VERSION: u8 = 0xd1;
 /// What a sender can do beyond version 1. Unknown bits are ignored, so old and new nodes mix during an upgrade.
 const FEATURES: u8 = 0;
 
-/// Feature: the sender was told to stop. It serves until the copies are safe, and then says goodbye.
+/// Feature bit: the sender is shutting down. It serves until its copies are safe, and then announces that it stops.
 const STOPPING: u8 = 1;
 
-/// What the sender of a [`Packet::Welcome`] can say beside it, as features of that packet. An earlier release says nothing.
+/// Flags in the feature byte of a packet, mostly for [`Packet::Welcome`]. Earlier releases set none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PacketFlags(u8);
 
 impl PacketFlags {
-    /// The sender has not been here for long: that it does not know of a name says little.
+    /// The sender started recently, so it means little that it does not know a name.
     pub const RECENTLY_STARTED: Self = Self(1 << 1);
     /// The sender does not know yet whether its own name is free.
     pub const CHECKING_NAME: Self = Self(1 << 2);
-    /// The life that it names ended by its own will.
+    /// The generation that the packet names stopped on purpose.
     pub const STOPPED_CLEANLY: Self = Self(1 << 3);
-    /// The sender has heard the life that it names a moment ago.
+    /// The sender has just heard from the generation that the packet names.
     pub const RECENTLY_HEARD: Self = Self(1 << 4);
-    /// On a packet of any kind: see [`Origin::Fallback`].
+    /// On a packet of any kind: see [`PacketOrigin::Fallback`].
     pub const FALLBACK: Self = Self(1 << 5);
 
-    /// What the sender of a packet that opens has said beside it.
+    /// Reads the flags of a valid packet.
     pub fn of(bytes: &[u8]) -> Self {
         Self(bytes.get(1).copied().unwrap_or_default())
     }
 
-    /// These, and one more if it `holds`.
+    /// Returns these flags, plus `flag` if `is_set`.
     #[must_use]
     pub fn with(self, flag: Self, is_set: bool) -> Self {
         if is_set { Self(self.0 | flag.0) } else { self }
     }
 
-    /// Whether one of them is there.
+    /// Whether this flag is set.
     pub fn has(self, flag: Self) -> bool {
         self.0 & flag.0 != 0
     }
 }
 
-/// Why a packet was not opened.
+/// Why a packet was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PacketError {
     /// Longer than [`PACKET_BYTES_MAX`].
@@ -106,7 +104,7 @@ const KIND_PROBE_REPLY: u8 = 5;
 const KIND_REACHES: u8 = 6;
 const KIND_DISSOLVED: u8 = 7;
 
-/// Seals and opens the packets of one cluster. Packets of clusters with other names do not open.
+/// Wraps and unwraps the packets of one cluster. Packets of clusters with other names are rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Envelope {
     cluster: u64,
@@ -114,22 +112,23 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// For the cluster of this name. Keeps neighbours apart by mistake, not by force: it is not a secret.
+    /// Creates the envelope for the cluster with this name. It guards against mistakes, not against attackers: the name
+    /// is no secret.
     pub fn new(cluster: &str) -> Self {
         Self { cluster: Token::of(cluster.as_bytes()).0, features: FEATURES }
     }
 
-    /// Packets that are sealed from now on say that their sender was told to stop.
+    /// Marks all further packets as coming from a node that is shutting down.
     pub fn set_stopping(&mut self) {
         self.features |= STOPPING;
     }
 
-    /// Whether the sender of a packet that opens was told to stop.
+    /// Whether the sender of a valid packet is shutting down.
     pub fn is_from_stopping(bytes: &[u8]) -> bool {
         bytes.get(1).is_some_and(|features| features & STOPPING != 0)
     }
 
-    /// What the envelope of a packet that opens says about its sender.
+    /// Reads the sender's ring tag from a valid packet, or why it has none.
     pub fn origin(bytes: &[u8]) -> PacketOrigin {
         let is_tagged = bytes.get(2).is_some_and(|kind| kind & TAGGED != 0);
         match bytes.get(ENVELOPE_BYTES..ENVELOPE_BYTES + TAG_BYTES).filter(|_| is_tagged) {
@@ -145,17 +144,17 @@ impl Envelope {
         }
     }
 
-    /// The bytes to send, in the form of earlier releases.
+    /// Encodes a packet without a ring tag, as earlier releases expect.
     pub fn seal(&self, packet: &Packet<'_>) -> Vec<u8> {
         self.seal_with(packet, PacketFlags::default())
     }
 
-    /// The same with remarks.
+    /// Like [`Envelope::seal`], with flags.
     pub fn seal_with(&self, packet: &Packet<'_>, extra_flags: PacketFlags) -> Vec<u8> {
         self.encode(packet, extra_flags, None)
     }
 
-    /// The bytes to send to a node that knows tags.
+    /// Encodes a packet for a node that supports ring tags.
     pub fn seal_tagged(&self, packet: &Packet<'_>, extra_flags: PacketFlags, tag: RingTag) -> Vec<u8> {
         self.encode(packet, extra_flags, Some(tag))
     }
@@ -199,7 +198,7 @@ impl Envelope {
         bytes
     }
 
-    /// Reads a received packet.
+    /// Decodes a received packet.
     pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Packet<'a>, PacketError> {
         if bytes.len() > PACKET_BYTES_MAX {
             return Err(PacketError::TooLong(bytes.len()));

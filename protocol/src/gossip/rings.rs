@@ -1,6 +1,5 @@
-//! The parts of gossip that tell rings apart: the tag of a packet, and the packets that may cross from one ring to another.
-//!
-//! Must not know when they are sent or believed.
+//! The parts of gossip that distinguish rings: the tag of a packet, and the packets that may cross from one ring to
+//! another.
 
 use std::net::SocketAddr;
 
@@ -18,7 +17,7 @@ pub struct RingTag {
     pub has_writes: bool,
 }
 
-/// What the envelope of a packet says about its sender.
+/// The ring tag in a packet's envelope, or why there is none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PacketOrigin {
     /// The packet has a tag.
@@ -29,12 +28,12 @@ pub enum PacketOrigin {
     EarlierRelease,
 }
 
-/// A question for the ring at an address, or its answer. It changes nothing in the receiver's membership.
+/// A query for the ring at an address, or its answer. It changes nothing in the receiver's membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Probe {
-    /// The address that was asked. The answer repeats it, because it may come from another one.
+    /// The address that was probed. The answer repeats it, because it may come from another one.
     pub via: SocketAddr,
-    /// Whether `via` is an address of the asking node's `--join`.
+    /// Whether `via` is an address in the probing node's `--join`.
     pub via_join: bool,
     /// The sender.
     pub from: NodeId,
@@ -46,7 +45,7 @@ pub struct Probe {
     pub report: Option<RingReport>,
 }
 
-/// What a member tells a node outside its ring.
+/// What a member reports about its ring to a node outside it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RingReport {
     /// The number of members.
@@ -76,12 +75,12 @@ pub enum RingListing {
     NameAndAddress,
 }
 
-/// Tells the nodes of a ring that it is merging into the ring of the packet's tag.
+/// Notifies the nodes of a ring that it is merging into the ring of the packet's tag.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MergeNotice {
     /// The sender.
     pub from: NodeId,
-    /// The ring that ends.
+    /// The ring that is dissolved.
     pub ring: RingId,
     /// A member of the ring that remains.
     pub via: SocketAddr,

@@ -1,8 +1,7 @@
-//! What two homes of a partition say to each other to find where their copies differ.
+//! Anti-entropy messages, with which two replicas of a partition find the differences between their copies.
 //!
-//! Three levels, each for what differed at the one before: digests of partitions, digests of their buckets, and the
-//! versions of the entries in those buckets. Values never travel here. Must not know who starts, nor what is done about a
-//! difference.
+//! The comparison has three steps, each limited to what differed in the previous one: digests of partitions, digests of
+//! their buckets, and the versions of the entries in those buckets. These messages never carry values.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,109 +10,109 @@ use crate::key::Partition;
 use crate::ring::Epoch;
 use crate::version::{Slot, Stamp, Version};
 
-/// [`super::Request::Survey`].
+/// The body of [`super::Request::AntiEntropy`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AntiEntropyRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// Who asks: a home of every partition that is named.
+    /// The sender, which is a replica of every partition in the query.
     pub sender: Slot,
-    /// The highest stamp it has made or seen. The answer names one that is not lower: of the two, neither makes one up to
-    /// that afterwards.
+    /// The highest stamp that the sender has issued or seen. The reply's is at least as high, and afterwards neither
+    /// node issues a stamp up to that one.
     pub latest: Stamp,
-    /// What is to be compared.
+    /// What to compare.
     pub query: AntiEntropyQuery,
 }
 
-/// How closely copies are to be compared.
+/// One step of comparing two replicas' copies.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AntiEntropyQuery {
-    /// By partition: at most [`crate::limits::SURVEYED_PARTITIONS_MAX`].
+    /// By partition: at most [`crate::limits::DIGEST_PARTITIONS_MAX`].
     Digests(Vec<Watermark>),
-    /// By bucket: at most [`crate::limits::SURVEYED_BUCKETS_MAX`] partitions.
+    /// By bucket: at most [`crate::limits::BUCKET_PARTITIONS_MAX`] partitions.
     Buckets(Vec<Partition>),
     /// By entry: at most [`crate::limits::LISTED_PARTITIONS_MAX`] lists, with
     /// [`crate::limits::LISTED_ENTRIES_MAX`] entries in all.
     Lists(Vec<VersionList>),
-    /// Start comparing these with the sender, which has reason to: at most
-    /// [`crate::limits::SURVEYED_PARTITIONS_MAX`].
+    /// Makes the receiver start comparing these partitions with the sender. At most
+    /// [`crate::limits::DIGEST_PARTITIONS_MAX`].
     Start(Vec<Partition>),
 }
 
-/// A partition, and what is known of it.
+/// The stamp up to which two replicas of a partition are known to agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watermark {
-    /// Which.
+    /// The partition.
     pub partition: Partition,
-    /// Every entry up to this stamp that one of the two held when it was made, was offered to the other.
+    /// Every entry up to this stamp that either replica held at the time was offered to the other.
     pub upto: Stamp,
 }
 
-/// The sender's entries of some buckets of a partition.
+/// The versions of the sender's entries in some buckets of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VersionList {
-    /// Which.
+    /// The partition.
     pub partition: Partition,
-    /// A bit for each bucket.
+    /// A bit for each bucket that the list covers.
     pub buckets: u64,
     /// The first token that the list covers.
     pub first: u64,
     /// The last token that the list covers.
     pub last: u64,
-    /// Up to this stamp everything was offered: what is absent here or there was there, and has gone.
+    /// Every entry up to this stamp was offered to both replicas. If one lacks such an entry, it has removed it since.
     pub agreed: Stamp,
-    /// The sender may have evicted what it had up to this stamp.
+    /// The sender may have evicted entries up to this stamp.
     pub evicted: Stamp,
-    /// Younger entries may be on their way, and are left alone.
+    /// Newer entries may still be in flight, and are not compared.
     pub upto: Stamp,
-    /// Whether an entry is sent, too, if another home has made it, which most likely sends it.
+    /// Whether to send an entry even if another replica wrote it, and will most likely send it too.
     pub all: bool,
-    /// Token and version of each, dead ones left out.
+    /// The token and version of each entry, except expired and flushed ones.
     pub entries: Vec<(u64, Version)>,
 }
 
-/// The answer to a [`SurveyRequest`].
+/// The answer to a [`AntiEntropyRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AntiEntropyReply {
-    /// See [`SurveyRequest::latest`].
+    /// See [`AntiEntropyRequest::latest`].
     pub latest: Stamp,
-    /// What was found, in the order asked.
+    /// The results, in request order.
     pub result: AntiEntropyResult,
 }
 
-/// The answers to the kinds of [`Survey`].
+/// The answers to the kinds of [`AntiEntropyQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AntiEntropyResult {
-    /// To [`Survey::Digests`].
+    /// To [`AntiEntropyQuery::Digests`].
     Digests(Vec<Result<CopyDigest, Refusal>>),
-    /// To [`Survey::Buckets`]: [`crate::limits::BUCKETS`] digests of each.
+    /// To [`AntiEntropyQuery::Buckets`]: [`crate::limits::BUCKETS`] digests of each.
     Buckets(Vec<Result<Vec<u64>, Refusal>>),
-    /// To [`Survey::Lists`].
+    /// To [`AntiEntropyQuery::Lists`].
     Lists(Vec<Result<CopyDifference, Refusal>>),
-    /// To [`Survey::Start`].
+    /// To [`AntiEntropyQuery::Start`].
     Accepted,
 }
 
-/// What a home holds of a partition.
+/// The digest of a replica's copy of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyDigest {
-    /// Over all entries.
+    /// The digest over all entries.
     pub digest: u64,
-    /// Another number whenever the copy was made anew.
+    /// Identifies the copy. It changes whenever the copy is rebuilt.
     pub copy_id: u64,
 }
 
-/// Where two copies differ.
+/// The differences between two copies, as the answering replica found them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CopyDifference {
-    /// Tokens of the sender's entries that the answering home lacks, or holds in an older version.
+    /// Tokens of the sender's entries that the answering replica lacks, or holds in an older version.
     pub missing: Vec<u64>,
-    /// How many entries the answering home will send.
+    /// How many entries the answering replica will send.
     pub to_send: u32,
-    /// How many differed but are too young to be judged.
+    /// How many entries differed but are too recent to repair.
     pub too_recent: u32,
-    /// How many the answering home leaves to the home that has made them.
+    /// How many entries the answering replica leaves to the replica that wrote them.
     pub deferred: u32,
-    /// Whether all that the answering home has to send found room.
+    /// Whether the answering replica had the capacity to send everything that it should.
     pub is_complete: bool,
 }

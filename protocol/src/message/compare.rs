@@ -1,6 +1,5 @@
-//! Comparing what two homes hold of many keys, by versions: a read whose values one home has and the other confirms.
-//!
-//! Must not know bytes of frames, nor what becomes of the answer.
+//! The compare request, a shortcut for multi-gets: one replica has the values, and another only confirms their
+//! versions.
 
 use std::fmt;
 
@@ -11,21 +10,22 @@ use crate::limits::COMPARED_KEYS_MAX;
 use crate::ring::Epoch;
 use crate::version::Version;
 
-/// [`Request::Compare`](super::Request::Compare): does the receiver hold these very versions?
+/// The body of [`Request::Compare`](super::Request::Compare), which checks whether the receiver holds exactly these
+/// versions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CompareRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// Whether a client reads: the copies take note of it.
+    /// Whether this is a client's read, which counts as an access to the items.
     pub is_access: bool,
-    /// What the sender holds.
+    /// The keys, and the versions that the sender holds.
     pub versions: KeyVersions,
 }
 
-/// A key and the version that is held of it: an item's, a tombstone's, or none.
+/// A key and the version of its item or tombstone, if it has one.
 pub type KeyVersion<'a> = (KeyRef<'a>, Option<Version>);
 
-/// What a home holds of 1 to [`COMPARED_KEYS_MAX`] keys, whose bytes share one allocation.
+/// The versions that a replica holds of 1 to [`COMPARED_KEYS_MAX`] keys. The keys share one allocation.
 #[derive(Clone)]
 pub struct KeyVersions {
     keys: Bytes,
@@ -41,16 +41,17 @@ struct Row {
 }
 
 impl KeyVersions {
-    /// Of keys that lie in these bytes; none of them yet.
+    /// Creates an empty list with capacity for `count` keys, whose bytes are all in `keys`.
     pub fn with_key_buffer(keys: Bytes, count: usize) -> Self {
         Self { keys, rows: Vec::with_capacity(count.min(COMPARED_KEYS_MAX)) }
     }
 
-    /// Adds the key that lies at `start`. False, and nothing is added, if there are [`COMPARED_KEYS_MAX`] already.
+    /// Adds the key at offset `start` of the key buffer. Returns false, and adds nothing, if the list already has
+    /// [`COMPARED_KEYS_MAX`] keys.
     ///
     /// # Panics
     ///
-    /// When the key does not lie there.
+    /// If the key is not at that offset.
     pub fn push(&mut self, start: usize, (key, version): KeyVersion<'_>) -> bool {
         if self.rows.len() == COMPARED_KEYS_MAX {
             return false;
@@ -61,17 +62,17 @@ impl KeyVersions {
         true
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Each key, in the order that they were added.
+    /// Iterates over the keys and their versions in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = KeyVersion<'_>> {
         self.rows.iter().map(|row| {
             let start = row.start as usize;
@@ -82,7 +83,7 @@ impl KeyVersions {
 }
 
 impl PartialEq for KeyVersions {
-    /// Equal when the keys and versions are, wherever the keys lie.
+    /// Compares keys and versions, and ignores the layout of the buffer.
     fn eq(&self, other: &Self) -> bool {
         self.rows.len() == other.rows.len() && self.iter().eq(other.iter())
     }

@@ -1,4 +1,4 @@
-//! What replicas tell each other about eviction, and what is left of it for a peer of an earlier release.
+//! The eviction-related parts of messages, and their removal for peers of earlier releases.
 
 use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
 use crate::popularity::Popularity;

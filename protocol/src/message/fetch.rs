@@ -13,36 +13,36 @@ use crate::prefix_flush::PrefixTable;
 use crate::ring::Epoch;
 use crate::version::{Ballot, EvictionMark, Stamp};
 
-/// [`super::Request::Fetch`].
+/// The body of [`super::Request::Fetch`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// Partitions, each from a place on; at most [`crate::limits::FETCH_PARTITIONS_MAX`].
+    /// The partitions to send, each with a cursor. At most [`crate::limits::FETCH_PARTITIONS_MAX`].
     pub ranges: Vec<FetchRange>,
 }
 
 /// One partition of a fetch.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchRange {
-    /// Which.
+    /// The partition to send.
     pub partition: Partition,
-    /// The digest of what the sender holds of it; when equal there is nothing to send.
+    /// The digest of the sender's copy. If the receiver's is equal, there is nothing to send.
     pub digest: u64,
-    /// Where to go on: [`FetchedPartition::cursor`] of the page before, 0 at first.
+    /// Where to resume: the previous page's [`FetchedPartition::cursor`], or 0 at first.
     pub cursor: u64,
 }
 
-/// The answer to a [`FetchRequest`]: bounded in bytes, so it may cover fewer partitions than asked.
+/// One page in answer to a [`FetchRequest`]. Its size is limited, so it may cover fewer partitions than requested.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchReply {
-    /// What was covered, in the order asked.
+    /// The partitions that this page covers, in request order.
     pub partitions: Vec<FetchedPartition>,
     /// Their entries, tombstones included.
     pub entries: Vec<(Key, Entry)>,
     /// The flush floor of the answering node.
     pub flush: FlushState,
-    /// Those of the entries that are read.
+    /// The popularity of those entries that clients read.
     pub popular: PopularItems,
     /// The prefix flushes of the answering node, if any is pending.
     pub prefixes: Option<Arc<PrefixTable>>,
@@ -53,23 +53,23 @@ pub struct FetchReply {
 /// How much of one partition a page covered.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchedPartition {
-    /// Which.
+    /// The partition.
     pub partition: Partition,
-    /// Whether it can be given, and if so, what goes with it.
+    /// The partition's metadata, or why the node refuses to send it.
     pub state: Result<PartitionState, Refusal>,
-    /// Where to go on; `None` when the partition is complete.
+    /// Where to resume, or `None` if the partition is complete.
     pub cursor: Option<u64>,
 }
 
-/// What goes with a partition beside its entries.
+/// The metadata that is sent with a partition's entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// The highest ballot this home has promised or seen.
+    /// The highest ballot this replica has promised or seen.
     pub promised: Ballot,
     /// Digest of the entries it holds.
     pub digest: u64,
-    /// Tombstones up to this stamp have gone here before all homes were known to have them: who was away must not count with
-    /// anything older than this answer.
+    /// Tombstones up to this stamp were dropped before all replicas were known to have them. A replica that was down
+    /// must therefore not trust entries that are older than this reply.
     pub dropped: Stamp,
     /// What this replica has evicted from the partition.
     #[serde(skip)]

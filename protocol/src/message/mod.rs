@@ -1,8 +1,7 @@
-//! What nodes say to each other over a link, as plain values.
+//! The messages that nodes exchange over a link, as plain values. `frame` and `codec` encode them.
 //!
-//! Must not know bytes: `frame` and `codec` turn these into frames and back. A link is one TCP connection from a
-//! worker (or the control thread) of one node to another node; the side that dialled sends requests and one-way
-//! messages, the other side sends replies.
+//! A link is one TCP connection from a worker, or the control thread, of one node to another node. The side that
+//! dialled sends requests and one-way messages, and the other side sends replies.
 
 mod anti_entropy;
 mod compare;
@@ -40,124 +39,128 @@ use crate::popularity::PopularItems;
 use crate::ring::{Epoch, NodeName};
 use crate::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
-/// Pairs a reply with its request; unique on the node that asked, and its own business. Acknowledgements are short where the
-/// upper 44 bits of ids go up and the lower 20 stay near each other.
+/// Pairs a reply with its request. It is unique on the requesting node and opaque to the peer. Acknowledgements are
+/// encoded compactly if the upper 44 bits of consecutive ids increase and the lower 20 stay close together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
-/// Anything that travels on a link.
+/// A request or a reply on a link.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Message {
-    /// From the side that dialled; answered by exactly one reply, or by the link's end.
+    /// Sent by the side that dialled. It gets exactly one reply, unless the link closes.
     Request(RequestId, Request),
-    /// To the side that dialled.
+    /// Sent to the side that dialled.
     Reply(RequestId, Reply),
 }
 
-/// A request to a peer. Names the epoch of the sender's ring config where placement matters.
+/// A request to a peer. Those that depend on placement carry the epoch of the sender's ring config.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Request {
-    /// What do you hold for these keys?
+    /// Reads the receiver's copies of some keys.
     Read(ReadRequest),
-    /// Do you hold the same of these keys?
+    /// Checks whether the receiver holds the same versions of some keys.
     Compare(CompareRequest),
-    /// Order this write: sent by a coordinator to a leader.
+    /// A write that a coordinator sends to the leader, which orders it.
     Write(WriteRequest),
-    /// Keep this entry: sent by a leader to the other homes, by a hint holder, by read repair.
+    /// Stores an entry. Sent by a leader to the other replicas, by hint replay, and by read repair.
     Replicate(Replicate),
-    /// Send the entries of these partitions: sent by a recovering or joining home.
+    /// A recovering or joining replica requests the entries of some partitions.
     Fetch(FetchRequest),
-    /// The same, without the values that I have. Answered as a fetch is.
+    /// Like a fetch, but without the values that the sender already has. The reply is a fetch reply.
     Refetch(Box<RefetchRequest>),
-    /// What a recovering replica asks of nodes that know more than fetches.
+    /// A recovering replica's query that earlier releases do not support.
     Recovery(Box<RecoveryRequest>),
-    /// Give this item another expiry: sent by a leader that has its value on disk. Answered as a replicate is.
+    /// Changes an item's expiry. Sent by a leader whose value is on disk. The reply is an acknowledgement.
     Touch(Box<TouchRequest>),
-    /// Where do our copies differ?
+    /// Finds the differences between the sender's and the receiver's copies.
     AntiEntropy(AntiEntropyRequest),
-    /// These items are read here: do not evict them as unread. Answered by [`ControlReply::Done`].
+    /// Reports items that clients read on the sender, so that the receiver does not evict them as unread. Answered by
+    /// [`ControlReply::Done`].
     Popular(PopularItems),
-    /// What do you know about this key? It changes nothing.
+    /// Requests a report on a key, and changes nothing.
     Explain(Key),
-    /// Merge these prefix flushes, and tell me yours.
+    /// Merges the sender's prefix flushes, and requests the receiver's.
     Prefixes(Box<PrefixRequest>),
-    /// Everything rare.
+    /// An infrequent request, encoded with bincode.
     Control(ControlRequest),
 }
 
 /// The answer to a [`Request`] of the same name.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
-    /// One result a key, in the order asked.
+    /// One result per key, in request order.
     Read(Vec<ReadResult>),
-    /// Whether the same versions of all keys are held. False also where the home may not say.
+    /// Whether the receiver holds the same versions of all keys. Also false if it cannot answer as a replica.
     Compare(bool),
-    /// What became of the write.
+    /// The result of the write.
     Write(WriteReply),
-    /// Whether the entry is kept.
+    /// Whether the entry was stored.
     Replicate(Acknowledgement),
     /// A page of entries.
     Fetch(FetchReply),
-    /// Where copies differ.
+    /// The differences between the copies.
     AntiEntropy(AntiEntropyReply),
-    /// What is known about the key.
+    /// The node's report on the key.
     Explain(Box<KeyReport>),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
-    /// Everything rare.
+    /// An infrequent reply, encoded with bincode.
     Control(ControlReply),
 }
 
-/// How much of an entry a reader wants.
+/// Which parts of an entry a read requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ReadMode {
     /// Version and value.
     Value,
     /// The version alone: a digest read (Cassandra's term).
     Digest,
-    /// Version and value, after promising this ballot: a leader's look at a key that its term has not seen yet. What
-    /// an earlier term still has in flight is refused from then on, so it cannot slip in behind the look.
+    /// Version and value, after promising this ballot. A leader sends this quorum lookup for a key that it has not seen
+    /// in its term. The promise refuses writes of earlier terms that are still in flight, so none can be applied after
+    /// the lookup.
     Lookup(Ballot),
 }
 
-/// [`Request::Read`].
+/// The body of [`Request::Read`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// How much of each.
+    /// Which parts of each entry to return.
     pub mode: ReadMode,
-    /// Whether a client reads: the copies take note of it, for eviction and for what meta commands tell.
+    /// Whether this is a client's read, which counts as an access for eviction and for the meta flags `h` and `l`.
     pub is_access: bool,
     /// 1 to [`crate::limits::READ_KEYS_MAX`] keys.
     pub keys: Vec<Key>,
 }
 
-/// What a home holds for one key.
+/// A replica's answer for one key of a read.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReadResult {
-    /// Nothing: never written, evicted, expired, or a tombstone already dropped.
+    /// No entry: never written, evicted, expired, or a tombstone that was already dropped.
     Absent,
-    /// Nothing, but it has evicted entries of the partition up to this mark. Only the answer to a [`Want::Look`].
+    /// No entry, but the replica has evicted entries of the partition up to this mark. Only in answer to
+    /// [`ReadMode::Lookup`].
     MaybeEvicted(EvictionMark),
-    /// This version of it; the answer to a digest read.
+    /// The entry's version, in answer to a digest read.
     Digest(Version),
-    /// This entry (an item or a tombstone) and how this copy had been read; the answer to a value read.
+    /// The item or tombstone, and this copy's access information, in answer to a value read.
     Found(Entry, AccessInfo),
-    /// It cannot say.
+    /// The replica cannot answer for this key.
     Refused(Refusal),
-    /// The reply was full, or is not to wait for a disk: ask again. Never all of its results.
+    /// Request this key again: the reply was full, or did not wait for the disk. At least one result of a reply is not
+    /// `Later`.
     Later,
 }
 
-/// Why a home does not answer as one.
+/// Why a node does not answer as a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Refusal {
     /// Its copy of the partition is not complete yet.
     Recovering,
     /// Its ring config places the partition differently; this is its epoch.
     Epoch(Epoch),
-    /// It is not a home of the partition.
+    /// It is not a replica of the partition.
     NotReplica,
     /// Its queues are full.
     Busy,
@@ -165,29 +168,30 @@ pub enum Refusal {
     Fenced(Ballot),
 }
 
-/// All home replicas, however many there are when a write is ordered: in a ring that grows there may be more than when it
-/// was asked for.
+/// The value of [`WriteRequest::copies`] that means all replicas at the time the write is ordered. In a growing ring
+/// there may be more by then than when it was sent.
 pub const COPIES_ALL: u8 = u8::MAX;
 
-/// [`Request::Write`].
+/// The body of [`Request::Write`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct WriteRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// The key.
+    /// The key to write.
     pub key: Key,
-    /// What to do to it.
+    /// The change to apply.
     pub mutation: Mutation,
-    /// How many home replicas must hold the result, or [`COPIES_ALL`]; the leader raises it to a majority.
+    /// How many replicas must hold the result, or [`COPIES_ALL`]. The leader raises it to a majority.
     pub copies: u8,
-    /// Take the partition over even if another home holds its ballot: the sender cannot reach that one.
+    /// Whether to take the partition over even if another replica leads it, because the sender cannot reach that one.
     pub takeover: bool,
-    /// To be ordered in a term above this one only: an earlier attempt may have been ordered up to it.
+    /// The write may be ordered only in a term above this ballot, because an earlier attempt may have been ordered up
+    /// to it.
     pub above: Ballot,
-    /// To be ordered in a term up to this one only: a later attempt goes above it, so that this one comes to nothing when
-    /// it arrives after that.
+    /// The write may be ordered only in a term up to this ballot. A retry uses higher terms, so this attempt has no
+    /// effect if it arrives after the retry.
     pub upto: Ballot,
-    /// How long, in milliseconds, the sender will wait: the leader gives up then.
+    /// How long the sender will wait, in milliseconds. The leader gives up after that.
     pub timeout_ms: u32,
     /// Whether it is for an export or a replay. The leader then restores no evicted copy, which would evict other items.
     pub is_background: bool,
@@ -196,43 +200,45 @@ pub struct WriteRequest {
 /// The answer to a [`WriteRequest`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum WriteReply {
-    /// Ordered, and held by as many homes as asked.
+    /// The write was ordered, and the requested number of replicas hold it.
     Done(MutationOutcome),
-    /// Nothing was done: ask this home, which holds the ballot.
+    /// Nothing was done. Send the write to this replica, which holds the ballot.
     Redirect(Slot),
-    /// Ordered in a term that ended before enough homes held it: ask this home, which holds the ballot, to do it again. It
-    /// may find that it is done.
+    /// The write was ordered, but the term ended before enough replicas held it. Retry at this replica, which holds the
+    /// ballot and may find the write already applied.
     Deposed(Slot),
     /// Nothing was done.
     Refused(Refusal),
-    /// Perhaps done: so many homes are known to hold it, of so many needed.
+    /// The write may or may not take effect: too few replicas acknowledged it.
     InDoubt {
-        /// Acknowledgements that came.
+        /// The number of acknowledgements received.
         acknowledged: u8,
         /// Acknowledgements needed.
         needed: u8,
     },
 }
 
-/// [`Request::Replicate`].
+/// The body of [`Request::Replicate`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct Replicate {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// The term that must not be over at the receiver. `None`: keep by version alone (level `one`).
+    /// The sender's ballot. The receiver refuses the entry if it has promised a higher one. With `None` (level `one`),
+    /// only versions are compared.
     pub fence: Option<Ballot>,
     /// The key.
     pub key: Key,
-    /// What to keep. `None`: only say whether the term still stands (for answers that change nothing).
+    /// The entry to store. With `None`, the receiver only confirms the term, which a leader needs for writes that
+    /// change nothing.
     pub entry: Option<Entry>,
     /// Set if the entry is not a new write.
     pub resend: Option<Resend>,
 }
 
-/// A [`Replicate`] whose key and value lie elsewhere: in the bytes that it came in, or where they are kept.
+/// A [`Replicate`] that borrows its key and value from a receive buffer or from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicateRef<'a> {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
     /// As [`Replicate::fence`].
     pub fence: Option<Ballot>,
@@ -245,7 +251,7 @@ pub struct ReplicateRef<'a> {
 }
 
 impl ReplicateRef<'_> {
-    /// To be kept: key and value are copied, unless the value need not be.
+    /// Converts to an owned request. The key is copied, and so is the value unless it is reference-counted.
     pub fn to_replicate(&self) -> Replicate {
         let entry = self.entry.as_ref().map(EntryRef::to_entry);
         Replicate { epoch: self.epoch, fence: self.fence, key: self.key.to_key(), entry, resend: self.resend }
@@ -268,47 +274,48 @@ impl<'a> From<&'a Replicate> for ReplicateRef<'a> {
 /// The answer to a [`Replicate`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acknowledgement {
-    /// It, or something newer, is held.
+    /// The replica holds this entry or a newer one.
     Held {
-        /// Whether the home's copy of the partition is complete, so that it counts in the current home set.
+        /// Whether the replica's copy of the partition is complete, so that it counts in the current replica set.
         synced: bool,
     },
-    /// The home has promised this higher ballot; nothing was kept.
+    /// The replica has promised this higher ballot, and stored nothing.
     Fenced(Ballot),
-    /// The home's config places the partition differently, or it is no home.
+    /// The node's ring config places the partition differently, or the node is not a replica.
     Refused(Refusal),
 }
 
-/// Rare requests, in bincode.
+/// Infrequent requests, encoded with bincode.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum ControlRequest {
-    /// Are you there, and how are you? Answered by [`ControlReply::Pong`].
+    /// Checks liveness and exchanges status. Answered by [`ControlReply::Pong`].
     Ping(NodeStatus),
-    /// Will you follow me in these terms? Answered by [`ControlReply::Promises`], in the same order; at most
-    /// [`crate::limits::PREPARE_PARTITIONS_MAX`].
+    /// Requests promises for these ballots, at most [`crate::limits::PREPARE_PARTITIONS_MAX`]. Answered by
+    /// [`ControlReply::Promises`], in the same order.
     Prepare {
-        /// The sender's ring config.
+        /// The epoch of the sender's ring config.
         epoch: Epoch,
-        /// Partition and the ballot asked for.
+        /// The proposed ballot for each partition.
         proposals: Vec<(Partition, Ballot)>,
     },
-    /// First round of flush_all: the highest stamp you have made or seen. Answered by [`ControlReply::FlushStamp`].
+    /// First round of flush_all: requests the highest stamp that the receiver has issued or seen. Answered by
+    /// [`ControlReply::FlushStamp`].
     FlushProbe,
     /// Second round of flush_all. Answered by [`ControlReply::Done`].
     FlushCommit(FlushState),
-    /// Membership of the ring: see `ring_message`. Answered by [`ControlReply::Done`] at once; what follows from it comes
-    /// as requests of its own.
+    /// A message about ring membership (see `ring_message`). Answered at once by [`ControlReply::Done`]; any real
+    /// response is a separate request.
     Ring {
-        /// Who says it.
+        /// The sender.
         from: NodeName,
-        /// What.
+        /// The message.
         message: crate::ring_message::RingMessage,
     },
-    /// What have you counted? Answered by [`ControlReply::Stats`].
+    /// Requests the receiver's counters. Answered by [`ControlReply::Stats`].
     Stats,
 }
 
-/// Rare replies, in bincode.
+/// Infrequent replies, encoded with bincode.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum ControlReply {
     /// To [`ControlRequest::Ping`].
@@ -317,14 +324,14 @@ pub enum ControlReply {
     Promises(Vec<PromiseReply>),
     /// To [`ControlRequest::FlushProbe`].
     FlushStamp(Stamp),
-    /// Done, or taken note of.
+    /// The request was carried out or recorded.
     Done,
-    /// Cannot be done.
+    /// The request was refused.
     Refused(Refusal),
     /// To [`ControlRequest::Stats`]: names and counts; at most [`crate::limits::STATS_MAX`].
     Stats(Vec<(String, u64)>),
-    /// No reply yet, and not the last word to this request: what it takes is large and moves. Only where items above
-    /// [`crate::limits::FRAME_BYTES_MAX`] are allowed.
+    /// An interim reply: a large transfer for this request is making progress, and the final reply follows. Sent only
+    /// if items larger than [`crate::limits::FRAME_BYTES_MAX`] are allowed.
     Working,
     /// To [`RecoveryRequest::LastStop`].
     LastStop(Box<LastStop>),
@@ -335,40 +342,41 @@ pub enum ControlReply {
 pub enum PromiseReply {
     /// Lower ballots are refused from now on.
     Promised {
-        /// Whether the home's copy is complete, so that its promise counts in the current home set.
+        /// Whether the replica's copy is complete, so that its promise counts in the current replica set.
         synced: bool,
-        /// Digest of what it holds at this moment: equal digests spare the new leader its first look at each key.
+        /// The digest of the replica's copy. If the digests are equal, the new leader needs no quorum lookup for each
+        /// key.
         digest: u64,
-        /// The highest stamp it has made or seen: the new leader's clock goes above it.
+        /// The highest stamp that the replica has issued or seen. The new leader's clock advances past it.
         stamp: Stamp,
     },
-    /// It has promised this higher (or equal, not the sender's) ballot.
+    /// The replica has promised this ballot, which is higher, or equal but not the sender's.
     Rejected(Ballot),
-    /// It cannot say.
+    /// The node cannot answer for this partition.
     Refused(Refusal),
 }
 
-/// What a node tells of itself in pings.
+/// The status that a node reports in pings and pongs.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Who.
+    /// The node's name.
     pub name: NodeName,
-    /// Its start: the wall clock's milliseconds then. A higher one at the same name is a later life.
+    /// The node's start time, in wall-clock milliseconds. A higher generation with the same name is a later process.
     pub generation: u64,
-    /// Its ring config.
+    /// The epoch of its ring config.
     pub epoch: Epoch,
     /// Thousandths of its partitions whose copies are complete.
     pub synced_permille: u16,
-    /// The time it goes by, when this was sent.
+    /// The node's current time when it sent this.
     pub now: UnixMillis,
-    /// Whether that is the cluster's time. Until a node that starts has heard others' clocks it is just its own.
+    /// Whether `now` is cluster time. A starting node uses its own clock until it has heard from others.
     pub is_cluster_time: bool,
-    /// What its own wall clock showed then. Told only in pongs, and to nodes that know
-    /// [`MILLISECONDS`](crate::frame::MILLISECONDS).
+    /// The node's wall clock at the same moment. Sent only in pongs, to peers with the
+    /// [`MILLISECONDS`](crate::frame::MILLISECONDS) feature.
     #[serde(skip)]
     pub wall: Option<UnixMillis>,
-    /// The digest of its table of prefix flushes. Told only in pongs, and between nodes that know
-    /// [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES).
+    /// The digest of its table of prefix flushes. Sent only in pongs, between nodes with the
+    /// [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES) feature.
     #[serde(skip)]
     pub prefix_digest: Option<u64>,
     /// Its flush state.

@@ -1,70 +1,70 @@
-//! What can be done to a key, and what came of it: the verbs of the text protocol with every relative thing absolute.
-//!
-//! Must not know how a verb is spelled (`text`), carried (`frame`) or carried out (the engine).
+//! The changes that can be applied to a key, and their outcomes. These are the write commands of the text protocol,
+//! with relative times made absolute.
 
 use bytes::Bytes;
 
 use crate::entry::{AccessInfo, Expiry, Item};
 
-/// A change of one key, with every relative thing (times) already made absolute by the coordinator.
+/// A change to one key. The coordinator has already made relative times absolute.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Mutation {
     /// set, add, replace, append, prepend, cas, ms.
     Store(StoreMutation),
     /// incr, decr, ma.
     Arithmetic(ArithmeticMutation),
-    /// mg where it may change something.
+    /// An `mg` with flags that may change the item.
     MetaGet(GetMutation),
     /// Change the expiry only.
     Touch(Expiry),
-    /// gat: change the expiry and return the item. Its client is never told to fetch a value anew, and so never is the one.
+    /// gat: changes the expiry and returns the item. Unlike `mg`, it never wins a lease.
     GetAndTouch(Expiry),
     /// delete, md.
     Remove(RemoveMutation),
-    /// Change nothing: make the newest version the majority's, and return it. (The identity function of CASPaxos reads:
-    /// Rystsov, "CASPaxos: Replicated State Machines without logs", 2018.)
+    /// Changes nothing, but makes a majority hold the newest version, and returns it. (The identity function of
+    /// CASPaxos reads: Rystsov, "CASPaxos: Replicated State Machines without logs", 2018.)
     Confirm,
 }
 
-/// When a value is stored, and what becomes of the one there is.
+/// The condition for storing a value, and how it combines with the existing one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum StoreMode {
-    /// Whatever is there.
+    /// Store unconditionally.
     Set,
     /// Only if absent.
     Add,
     /// Only if present.
     Replace,
-    /// Behind the value there is; its flags and expiry stay.
+    /// After the existing value, whose flags and expiry are kept.
     Append,
-    /// Before the value there is; its flags and expiry stay.
+    /// Before the existing value, whose flags and expiry are kept.
     Prepend,
 }
 
-/// [`Mutation::Store`].
+/// The arguments of [`Mutation::Store`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreMutation {
-    /// Under which condition.
+    /// The condition for storing.
     pub mode: StoreMode,
-    /// What.
+    /// The value to store.
     pub new: NewValue,
-    /// Only if the item has this cas token; makes set and replace need an item. Means nothing to add.
+    /// Store only if the item has this cas token. Set and replace then need an existing item; add ignores it.
     pub compare: Option<u64>,
-    /// A token below the item's is taken too: the item gets the value, keeps its expiry and is stale.
+    /// Also accept a cas token older than the item's. The item then gets the value, keeps its expiry, and is marked
+    /// stale.
     pub accept_older: bool,
     /// The new cas token; the new version's stamp if `None`.
     pub token: Option<u64>,
-    /// append and prepend to an absent item store it, with the flags and expiry of `new`.
+    /// Whether append and prepend create a missing item, with the flags and expiry of `new`.
     pub create: bool,
 }
 
 impl StoreMutation {
-    /// A set: whatever is there.
+    /// An unconditional set.
     pub fn set(new: NewValue) -> Self {
         Self::plain(StoreMode::Set, new)
     }
 
-    /// A store without conditions beside its mode.
+    /// A store with no condition other than its mode.
     pub fn plain(mode: StoreMode, new: NewValue) -> Self {
         Self { mode, new, compare: None, accept_older: false, token: None, create: false }
     }
@@ -77,13 +77,13 @@ pub struct NewValue {
     pub value: Bytes,
     /// The client's flags.
     pub flags: u32,
-    /// When it ends.
+    /// When the item expires.
     pub expiry: Expiry,
     /// Whether its key was sent in base64.
     pub binary_key: bool,
 }
 
-/// How a decimal number changes.
+/// The direction and amount of an increment or decrement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ArithmeticStep {
     /// Up, modulo 2^64.
@@ -92,10 +92,10 @@ pub enum ArithmeticStep {
     Down(u64),
 }
 
-/// [`Mutation::Count`].
+/// The arguments of an incr, decr or ma.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ArithmeticMutation {
-    /// By how much.
+    /// The direction and amount.
     pub step: ArithmeticStep,
     /// Only if the item has this cas token.
     pub compare: Option<u64>,
@@ -103,65 +103,66 @@ pub struct ArithmeticMutation {
     pub token: Option<u64>,
     /// The item's new expiry.
     pub expiry: Option<Expiry>,
-    /// An absent item is stored with this number and expiry.
+    /// The number and expiry with which to create a missing item.
     pub create: Option<(u64, Expiry)>,
 }
 
 impl ArithmeticMutation {
-    /// incr or decr.
+    /// A classic incr or decr, without meta flags.
     pub fn plain(step: ArithmeticStep) -> Self {
         Self { step, compare: None, token: None, expiry: None, create: None }
     }
 }
 
-/// [`Mutation::Fetch`]: a read that may change the expiry, create an empty item, and choose the one client that is to
-/// fetch the value anew (a lease: Nishtala et al., "Scaling Memcache at Facebook", NSDI'13, section 3.2.1).
+/// The arguments of an `mg` that may change the expiry, create an empty item, and choose the one client that reloads
+/// the value (a lease: Nishtala et al., "Scaling Memcache at Facebook", NSDI'13, section 3.2.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GetMutation {
     /// The item's new expiry.
     pub expiry: Option<Expiry>,
-    /// The first client to ask wins if the item ends before this.
+    /// The first client to read the item wins the lease if it expires before this time.
     pub recache: Option<Expiry>,
-    /// Whether that is judged by the new expiry.
+    /// Whether `recache` is compared with the new expiry instead of the old one.
     pub recache_after_touch: bool,
-    /// An absent item is stored empty, with this expiry, and the client wins.
+    /// A missing item is created empty with this expiry, and the client wins the lease.
     pub create: Option<Expiry>,
-    /// The cas token of what is created; the new version's stamp if `None`.
+    /// The cas token of a created item; the new version's stamp if `None`.
     pub token: Option<u64>,
-    /// Whether the read is not to be noticed by the item's copies.
+    /// Whether the read does not count as an access to the item.
     pub is_peek: bool,
 }
 
-/// [`Mutation::Remove`].
+/// The arguments of [`Mutation::Remove`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RemoveMutation {
     /// Only if the item has this cas token.
     pub compare: Option<u64>,
-    /// The item stays, changed like this.
+    /// If set, the item is invalidated in this way and not removed.
     pub invalidate: Option<Invalidate>,
 }
 
-/// What becomes of an item instead of its removal.
+/// How an `md` changes an item instead of removing it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Invalidate {
-    /// It is marked stale, and the next reader wins.
+    /// Whether the item is marked stale, so that the next reader wins the lease.
     pub stale: bool,
-    /// Its value becomes empty, its flags these, its expiry `expiry`.
+    /// If set, the value becomes empty, with these flags and with `expiry`.
     pub empty: Option<u32>,
     /// Its new expiry.
     pub expiry: Option<Expiry>,
-    /// Its new cas token. `None`: the new version's stamp where it is marked stale, else the one it has.
+    /// The new cas token. With `None`, an item that is marked stale gets the new version's stamp, and any other keeps
+    /// its token.
     pub token: Option<u64>,
 }
 
-/// What a mutation did: the leader's verdict, in memcached's words.
+/// The result of a mutation as the leader decided it, named after memcached's replies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MutationOutcome {
     /// STORED.
     Stored {
-        /// The cas token it has now.
+        /// The item's new cas token.
         token: u64,
-        /// Bytes of its value now.
+        /// The new length of its value.
         bytes: u32,
     },
     /// NOT_STORED.
@@ -170,15 +171,15 @@ pub enum MutationOutcome {
     Exists,
     /// NOT_FOUND.
     NotFound,
-    /// DELETED; or it stays, invalidated.
+    /// DELETED. The item was removed or invalidated.
     Deleted,
     /// TOUCHED.
     Touched,
-    /// The new number of incr, decr and ma; one that was created is [`Outcome::Stored`].
+    /// The new number after incr, decr or ma. A newly created item gives [`MutationOutcome::Stored`].
     Number(ArithmeticResult),
-    /// The item of a fetch or a confirmation.
+    /// The item that an `mg`, gat or confirmation found.
     Item(ItemResult),
-    /// Nothing there: a fetch's or a confirmation's miss.
+    /// An `mg`, gat or confirmation found no item.
     Miss,
     /// CLIENT_ERROR cannot increment or decrement non-numeric value.
     NonNumeric,
@@ -188,30 +189,30 @@ pub enum MutationOutcome {
     OutOfMemory,
 }
 
-/// [`Outcome::Number`].
+/// The result of an incr, decr or ma.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ArithmeticResult {
     /// The number.
     pub number: u64,
     /// The item's cas token.
     pub token: u64,
-    /// When the item ended before.
+    /// The item's expiry before the mutation.
     pub old_expiry: Expiry,
-    /// When it ends now.
+    /// The item's expiry after the mutation.
     pub expiry: Expiry,
 }
 
-/// [`Outcome::Item`].
+/// The item that a mutation returns, with its previous state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ItemResult {
     /// The item as it is now.
     pub item: Item,
-    /// How the leader's copy had been read before.
+    /// The access information of the leader's copy before this read.
     pub access: AccessInfo,
-    /// When it ended before.
+    /// The item's expiry before the mutation.
     pub old_expiry: Expiry,
-    /// Whether this client is the one to fetch the value anew.
+    /// Whether this client has won the lease, and should reload the value.
     pub won: bool,
-    /// Whether there was none before.
+    /// Whether the mutation created the item.
     pub created: bool,
 }

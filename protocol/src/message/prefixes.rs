@@ -1,4 +1,4 @@
-//! What nodes tell each other about prefix flushes, and what is left of it for a peer of an earlier release.
+//! The messages about prefix flushes, and the removal of such fields for peers of earlier releases.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::flush::FlushState;
 use crate::prefix_flush::PrefixTable;
 use crate::version::{Slot, Stamp};
 
-/// [`super::Request::Prefixes`].
+/// The body of [`super::Request::Prefixes`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PrefixRequest {
     /// Flushes to merge: the sender's whole table, a new flush, or none.

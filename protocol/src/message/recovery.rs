@@ -9,19 +9,20 @@ use crate::key::Partition;
 use crate::ring::{Epoch, RingConfig, RingId};
 use crate::version::Version;
 
-/// [`super::Request::Recovery`].
+/// The body of [`super::Request::Recovery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecoveryRequest {
-    /// Send what I lack of these partitions. Answered by a [`super::FetchReply`] with a [`Delta`].
+    /// Requests the entries that the sender lacks in some partitions. Answered by a [`super::FetchReply`] with a
+    /// [`Delta`].
     Delta(DeltaRequest),
-    /// What did your last run save? Answered by [`super::ControlReply::LastStop`].
+    /// Queries what the receiver's previous run saved. Answered by [`super::ControlReply::LastStop`].
     LastStop,
 }
 
-/// [`RecoveryRequest::Delta`].
+/// The body of [`RecoveryRequest::Delta`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeltaRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
     /// Set if the sender's copies of all these partitions were saved at a planned stop.
     pub saved: Option<Provenance>,
@@ -43,7 +44,8 @@ pub struct Provenance {
 /// One step of comparing a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum DeltaQuery {
-    /// Which buckets differ? Each digest covers an equal run of the [`crate::limits::BUCKETS`]; their number is a power of two.
+    /// Queries which buckets differ. Each digest covers an equal share of the [`crate::limits::BUCKETS`], and their
+    /// number is a power of two.
     Buckets(Vec<u64>),
     /// Send the entries that are not listed.
     Entries(HeldEntries),
@@ -75,12 +77,12 @@ pub struct Delta {
     pub acknowledges_single_copies: bool,
 }
 
-/// The result of one [`DeltaWant`].
+/// The result of one [`DeltaQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum DeltaResult {
     /// The partition was refused.
     Refused,
-    /// This copy was made anew after the sender's was saved. It may lack the tombstones that the saved copy needs.
+    /// This copy was rebuilt after the sender's was saved. It may lack the tombstones that the saved copy needs.
     Rebuilt,
     /// A bit for each bucket that differs.
     Differing(u64),

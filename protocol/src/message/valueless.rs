@@ -1,6 +1,6 @@
-//! Requests that spare values a journey: nodes with disks make them.
+//! Requests that avoid transferring values. Nodes with disks send them.
 //!
-//! A node of an earlier release refuses each, and is then asked in the older way. Must not know where values are.
+//! A node of an earlier release refuses them, and is then sent the older request.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +10,10 @@ use crate::key::Key;
 use crate::ring::Epoch;
 use crate::version::Version;
 
-/// [`super::Request::Refetch`].
+/// The body of [`super::Request::Refetch`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RefetchRequest {
-    /// What is wanted.
+    /// The partitions to send.
     pub fetch: FetchRequest,
     /// Token and version of entries whose values the sender has, in order; at most [`crate::limits::KNOWN_ENTRIES_MAX`].
     /// These come with empty values.
@@ -22,17 +22,17 @@ pub struct RefetchRequest {
     pub until: Option<u64>,
 }
 
-/// [`super::Request::Touch`].
+/// The body of [`super::Request::Touch`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TouchRequest {
-    /// The sender's ring config.
+    /// The epoch of the sender's ring config.
     pub epoch: Epoch,
     /// The key.
     pub key: Key,
-    /// The version that was touched. A home without it refuses, and is sent the whole entry.
+    /// The version that was touched. A replica without it refuses, and is sent the complete entry.
     pub from: Version,
     /// The new version. Its term must not be over at the receiver.
     pub to: Version,
-    /// When the item ends now.
+    /// The item's new expiry.
     pub expiry: Expiry,
 }

@@ -1,8 +1,8 @@
-//! Placement: which nodes are the home replicas of each partition, walked once for a ring config.
+//! Placement: the replicas of each partition, computed once per ring config.
 //!
-//! A function of the config alone, so that client and server, old and new, agree: the golden vectors below pin it. Must
-//! not know liveness: who of the homes is up is the topology's business. Consistent hashing with virtual nodes and
-//! preference lists follow DeCandia et al., "Dynamo" (2007), sections 4.2 and 4.3.
+//! It depends only on the config, so clients and servers of all releases agree; golden vectors in the tests pin it.
+//! Consistent hashing with virtual nodes and preference lists follow DeCandia et al., "Dynamo" (2007), sections 4.2 and
+//! 4.3.
 
 use std::fmt::Write as _;
 
@@ -10,27 +10,27 @@ use super::{MemberStatus, NodeName, RingConfig, Share};
 use crate::key::{PARTITIONS, Partition, Token};
 use crate::version::Slot;
 
-/// The most points one node may have, whatever its weight: a config from the network never makes us hash without end,
-/// and 16 full shares of the default 256 vnodes are still told apart.
+/// The most vnodes that one node may have, whatever its weight. This bounds the hashing that a config from the network
+/// can cause, and still allows 16 full shares of the default 256 vnodes.
 pub const NODE_POINTS_MAX: u32 = 4096;
 
-/// The home replicas of every partition. Immutable: a new config makes a new one.
+/// The replicas of every partition. It is immutable: each config gets a new one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Placement {
     replica_count: usize,
-    /// `replicas` slots a partition, in ring order: one allocation, and a request looks up an array.
+    /// `replica_count` slots per partition, in ring order. A lookup is one index into this array.
     slots: Box<[Slot]>,
 }
 
 impl Placement {
-    /// Where the copies are now: joiners own nothing yet, those who leave own still.
+    /// The current placement: joining members own nothing yet, and leaving ones still own their partitions.
     pub fn current(config: &RingConfig) -> Self {
         let members = config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
         let owners = members.map(|member| Owner { name: &member.name, slot: member.slot, share: &member.share });
         Self::of(config, config.replicas, owners.collect())
     }
 
-    /// Where the copies will be when the move in progress is complete; the same as now when there is none.
+    /// The placement after the move in progress. Without a move it equals the current one.
     pub fn next(config: &RingConfig) -> Self {
         let members = config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let owners = members.map(|member| {
@@ -40,24 +40,24 @@ impl Placement {
         Self::of(config, config.next_replicas().unwrap_or(config.replicas), owners.collect())
     }
 
-    /// The preference list: the homes of a partition, the first clockwise first.
+    /// The replicas of a partition in clockwise order: its preference list.
     pub fn replicas_of(&self, partition: Partition) -> &[Slot] {
         let start = partition.index() * self.replica_count;
         &self.slots[start..start + self.replica_count]
     }
 
-    /// How many homes a partition has: N, or fewer while there are fewer nodes.
+    /// The number of replicas of each partition: N, or fewer while there are fewer nodes.
     pub fn replicas(&self) -> usize {
         self.replica_count
     }
 
-    /// Whether both give a partition the same homes in the same order.
+    /// Whether both give a partition the same replicas in the same order.
     pub fn places_alike(&self, other: &Self, partition: Partition) -> bool {
         self.replicas_of(partition) == other.replicas_of(partition)
     }
 
     fn of(config: &RingConfig, replica_count: u8, mut owners: Vec<Owner<'_>>) -> Self {
-        // Points of equal tokens go by name, so that the order of the list they came in does not matter.
+        // Equal tokens are ordered by name, so that the order of the members does not matter.
         owners.sort_unstable_by(|a, b| a.name.cmp(b.name));
         let replica_count = usize::from(replica_count).min(owners.len());
         let mut slots = Vec::with_capacity(usize::from(PARTITIONS) * replica_count);
@@ -77,7 +77,7 @@ impl Placement {
     }
 }
 
-/// A member that owns a part of the ring, and which.
+/// A member that owns partitions, with the share that applies in this placement.
 struct Owner<'a> {
     name: &'a NodeName,
     slot: Slot,
@@ -111,21 +111,22 @@ fn point_count(vnodes: u16, weight: u32) -> u32 {
     count.clamp(1, u64::from(NODE_POINTS_MAX)) as u32
 }
 
-/// The memory of the walk, reused from partition to partition.
+/// The state for walking the ring clockwise, reused for every partition.
 struct RingWalk {
-    /// Homes wanted.
+    /// The number of replicas to find.
     replica_count: usize,
     /// Number of the zone of each owner; an owner without a zone is a zone of its own.
     zone_of: Vec<usize>,
-    /// Zones there are.
+    /// The number of zones.
     zones: usize,
-    /// In which walk an owner was last met, and a zone last taken: nothing needs clearing between walks.
+    /// The number of the walk that last visited each owner, and that last used each zone. So nothing needs clearing
+    /// between walks.
     visited: Vec<u32>,
     taken: Vec<u32>,
     number: u32,
     /// The preference list being built.
     replicas: Vec<usize>,
-    /// Owners passed over because their zone was taken, in the order met.
+    /// The owners that were skipped because their zone already has a replica, in ring order.
     skipped: Vec<usize>,
 }
 
@@ -149,7 +150,7 @@ impl RingWalk {
         Self { replica_count, zone_of, zones, visited, taken, number: 0, replicas: Vec::new(), skipped: Vec::new() }
     }
 
-    /// The first distinct owners clockwise, those of a zone not yet taken first while there is one.
+    /// Returns the first distinct owners clockwise, preferring those in a zone without a replica yet.
     fn preference_list<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
         self.number += 1;
         self.replicas.clear();
@@ -172,7 +173,7 @@ impl RingWalk {
                 self.replicas.push(point.owner);
             }
         }
-        // Every zone has its copy: the rest goes to the nearest nodes that were passed over.
+        // Every zone has a replica. The remaining ones are the nearest nodes that were skipped.
         self.replicas.extend(&self.skipped);
         self.replicas.truncate(self.replica_count);
         &self.replicas
@@ -211,7 +212,7 @@ mod tests {
         ("123456789012345678901234567890", 0xcc84_fa5a_361f_86a5, 13089),
     ];
 
-    /// Checks the golden homes of [`KEYS`], in their order.
+    /// Checks the golden replicas of [`KEYS`], in their order.
     fn check(replicas: u8, vnodes: u16, nodes: &[Node], golden: [&str; KEYS.len()]) {
         let config = config(replicas, vnodes, nodes);
         let placement = Placement::current(&config);

@@ -1,8 +1,7 @@
-//! The rare commands of operators, one line to a command.
+//! Parses the administrative commands.
 //!
-//! Must not know what they do. What has no meaning here (slab classes, the parts of an LRU) answers as memcached does
-//! with that feature off. Words are matched whole: that memcached takes `lru_crawler m` for metadump is an accident of its
-//! comparisons, and not copied.
+//! Commands that have no meaning in memring (slab classes, LRU segments) are answered as by memcached with that feature
+//! off. Words must match exactly. memcached accepts `lru_crawler m` for metadump by accident, and that is not copied.
 
 use super::command::{Command, Crawler, ShutdownMode, SlabClasses, WatchKinds};
 use super::error_reply::ErrorReply;
@@ -19,7 +18,7 @@ const CRAWLER_SLEEP_US_MAX: u32 = 1_000_000;
 /// The largest sum of `lru tune`'s hot and warm shares, in percent.
 const LRU_SHARES_MAX: u32 = 80;
 
-/// The greatest `cache_memlimit`, in megabytes: whoever sends more means bytes.
+/// The largest `cache_memlimit`, in megabytes. A larger number was probably meant as bytes.
 const MEMORY_LIMIT_MB_MAX: u32 = 1_000_000_000;
 
 /// The smallest `cache_memlimit`, in megabytes.
@@ -38,8 +37,8 @@ pub(super) fn flush_over(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Com
     seconds.map(|seconds| Command::FlushOver { seconds, quiet }).ok_or(ErrorReply::BadLineFormat)
 }
 
-/// `flush_prefix <prefix>`. An only word is the prefix, even if it is `noreply`. Any further word is an error: the client
-/// may have meant a longer prefix with a space.
+/// `flush_prefix <prefix>`. A single argument is the prefix, even if it is `noreply`. Any further word is an error,
+/// because the client may have meant a longer prefix with a space.
 pub(super) fn flush_prefix(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let prefix = arguments.next().filter(|prefix| prefix.len() <= KEY_BYTES_MAX).ok_or(ErrorReply::BadLineFormat)?;
     match arguments.count() {
@@ -100,7 +99,7 @@ pub(super) fn slabs(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<
     }
 }
 
-/// `automove 0|1|2`, `automove ratio|freeratio <fraction>`, `automove window <turns>`
+/// `automove 0|1|2`, `automove ratio|freeratio <fraction>`, `automove window <size>`
 fn automove(mut arguments: Tokens<'_>) -> Fallible<()> {
     match (arguments.next(), arguments.next()) {
         (Some(b"ratio" | b"freeratio"), ratio) => {
@@ -119,7 +118,8 @@ fn automove(mut arguments: Tokens<'_>) -> Fallible<()> {
     }
 }
 
-/// `lru_crawler <part> [<argument>]`. A noreply behind is one word too many, and silences what is said of it.
+/// `lru_crawler <subcommand> [<argument>]`. A trailing noreply counts as an extra argument, and suppresses the
+/// resulting error.
 pub(super) fn lru_crawler(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let (part, argument) = (arguments.next(), arguments.next());
     if arguments.next().is_some() {
@@ -131,7 +131,7 @@ pub(super) fn lru_crawler(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Co
         (Some(b"crawl"), Some(classes)) => {
             SlabClasses::parse(classes).map(|_| Command::Crawler(Crawler::Crawl)).ok_or(ErrorReply::BadClass)
         }
-        // Wrong classes are told after all else that can be wrong with a dump.
+        // Invalid classes are reported only after all other errors of a dump.
         (Some(b"metadump"), Some(classes)) => Ok(Command::Crawler(Crawler::Metadump(SlabClasses::parse(classes)))),
         (Some(b"mgdump"), Some(classes)) => Ok(Command::Crawler(Crawler::Mgdump(SlabClasses::parse(classes)))),
         (Some(b"tocrawl"), Some(items)) => {
@@ -179,8 +179,8 @@ pub(super) fn stats(arguments: &[u8]) -> Fallible<Command<'_>> {
     key.map(|key| Command::Explain { key }).ok_or(ErrorReply::BadLineFormat)
 }
 
-/// `config get cluster`, that ElastiCache's clients send, and memring's own: `config get ring`, `config get status` and
-/// `config drain`; `None` for anything else.
+/// Parses `config get cluster`, which ElastiCache's clients send, and memring's own `config get ring`,
+/// `config get status` and `config drain`. Returns `None` for anything else.
 pub(super) fn config(rest: &[u8]) -> Option<Command<'static>> {
     let mut words = tokens(rest);
     match (words.next(), words.next(), words.next()) {

@@ -1,11 +1,10 @@
-//! Base64 of keys (RFC 4648, section 4), with and into buffers of the caller's.
+//! Base64 for keys (RFC 4648, section 4), without allocation.
 //!
-//! Lenient where memcached is: bytes outside the alphabet are skipped, and what follows the padding is ignored. Must not
-//! know what the bytes are.
+//! It is as lenient as memcached: bytes outside the alphabet are skipped, and anything after the padding is ignored.
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// No sextet.
+/// Marks a byte outside the alphabet.
 const SKIP: u8 = 0xff;
 
 /// The sextet of each byte; padding counts as 0.
@@ -20,7 +19,7 @@ const SEXTETS: [u8; 256] = {
     sextets
 };
 
-/// Decodes to the front of `out` and returns how many bytes there are; `None` if `text` is no base64, is that of
+/// Decodes `text` into the front of `out` and returns the length. Returns `None` if `text` is invalid, decodes to
 /// nothing, or does not fit.
 pub(super) fn decode(text: &[u8], out: &mut [u8]) -> Option<usize> {
     let sextets = || text.iter().copied().filter(|&byte| SEXTETS[usize::from(byte)] != SKIP);

@@ -1,36 +1,34 @@
-//! What a client asks for: one value per classic command, borrowing from the connection's buffer.
-//!
-//! Must not know how the bytes were framed (`parse`, `grammar`) or what a command does.
+//! The parsed commands of the text protocol, which borrow from the connection's buffer.
 
 use super::keys::Keys;
 use super::meta::{MetaKey, MetaRequest};
 use super::{names, number};
 use crate::message::StoreMode;
 
-/// A whole, well-formed command. Every key in it has 1 to 250 bytes.
+/// A complete, well-formed command. Every key in it has 1 to 250 bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command<'a> {
     /// `get` or `gets`: the values of these keys, in order, duplicates repeated, misses left out.
     Get {
-        /// What to read.
+        /// The keys to read.
         keys: Keys<'a>,
-        /// Whether cas tokens are wanted (`gets`).
+        /// Whether to return cas tokens (`gets`).
         with_cas: bool,
     },
     /// `gat` or `gats`: as get, and every hit gets a new expiry.
     GetAndTouch {
         /// The new exptime, as [`Expiry::from_exptime`](crate::entry::Expiry::from_exptime) reads it.
         exptime: i64,
-        /// What to read and touch.
+        /// The keys to read and touch.
         keys: Keys<'a>,
-        /// Whether cas tokens are wanted (`gats`).
+        /// Whether to return cas tokens (`gats`).
         with_cas: bool,
     },
-    /// `set`, `add`, `replace`, `append`, `prepend` or `cas`, with its whole data block.
+    /// `set`, `add`, `replace`, `append`, `prepend` or `cas`, with its complete data block.
     Store {
-        /// Which of them.
+        /// Which storage command this is.
         verb: StoreVerb,
-        /// Where to keep it.
+        /// The item's key.
         key: &'a [u8],
         /// The client's flags; append and prepend ignore them.
         flags: u32,
@@ -38,18 +36,18 @@ pub enum Command<'a> {
         exptime: i64,
         /// The data block without its CR LF.
         value: &'a [u8],
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `incr` or `decr`.
     Arithmetic {
-        /// Up or down.
+        /// Whether to increment or decrement.
         direction: Direction,
         /// The number's key.
         key: &'a [u8],
-        /// By how much.
+        /// The amount to add or subtract.
         delta: u64,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `touch`: a new expiry and nothing else.
@@ -58,44 +56,44 @@ pub enum Command<'a> {
         key: &'a [u8],
         /// The new exptime.
         exptime: i64,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `delete`.
     Delete {
         /// The item's key.
         key: &'a [u8],
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `flush_all`.
     FlushAll {
         /// When, as an exptime; absent, 0 and negative mean now.
         exptime: Option<i64>,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
-    /// `flush_over`, memring's own: all that is there now goes, partition by partition.
+    /// `flush_over`, a memring extension: removes all current items gradually, partition by partition.
     FlushOver {
-        /// Over how long: 1 to [`FLUSH_OVER_MAX_S`](crate::flush::FLUSH_OVER_MAX_S).
+        /// The duration, from 1 to [`FLUSH_OVER_MAX_S`](crate::flush::FLUSH_OVER_MAX_S).
         seconds: u32,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
-    /// `flush_prefix`, memring's own: all items whose keys start with the prefix go.
+    /// `flush_prefix`, a memring extension: removes all items whose keys start with the prefix.
     FlushPrefix {
         /// 1 to 250 bytes.
         prefix: &'a [u8],
         /// As for [`Command::FlushAll`]. Only the `flush_all` of a client with a key prefix has one.
         exptime: Option<i64>,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `version`.
     Version,
     /// `mg`.
     MetaGet(MetaRequest<'a>),
-    /// `ms`, with its whole data block.
+    /// `ms`, with its complete data block.
     MetaSet {
         /// Key and flags.
         request: MetaRequest<'a>,
@@ -113,7 +111,7 @@ pub enum Command<'a> {
         /// Its `M` flag; up by default.
         direction: Direction,
     },
-    /// `me`: what is known of an item.
+    /// `me`: an item's metadata.
     MetaDebug {
         /// The item's key.
         key: MetaKey<'a>,
@@ -125,19 +123,20 @@ pub enum Command<'a> {
     },
     /// `mn`: answers `MN`, so that a client knows that all before it has been answered.
     MetaNoop,
-    /// What means nothing here and is answered `OK`: verbosity, lru tune, slabs automove, lru_crawler sleep ….
+    /// A command that has no effect in memring and is answered `OK`, such as verbosity, lru tune, slabs automove and
+    /// lru_crawler sleep.
     Accepted {
-        /// Whether to keep silent.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
     /// `cache_memlimit`.
     MemoryLimit {
         /// The new limit, 8 to 1,000,000,000.
         megabytes: u32,
-        /// Whether to keep silent whatever happens.
+        /// Whether `noreply` suppresses the reply.
         quiet: bool,
     },
-    /// `lru_crawler`, but for its parts that are merely [`Command::Accepted`].
+    /// `lru_crawler`, except the subcommands that are [`Command::Accepted`].
     Crawler(Crawler),
     /// `watch`: from now on the connection gets log lines.
     Watch(WatchKinds),
@@ -145,16 +144,16 @@ pub enum Command<'a> {
     RefreshCerts,
     /// `shutdown`.
     Shutdown {
-        /// `None` for a word that is no mode, which matters only where shutdown is enabled.
+        /// `None` for an invalid mode, which is an error only if shutdown is enabled.
         mode: Option<ShutdownMode>,
-        /// Whether to keep silent if it is refused.
+        /// Whether `noreply` suppresses a refusal.
         quiet: bool,
     },
-    /// `config get cluster`, as ElastiCache has it: who is in the cluster.
+    /// `config get cluster`, as in ElastiCache: the list of nodes.
     ConfigGetCluster,
     /// `config get ring`, memring's own: the ring, so that a client places keys itself.
     ConfigGetRing,
-    /// `config get status`, memring's own: how the cluster is, and what each node has to do, as JSON.
+    /// `config get status`, a memring extension: the cluster's state and each node's load, as JSON.
     ConfigGetStatus,
     /// `config drain`, memring's own: this node is to leave the ring.
     ConfigDrain,
@@ -204,7 +203,7 @@ impl Command<'_> {
         }
     }
 
-    /// The trace that a meta command belongs to, if its opaque token says so.
+    /// The trace id in a meta command's opaque token, if it has one.
     pub fn trace(&self) -> Option<[u8; 16]> {
         match self {
             Self::MetaGet(request)
@@ -216,18 +215,18 @@ impl Command<'_> {
     }
 }
 
-/// Which of the storage commands.
+/// A storage command of the text protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum StoreVerb {
-    /// Always.
+    /// Store unconditionally.
     Set,
     /// Only if the key has no item.
     Add,
     /// Only if the key has an item.
     Replace,
-    /// After the bytes of the item there is.
+    /// Add bytes after the existing value.
     Append,
-    /// Before the bytes of the item there is.
+    /// Add bytes before the existing value.
     Prepend,
     /// Only if the item still has this cas token; 0 is no item's token.
     Cas(u64),
@@ -247,7 +246,7 @@ impl StoreVerb {
     }
 }
 
-/// Parts of `lru_crawler`.
+/// A subcommand of `lru_crawler`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Crawler {
     /// `enable`.
@@ -262,15 +261,15 @@ pub enum Crawler {
     Mgdump(Option<SlabClasses>),
 }
 
-/// Size classes, 1 to 63: those of a dump.
+/// The set of slab classes, 1 to 63, that a dump covers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct SlabClasses(u64);
 
 impl SlabClasses {
-    /// All that there may ever be.
+    /// Every class.
     pub const ALL: Self = Self(u64::MAX);
 
-    /// Reads `all`, `hash` or numbers with commas between them.
+    /// Parses `all`, `hash`, or a comma-separated list of numbers.
     pub fn parse(word: &[u8]) -> Option<Self> {
         if word == b"all" || word == b"hash" {
             return Some(Self::ALL);
@@ -283,13 +282,13 @@ impl SlabClasses {
         Some(classes)
     }
 
-    /// Whether this one is among them.
+    /// Whether the set contains `class`.
     pub fn has(self, class: u32) -> bool {
         self == Self::ALL || (class < 64 && self.0 & 1 << class != 0)
     }
 }
 
-/// How `shutdown` is to go.
+/// The mode of `shutdown`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ShutdownMode {
     /// At once, as by SIGINT.
@@ -298,7 +297,7 @@ pub enum ShutdownMode {
     Graceful,
 }
 
-/// Which events a watcher is told: the words of `watch`.
+/// The kinds of events that a watcher receives: the arguments of `watch`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct WatchKinds(u8);
 
@@ -307,16 +306,16 @@ impl WatchKinds {
     pub const FETCHERS: Self = Self(1);
     /// Writes of items.
     pub const MUTATIONS: Self = Self(1 << 1);
-    /// Items dropped for room.
+    /// Evictions of items.
     pub const EVICTIONS: Self = Self(1 << 2);
-    /// Connections that come and go.
+    /// Connections that open and close.
     pub const CONNEVENTS: Self = Self(1 << 3);
     /// Items deleted by clients.
     pub const DELETIONS: Self = Self(1 << 4);
-    /// Nothing: what `watch` knows beside these never happens here.
+    /// No events. memcached's other kinds never occur in memring.
     pub const NONE: Self = Self(0);
 
-    /// Both.
+    /// The union of both sets.
     pub fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
@@ -337,7 +336,7 @@ impl WatchKinds {
     }
 }
 
-/// Up or down.
+/// Whether an arithmetic command increments or decrements.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Direction {
     /// `incr`, modulo 2^64.

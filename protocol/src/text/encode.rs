@@ -1,7 +1,7 @@
-//! Requests as bytes, for a client: the other half of `parse`.
+//! Encodes requests, for clients. It is the inverse of `parse`.
 //!
-//! Must not know connections or what will be answered. Keys and free words are the caller's to check, with
-//! [`is_sendable_key`] and [`is_sendable_line`]: an unchecked one could smuggle in a command of its own.
+//! The caller must check keys and free text with [`is_sendable_key`] and [`is_sendable_line`], because unchecked bytes
+//! could inject a command.
 
 use bytes::{BufMut, BytesMut};
 
@@ -86,7 +86,7 @@ pub fn encode_delete(key: &[u8], quiet: bool, out: &mut BytesMut) {
     out.put_slice(names::DELETE);
     put_key(key, out);
     if key == names::NOREPLY && !quiet {
-        // As the last word it would be taken for more than a key. An argument of 0 means nothing.
+        // As the last word, this key would also be read as the noreply flag. An argument of 0 has no effect.
         put_number(0, out);
     }
     end_line(quiet, out);

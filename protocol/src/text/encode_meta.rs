@@ -1,6 +1,7 @@
-//! Meta commands as bytes, for a client: what calls with a level of their own are sent as, since only these have the flag `L`.
+//! Encodes meta commands, for clients. Calls with their own level use them, because only meta commands have the flag
+//! `L`.
 //!
-//! Must not know connections or what will be answered. As in `encode`, keys are the caller's to check.
+//! As in `encode`, the caller must check the keys.
 
 use std::fmt::Write as _;
 
@@ -11,10 +12,10 @@ use super::encode::{put_key, put_number};
 use super::names;
 use crate::level::Level;
 
-/// What a meta get asks for beside the value, its client flags and its key.
+/// The options of a meta get, which always requests the value, the client flags and the key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MetaRead {
-    /// The cas token.
+    /// Whether to request the cas token.
     pub with_cas: bool,
     /// A new exptime for the item.
     pub exptime: Option<i64>,
@@ -89,8 +90,8 @@ pub fn encode_meta_delete(key: &[u8], level: Option<Level>, out: &mut BytesMut) 
     end_line(level, out);
 }
 
-/// `mg` of a sendable key that gives one client the word to load a value: if there is none, and if less than `renew` seconds of its
-/// life are left. Answered by `VA` with the flag `c`, and `W` or `Z`.
+/// `mg` of a sendable key that gives one client the lease to load the value, if it is missing or has less than `renew`
+/// seconds to live. Answered by `VA` with the flag `c`, and `W` or `Z`.
 pub fn encode_meta_lease(key: &[u8], lease: i32, renew: Option<i32>, level: Option<Level>, out: &mut BytesMut) {
     out.put_slice(names::META_GET);
     put_key(key, out);

@@ -1,6 +1,4 @@
-//! The error lines, letter for letter as memcached 1.6.45 sends them.
-//!
-//! Must not know when each is due: that is the grammar's and the server's business. Clients match on these strings.
+//! The error lines, exactly as memcached 1.6.45 sends them. Clients match on these strings.
 
 macro_rules! error_replies {
     ($($(#[$doc:meta])* $variant:ident => $line:literal,)*) => {
@@ -27,17 +25,17 @@ macro_rules! error_replies {
 error_replies! {
     /// The command's name is not known.
     Unknown => "ERROR",
-    /// Too few arguments, a key over 250 bytes, a number that is none, a line of fewer than 4 bytes.
+    /// Too few arguments, a key over 250 bytes, an invalid number, or a line of fewer than 4 bytes.
     BadLineFormat => "CLIENT_ERROR bad command line format",
-    /// A delete with more arguments than it has; two spaces, as memcached wrote it.
+    /// A delete with too many arguments. The two spaces are memcached's.
     DeleteUsage => "CLIENT_ERROR bad command line format.  Usage: delete <key> [noreply]",
-    /// A data block that does not end in CR LF where its length says.
+    /// A data block without CR LF after its announced length.
     BadDataChunk => "CLIENT_ERROR bad data chunk",
-    /// touch, gat and flush_all with an exptime that is no number.
+    /// touch, gat or flush_all with an invalid exptime.
     InvalidExptime => "CLIENT_ERROR invalid exptime argument",
-    /// incr and decr by something that is no unsigned 64-bit decimal.
+    /// incr or decr with a delta that is not an unsigned 64-bit decimal.
     InvalidDelta => "CLIENT_ERROR invalid numeric delta argument",
-    /// incr and decr of a value that is no unsigned 64-bit decimal.
+    /// incr or decr of a value that is not an unsigned 64-bit decimal.
     NonNumeric => "CLIENT_ERROR cannot increment or decrement non-numeric value",
     /// Key and value together are over the item limit (`-I`).
     ObjectTooLarge => "SERVER_ERROR object too large for cache",
@@ -49,7 +47,7 @@ error_replies! {
     OutOfMemoryWriting => "SERVER_ERROR out of memory writing get response",
     /// shutdown without `-A`; the colon is memcached's.
     ShutdownDisabled => "SERVER_ERROR: shutdown not enabled",
-    /// refresh_certs with a file that is wrong; memcached tells its own error.
+    /// refresh_certs with an invalid file. memcached sends a different error.
     CertificatesUnread => "SERVER_ERROR cannot read the certificates again; the log says why",
     /// shutdown with a word other than graceful.
     InvalidShutdownMode => "CLIENT_ERROR invalid shutdown mode",
@@ -73,25 +71,25 @@ error_replies! {
     InvalidFlag => "CLIENT_ERROR invalid flag",
     /// A flag of a meta command that came twice.
     DuplicateFlag => "CLIENT_ERROR duplicate flag",
-    /// A flag of a meta command whose number is none.
+    /// A flag of a meta command with an invalid number.
     BadToken => "CLIENT_ERROR bad token in command line format",
-    /// A key that is said to be base64 and is not.
+    /// A key with the flag `b` that is not valid base64.
     KeyDecoding => "CLIENT_ERROR error decoding key",
     /// An opaque token of more than 32 bytes.
     OpaqueTooLong => "CLIENT_ERROR opaque token too long",
     /// A meta command of more than 20 words.
     OptionsTooLong => "CLIENT_ERROR options flags are too long",
-    /// `M` of ms with a letter that is no mode.
+    /// `M` of ms with an invalid mode.
     InvalidStoreMode => "CLIENT_ERROR invalid mode for ms M token",
-    /// `M` of ma with a letter that is no mode.
+    /// `M` of ma with an invalid mode.
     InvalidCountMode => "CLIENT_ERROR invalid mode for ma M token",
-    /// What ma says of any wrong flag.
+    /// The error of ma for any invalid flag.
     InvalidOrDuplicateFlag => "CLIENT_ERROR invalid or duplicate flag",
-    /// `J` with something that is no unsigned 64-bit decimal.
+    /// `J` with an argument that is not an unsigned 64-bit decimal.
     InvalidInitial => "CLIENT_ERROR invalid numeric initial value",
-    /// `D` with something that is no unsigned 64-bit decimal.
+    /// `D` with an argument that is not an unsigned 64-bit decimal.
     InvalidMetaDelta => "CLIENT_ERROR invalid numeric delta value",
-    /// `L` with a number above the copies there are: memring's own.
+    /// `L` with a number above the number of replicas. A memring extension.
     LevelTooHigh => "CLIENT_ERROR level above the number of replicas",
     /// cache_memlimit below 8.
     MemoryLimitTooSmall => "MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m",
@@ -105,7 +103,7 @@ error_replies! {
     LruFactors => "ERROR hot/warm age factors must be greater than 0",
     /// slabs reassign: there are no slab classes to move pages between.
     ReassignDisabled => "CLIENT_ERROR slab reassignment disabled",
-    /// slabs automove window with a number that is none of its own.
+    /// slabs automove window with a number out of range.
     AutomoveWindow => "CLIENT_ERROR automove window too low or too high",
     /// lru_crawler commands after lru_crawler disable.
     CrawlerDisabled => "CLIENT_ERROR lru crawler disabled",
@@ -115,7 +113,7 @@ error_replies! {
     CrawlerStopped => "ERROR failed to stop lru crawler thread",
     /// lru_crawler sleep above a second.
     CrawlerSleep => "CLIENT_ERROR sleep must be one second or less",
-    /// lru_crawler with a class that is none.
+    /// lru_crawler with an invalid class.
     BadClass => "BADCLASS invalid class id",
     /// lru_crawler metadump where dumps are switched off.
     MetadumpDisabled => "ERROR metadump not allowed",
@@ -139,11 +137,11 @@ error_replies! {
     BadTermination => "CLIENT_ERROR bad command line termination",
     /// With `-Y`: a login of more than 16,384 bytes.
     AuthTokenTooLong => "CLIENT_ERROR auth token too long",
-    /// A command that the user's role does not allow: memring's own, as the next.
+    /// A command that the user's role does not allow. A memring extension.
     CommandDenied => "CLIENT_ERROR command not allowed for this user",
-    /// A key that does not begin as the user's keys must.
+    /// A key without one of the user's allowed prefixes. A memring extension.
     KeyDenied => "CLIENT_ERROR key not allowed for this user",
-    /// What concerns all keys, at a port for those with one prefix.
+    /// A command that affects all keys, on a port with a key prefix.
     PortDenied => "CLIENT_ERROR not allowed on a port with a key prefix: use another port of this node",
     /// More than a rate limit allows: memring's own. The connection stays, and the client may try again.
     RateExceeded => "SERVER_ERROR rate limit exceeded",

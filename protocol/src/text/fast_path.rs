@@ -1,7 +1,7 @@
-//! What is sent most, read in one pass over its bytes: a get of one key, a set with plain numbers, `mg` and `ms` whose
-//! flags have no arguments.
+//! Single-pass parsers for the most common commands: a get of one key, a set with simple numbers, and `mg` and `ms`
+//! whose flags have no arguments.
 //!
-//! Must not know anything that `parse` and `grammar` do not: they read all else, and would say the same of these lines.
+//! `parse` and `grammar` handle everything else, and must give the same result for these lines.
 
 use super::meta::MetaRequest;
 use crate::key::KEY_BYTES_MAX;
@@ -30,7 +30,7 @@ pub(super) fn meta_get(rest: &[u8]) -> Option<(MetaRequest<'_>, usize)> {
     Some((request, rest.len() - tail.len() + line_end))
 }
 
-/// A set as [`set`] reads it.
+/// The result of [`set`].
 #[derive(Debug)]
 pub(super) struct ParsedSet<'a> {
     pub(super) key: &'a [u8],
@@ -38,7 +38,7 @@ pub(super) struct ParsedSet<'a> {
     pub(super) exptime: i64,
     pub(super) value: &'a [u8],
     pub(super) quiet: bool,
-    /// Bytes of it all.
+    /// The length of the command after `set `.
     pub(super) len: usize,
 }
 
@@ -64,12 +64,12 @@ pub(super) fn meta_set(rest: &[u8], item_bytes_max: usize) -> Option<(MetaReques
     Some((request, value, rest.len() - tail.len()))
 }
 
-/// Splits behind flags without arguments: the request that they make with a key.
+/// Parses flags without arguments. Returns the request that they form with `key`, and the remaining bytes.
 #[inline]
 fn split_flags<'a>(key: &'a [u8], flags: &'a [u8]) -> Option<(MetaRequest<'a>, &'a [u8])> {
     let mut request = MetaRequest::plain(key);
     let mut tail = flags;
-    // A letter that is followed by another is one with an argument: the next turn finds no space.
+    // If a flag has an argument, the next iteration finds no space and the loop stops.
     while let [b' ', letter, more @ ..] = tail {
         if !request.add_flag(*letter) {
             return None;
@@ -79,13 +79,13 @@ fn split_flags<'a>(key: &'a [u8], flags: &'a [u8]) -> Option<(MetaRequest<'a>, &
     Some((request.with_line(&flags[..flags.len() - tail.len()]), tail))
 }
 
-/// Splits behind a space and a number of few digits.
+/// Parses a space and a short number, and returns it with the remaining bytes.
 #[inline]
 fn split_number(line: &[u8]) -> Option<(u32, &[u8])> {
-    /// So many that any number of them fits.
+    /// Any number with this many digits fits a u32.
     const DIGITS_MAX: usize = 9;
     let rest = line.strip_prefix(b" ")?;
-    // Flags and expiry mostly.
+    // Flags and exptime are usually 0.
     if let [b'0', b' ' | b'\r', ..] = rest {
         return Some((0, &rest[1..]));
     }
@@ -101,7 +101,7 @@ fn split_number(line: &[u8]) -> Option<(u32, &[u8])> {
     if digits > 0 { Some((number, &rest[digits..])) } else { None }
 }
 
-/// Splits behind a data block and its line end.
+/// Splits off a data block and its line end.
 #[inline]
 fn split_block<'a>(rest: &'a [u8], key: &[u8], len: u32, item_bytes_max: usize) -> Option<(&'a [u8], &'a [u8])> {
     let len = len as usize;
@@ -112,7 +112,8 @@ fn split_block<'a>(rest: &'a [u8], key: &[u8], len: u32, item_bytes_max: usize) 
     Some((value, tail.strip_prefix(b"\r\n")?))
 }
 
-/// The key of the first command, if it is a plain get or set: for whoever wants to look for it before the command is read.
+/// Returns the key of the first command if it is a get, set, mg or ms, so that the caller can look it up before
+/// parsing.
 pub fn peek_key(buffer: &[u8]) -> Option<&[u8]> {
     let rest = match buffer {
         [b'g' | b's', b'e', b't', b' ', rest @ ..] | [b'm', b'g' | b's', b' ', rest @ ..] => rest,
@@ -121,10 +122,10 @@ pub fn peek_key(buffer: &[u8]) -> Option<&[u8]> {
     split_key(rest).map(|(key, _)| key)
 }
 
-/// Splits behind a key of legal length, eight bytes at a time: at the first byte that is no more than a space.
+/// Splits off a key of valid length at the first space or control byte, scanning eight bytes at a time.
 #[inline]
 fn split_key(rest: &[u8]) -> Option<(&[u8], &[u8])> {
-    /// Each byte the first above the space.
+    /// The first byte value above the space, in every byte.
     const ABOVE: u64 = u64::from_le_bytes([b' ' + 1; 8]);
     const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
     let window = &rest[..rest.len().min(KEY_BYTES_MAX + 1)];
@@ -132,7 +133,8 @@ fn split_key(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut len = 0;
     for chunk in chunks {
         let word = u64::from_le_bytes(*chunk);
-        // The high bit of each byte below; borrows spoil only bytes behind the first such one.
+        // Sets the high bit of each byte that is at most a space. Borrows corrupt only the bytes after the first such
+        // one.
         let below = word.wrapping_sub(ABOVE) & !word & HIGH_BITS;
         if below != 0 {
             len += below.trailing_zeros() as usize / 8;

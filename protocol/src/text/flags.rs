@@ -1,6 +1,4 @@
-//! The flags of meta commands: which there are, and what is wrong with them (protocol.txt, "Meta Commands").
-//!
-//! Must not know what a flag means.
+//! Validates the flags of meta commands (protocol.txt, "Meta Commands").
 
 use super::error_reply::ErrorReply;
 use super::keys::tokens;
@@ -11,7 +9,7 @@ use crate::key::KEY_BYTES_MAX;
 /// The most words of a meta command's line, its name included.
 const WORDS_MAX: usize = 20;
 
-/// The words of a line that memcached looks at before it counts them.
+/// How many words of a line memcached inspects before it counts them.
 const WORDS_SEEN: usize = 23;
 
 /// The flags that have no argument and do not change the key.
@@ -20,13 +18,13 @@ pub(super) const WITHOUT_ARGUMENT: u64 = letters(b"kstcfhlvquxI");
 /// The flags whose argument must be a number.
 const NUMBERED: u64 = letters(b"TNRCEJDF");
 
-/// The flags that come back, or that change what comes back behind them.
+/// The flags that are returned in the reply, or that change what later flags return.
 pub(super) const ECHOED: u64 = letters(b"kOstcflhTN");
 
 /// Every flag that means something, and `P`, which is for proxies.
 const KNOWN: u64 = letters(b"bkOqPLcCEfFhlstTNRuvIxMJD");
 
-/// The bit of a letter. What is none has a bit that no letter has, or 0.
+/// The bit that represents a flag's letter. Any other byte gives 0, or a bit that no letter uses.
 pub(super) const fn bit(letter: u8) -> u64 {
     let index = letter.wrapping_sub(b'A');
     if index < u64::BITS as u8 { 1 << index } else { 0 }
@@ -41,16 +39,16 @@ const fn letters(letters: &[u8]) -> u64 {
     bits
 }
 
-/// What is wrong with a meta command's flags.
+/// Why a meta command's flags are invalid.
 pub(super) enum FlagError {
-    /// A word is none: the line is taken for no meta command at all.
+    /// A word does not look like a flag, so the line is not treated as a meta command.
     NotFlags,
-    /// The flags, or the key, are wrong.
+    /// A flag or the key is invalid.
     Invalid(ErrorReply),
 }
 
 impl FlagError {
-    /// What most commands say.
+    /// The error that all commands except `ma` reply with.
     pub(super) fn reply(self) -> ErrorReply {
         match self {
             Self::NotFlags => ErrorReply::BadLineFormat,
@@ -59,9 +57,9 @@ impl FlagError {
     }
 }
 
-/// Reads the words behind `mg <key>`, `ms <key> <len>` and so on. `words_before` counts those before `line`.
+/// Parses the words after `mg <key>`, `ms <key> <len>` and so on. `words_before` is the number of words before `line`.
 ///
-/// One pass over a line that is in order, as most are; what is wrong with another is then looked for step by step.
+/// A valid line takes one pass. Only an invalid one is examined again to find the error.
 pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, FlagError> {
     let mut sent = 0;
     if key.len() > KEY_BYTES_MAX {
@@ -92,7 +90,7 @@ pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> R
     }
 }
 
-/// Whether the argument of a flag with a number is one.
+/// Whether the argument of a numeric flag is a valid number.
 fn is_number(letter: u8, argument: &[u8]) -> bool {
     match letter {
         b'T' | b'N' | b'R' => number::strict_i32(argument).is_some(),
@@ -101,13 +99,13 @@ fn is_number(letter: u8, argument: &[u8]) -> bool {
     }
 }
 
-/// Whether the words behind the key look like flags, as far as memcached looks.
+/// Whether the words after the key look like flags, as far as memcached inspects them.
 pub(super) fn is_flags(line: &[u8], words_before: usize) -> bool {
     let is_flag = |word: &[u8]| word[0].is_ascii_digit() || (b'A'..=b'z').contains(&word[0]);
     tokens(line).take(WORDS_SEEN - words_before).all(is_flag)
 }
 
-/// The first thing that memcached finds wrong with a line that is not in order.
+/// Returns the error that memcached reports for an invalid line.
 #[cold]
 fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
     if !is_flags(line, words_before) {
@@ -120,7 +118,7 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
         return FlagError::Invalid(ErrorReply::OptionsTooLong);
     }
     let mut sent = 0;
-    // A wrong number is told only if no flag behind it is unknown or sent twice; the last one gives its name.
+    // An invalid number is reported only if no later flag is unknown or duplicated. The last one decides the error.
     let mut error = None;
     for word in tokens(line) {
         let letter = bit(word[0]);
@@ -140,7 +138,7 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
             b'b' => error = Some(ErrorReply::KeyDecoding),
             b'J' => error = Some(ErrorReply::InvalidInitial),
             b'D' => error = Some(ErrorReply::InvalidMetaDelta),
-            // memcached has no words of its own for wrong flags.
+            // memcached has no specific error for invalid client flags.
             b'F' => error = error.or(Some(ErrorReply::BadLineFormat)),
             _ => error = Some(ErrorReply::BadToken),
         }

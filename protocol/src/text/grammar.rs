@@ -1,8 +1,7 @@
-//! One command line, without its line end, to a command: names, arguments, noreply, and which error is due.
+//! Parses one command line, without its line end: the name, the arguments and noreply, or the error to send.
 //!
-//! Must not know where a line starts and ends in the stream or whether its data block has arrived: that is `parse`.
-//! Here a command's name is looked up; the flags of meta commands are read in `flags`, the
-//! rare commands in `admin`.
+//! `parse` finds the lines and data blocks in the stream. `flags` validates the flags of meta commands, and `admin`
+//! parses the administrative commands.
 
 use super::command::{Command, Direction, StoreVerb};
 use super::error_reply::ErrorReply;
@@ -13,7 +12,7 @@ use super::{admin, names, number};
 use crate::key::KEY_BYTES_MAX;
 use crate::message::StoreMode;
 
-/// What a line says.
+/// The result of parsing a command line.
 pub(super) enum ParsedLine<'a> {
     /// A command that is complete with its line.
     Complete(Command<'a>),
@@ -21,7 +20,7 @@ pub(super) enum ParsedLine<'a> {
     Block(StoreLine<'a>),
     /// A malformed command.
     Error(LineError),
-    /// A web browser or scanner: to be closed without a word.
+    /// An HTTP request from a browser or scanner. The connection is closed without a reply.
     Http,
 }
 
@@ -39,7 +38,7 @@ pub(super) enum StoreArgs<'a> {
 }
 
 impl<'a> StoreArgs<'a> {
-    /// Its key, whether its old value goes if the new one is not received, and whether nobody is to be told.
+    /// Returns the key, whether its old value is removed if the new one is refused, and whether noreply is set.
     pub(super) fn refusal_info(&self) -> (MetaKey<'a>, bool, bool) {
         match self {
             Self::Classic { verb, key, quiet, .. } => (MetaKey::plain(key), *verb == StoreVerb::Set, *quiet),
@@ -56,12 +55,12 @@ pub(super) struct LineError {
     pub(super) quiet: bool,
 }
 
-/// A fault but for its noreply, which the caller knows.
+/// A parse result without the noreply flag, which the caller knows.
 pub(super) type Fallible<T> = Result<T, ErrorReply>;
 
-/// Reads a line. A leading space makes the name empty, and an empty name is no command.
+/// Parses a line. A leading space makes the name empty, and so unknown.
 pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
-    // Names are short: looked through byte by byte.
+    // Names are short, so a bytewise search is enough.
     let (name, rest) = line.split_at(line.iter().position(|&byte| byte == b' ').unwrap_or(line.len()));
     let arguments = tokens(rest);
     if let [b'm', letter] = name {
@@ -111,7 +110,7 @@ fn with_noreply<'a>(rest: &'a [u8], read: impl FnOnce(Tokens<'a>, bool) -> Falli
     to_parsed_line(read(tokens(rest), quiet), quiet)
 }
 
-/// The same of a command of two words at least. What has fewer is told of whatever it ends in.
+/// Like [`with_noreply`], for a command that needs two arguments. With fewer, the error is sent despite noreply.
 fn with_two_arguments<'a>(
     rest: &'a [u8],
     read: impl FnOnce(Tokens<'a>, bool) -> Fallible<Command<'a>>,
@@ -135,7 +134,7 @@ fn unknown(line: &[u8]) -> ParsedLine<'_> {
     if !is_only_word && last.starts_with(b"HTTP/") {
         return ParsedLine::Http;
     }
-    // Even as the only word.
+    // noreply applies even if it is the only word.
     let quiet = last == names::NOREPLY;
     ParsedLine::Error(LineError { error: ErrorReply::Unknown, swallow: 0, quiet })
 }
@@ -171,7 +170,7 @@ fn keys(mut arguments: Tokens<'_>) -> Fallible<Keys<'_>> {
 
 /// `<verb> <key> <flags> <exptime> <bytes> [<cas>] [noreply]`; further tokens are ignored.
 fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
-    // A line whose data cannot be told is told of, noreply or not: memcached has not looked for that yet.
+    // Without a valid length, the error is sent despite noreply, because memcached has not parsed that yet.
     let bad_line = ParsedLine::Error(LineError { error: ErrorReply::BadLineFormat, swallow: 0, quiet: false });
     let mut arguments = tokens(rest);
     let (Some(key), Some(flags), Some(exptime), Some(bytes)) =
@@ -203,7 +202,7 @@ fn store(verb: StoreVerb, rest: &[u8]) -> ParsedLine<'_> {
     ParsedLine::Block(StoreLine { args, value_len })
 }
 
-/// A command of two letters, the first of which is `m`; `None` if there is no such one.
+/// Parses a two-letter command that starts with `m`, or returns `None` if it is unknown.
 fn meta_command(letter: u8, arguments: Tokens<'_>) -> Option<ParsedLine<'_>> {
     let result = match letter {
         b'g' => meta_get(arguments),
@@ -256,7 +255,7 @@ fn meta_delete(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
 fn meta_arithmetic(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
     let request = meta_request(arguments).map_err(|error| match error {
         FlagError::NotFlags => ErrorReply::BadLineFormat,
-        // It has one error for all that can be wrong with a flag.
+        // ma has one error for all invalid flags.
         FlagError::Invalid(_) => ErrorReply::InvalidOrDuplicateFlag,
     })?;
     let direction = request.direction()?;
@@ -299,7 +298,7 @@ fn key_before_more<'a>(arguments: &mut Tokens<'a>) -> Fallible<&'a [u8]> {
     arguments.clone().next().map(|_| key).ok_or(ErrorReply::BadLineFormat)
 }
 
-/// `delete <key> [0] [noreply]`. memcached ignores one more word; more than that is a mistake worth telling.
+/// `delete <key> [0] [noreply]`. memcached ignores one extra word, and reports an error for more.
 fn delete(rest: &[u8]) -> ParsedLine<'_> {
     let mut arguments = tokens(rest);
     let key = arguments.next();
@@ -335,7 +334,7 @@ fn last_token(line: &[u8]) -> &[u8] {
     &line[memchr::memrchr(b' ', line).map_or(0, |space| space + 1)..]
 }
 
-/// Without the spaces at either end.
+/// Removes the spaces at both ends.
 fn trimmed(line: &[u8]) -> &[u8] {
     let Some(start) = line.iter().position(|&byte| byte != b' ') else {
         return &[];

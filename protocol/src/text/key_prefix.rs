@@ -1,7 +1,5 @@
-//! The keys of clients that name only the end of them: a prefix goes before each key of a command, and is cut from each key of
-//! its answer.
-//!
-//! Must not know which clients those are, nor what commands do.
+//! Key prefixes for clients that are confined to one: adds the prefix to each key of a command, and strips it from each
+//! key of the response.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -17,8 +15,8 @@ use super::response::Response;
 use crate::key::KEY_BYTES_MAX;
 
 impl<'a> ParseStep<'a> {
-    /// The same as if the client had written `prefix` before each key. The keys are put into `longer`, which is empty. One that
-    /// gets too long is told as every such one.
+    /// Rewrites the step as if the client had sent `prefix` before each key. The new keys are stored in `buffer`, which
+    /// must be empty. A key that becomes too long is rejected like any over-long key.
     #[must_use]
     pub fn with_prefix(self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Self {
         let error = ErrorReply::BadLineFormat;
@@ -38,7 +36,8 @@ impl<'a> ParseStep<'a> {
         }
     }
 
-    /// What `flush_all` means for a client all of whose keys start with `prefix`, which is copied into the empty `longer`.
+    /// Translates `flush_all` for a client that is confined to `prefix`. The prefix is copied into `buffer`, which must
+    /// be empty.
     pub fn flush_prefix(
         consumed: usize,
         exptime: Option<i64>,
@@ -54,7 +53,7 @@ impl<'a> ParseStep<'a> {
 }
 
 impl<'a> Command<'a> {
-    /// See [`Step::within`]; `None` if a key gets too long.
+    /// Adds `prefix` to each key, or returns `None` if one becomes too long.
     fn with_prefix(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         match &mut self {
             Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.with_prefix(prefix, buffer)?,
@@ -111,7 +110,7 @@ impl<'a> Keys<'a> {
 }
 
 impl<'a> MetaKey<'a> {
-    /// See [`Step::within`]; `None` if the key gets too long.
+    /// Adds `prefix` to the key, or returns `None` if it becomes too long. The new key is stored in `buffer`.
     pub fn with_prefix(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut scratch = [0; KEY_BYTES_MAX];
         let key = prefixed(prefix, self.bytes(&mut scratch), buffer)?;
@@ -138,7 +137,7 @@ fn prefixed<'a>(prefix: &[u8], key: &[u8], buffer: &'a mut Vec<u8>) -> Option<&'
 }
 
 impl Response {
-    /// The same without `prefix` at the front of its keys; `None` if it has no keys.
+    /// Strips `prefix` from the response's keys, or returns `None` if it has no keys.
     pub fn without_prefix(&self, prefix: &[u8]) -> Option<Self> {
         Some(match self {
             Self::Values { with_cas, values } => {
@@ -154,7 +153,7 @@ impl Response {
     }
 }
 
-/// Of `VALUE <key> <flags> <bytes>` and what may follow, each with its value behind it.
+/// Strips the prefix from the keys of encoded `VALUE <key> <flags> <bytes>` blocks.
 fn blocks_without(mut blocks: &[u8], prefix: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(blocks.len());
     while let Some(line_end) = memchr::memchr(b'\n', blocks) {
@@ -170,7 +169,7 @@ fn blocks_without(mut blocks: &[u8], prefix: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// Of a meta command's answer. A key in base64 has a `b` right behind it.
+/// Strips the prefix from the key in a meta reply. A key in base64 is directly followed by `b`.
 fn line_without(line: &[u8], prefix: &[u8]) -> MetaLine {
     let mut words = line.strip_suffix(names::CRLF).unwrap_or(line).split(|&byte| byte == b' ').peekable();
     let mut shorter = MetaLine::new();
@@ -187,14 +186,15 @@ fn line_without(line: &[u8], prefix: &[u8]) -> MetaLine {
     shorter
 }
 
-/// Of `ME <key> …`; `None` if it is another text. Its key is in base64 if it does not begin as it must.
+/// Strips the prefix from `ME <key> …`, or returns `None` for any other text. A key that does not start with the prefix
+/// is in base64.
 fn debug_line_without(line: &[u8], prefix: &[u8]) -> Option<Bytes> {
     let rest = line.strip_prefix(b"ME ")?;
     let (key, fields) = rest.split_at(memchr::memchr(b' ', rest)?);
     Some([b"ME ", &key_without(key, !key.starts_with(prefix), prefix)[..], fields].concat().into())
 }
 
-/// Of a key as it is shown.
+/// Strips the prefix from a key as it appears in a reply.
 fn key_without(key: &[u8], in_base64: bool, prefix: &[u8]) -> Vec<u8> {
     let mut decoded = [0; KEY_BYTES_MAX];
     let stored = match decode(key, &mut decoded).filter(|_| in_base64) {

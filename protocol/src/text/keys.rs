@@ -1,6 +1,4 @@
 //! The words of a line, and those that are keys. Nothing is copied.
-//!
-//! Must not know commands.
 
 use std::fmt;
 
@@ -9,9 +7,9 @@ use std::fmt;
 /// Borrows the line, so a get of 18,000 keys allocates nothing.
 #[derive(Clone)]
 pub struct Keys<'a> {
-    /// Cut already, since most reads have one key only.
+    /// The first key, already split off, because most reads have only one.
     first: &'a [u8],
-    /// What follows it.
+    /// The rest of the line.
     line: &'a [u8],
     count: usize,
 }
@@ -22,7 +20,7 @@ impl<'a> Keys<'a> {
         Self { first, line: &[], count: 1 }
     }
 
-    /// A key and the tokens of `line`, all of which the caller has checked, and counted together.
+    /// Creates the list from `first` and the tokens of `line`. The caller has checked and counted all of them.
     pub(super) fn of_checked_line(first: &'a [u8], line: &'a [u8], count: usize) -> Self {
         Self { first, line, count }
     }
@@ -39,7 +37,7 @@ impl<'a> Keys<'a> {
 }
 
 impl PartialEq for Keys<'_> {
-    /// Equal when the keys are: how many spaces stood between them means nothing.
+    /// Compares the keys, and ignores the spaces between them.
     fn eq(&self, other: &Self) -> bool {
         self.count == other.count && self.iter().eq(other.iter())
     }
@@ -53,12 +51,12 @@ impl fmt::Debug for Keys<'_> {
     }
 }
 
-/// The words of a line: split on SPACE only, runs of spaces count as one, spaces at either end for nothing.
+/// Splits a line into words at spaces only. Repeated, leading and trailing spaces are ignored.
 pub(super) fn tokens(line: &[u8]) -> Tokens<'_> {
     Tokens { rest: line }
 }
 
-/// See [`tokens`].
+/// An iterator over the space-separated words of a line.
 #[derive(Clone)]
 pub(super) struct Tokens<'a> {
     rest: &'a [u8],

@@ -1,9 +1,8 @@
-//! The login that comes first on a connection where memcached is started with `-Y`: a `set` whose data is
-//! `user password`.
+//! Parses the login that starts a connection to memcached with `-Y`: a `set` whose data is `user password`.
 //!
-//! Answers what memcached 1.6.45 answers to each login that arrives alone, its oddities included: the line's key, flags,
-//! exptime and later words are never looked at, `noreply` is one of those, and the byte before the line's LF is dropped
-//! whatever it is. Not copied: of several refusals in one packet 1.6.45 sends only some. Must not know who may log in.
+//! The replies match those of memcached 1.6.45 to a login that arrives alone, including its oddities: the key, flags,
+//! exptime and later words (also `noreply`) are ignored, and the byte before the LF is dropped whatever it is. One
+//! oddity is not copied: 1.6.45 sends only some of several refusals in one packet.
 
 use super::error_reply::ErrorReply;
 use super::number;
@@ -12,7 +11,7 @@ use super::parse::{LINE_BYTES_MAX, UNFINISHED_LINE_BYTES_MAX};
 /// The longest `user password`.
 const LOGIN_BYTES_MAX: u32 = 16_384;
 
-/// Bytes before anything is looked at.
+/// The number of bytes needed before parsing starts.
 const BYTES_MIN: usize = 3;
 
 /// The shortest line, its LF not counted: a shorter one closes the connection.
@@ -21,32 +20,31 @@ const LINE_BYTES_MIN: usize = 6;
 /// The most digits of the data's length.
 const LENGTH_DIGITS_MAX: usize = 11;
 
-/// What the front of the buffer of a client that has not logged in holds.
+/// The result of parsing input from a client that has not logged in.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginStep<'a> {
     /// Need more bytes.
     Incomplete {
-        /// At least this many in the buffer, counted from its front; more than there are now, and at most the line,
-        /// 16,384 and 2.
+        /// The minimum length of the buffer. It exceeds the current length, and is at most the line plus 16,386.
         needed: usize,
     },
     /// Not a login, or a malformed one. Another try is allowed.
     Refused {
-        /// Bytes of the buffer that were it.
+        /// The number of bytes to remove from the buffer.
         consumed: usize,
-        /// What to answer.
+        /// The error to send.
         error: ErrorReply,
     },
     /// A login. The answer is `STORED`, or [`ErrorReply::AuthenticationFailure`] and another try.
     Attempt {
-        /// Bytes of the buffer that were it.
+        /// The length of the login in bytes.
         consumed: usize,
-        /// Up to the first space.
+        /// The data up to the first space.
         user: &'a [u8],
-        /// All behind it, spaces too.
+        /// The rest of the data, which may contain spaces.
         password: &'a [u8],
     },
-    /// Close without a word.
+    /// Close the connection without a reply.
     Close,
 }
 
@@ -89,7 +87,7 @@ fn data(buffer: &[u8], data_at: usize, len: usize) -> LoginStep<'_> {
     }
 }
 
-/// The length in a line without its LF: its fifth word, if the line begins with `set`, not even as a word of its own.
+/// Returns the data length from a line without its LF. It is the fifth word, if the line starts with the letters `set`.
 fn data_len(line: &[u8]) -> Option<u32> {
     let line = &line[..line.len() - 1];
     let line = line.strip_suffix(b"\r").unwrap_or(line);

@@ -1,7 +1,4 @@
-//! Meta commands: their key, their flags, and which of them come back in the answer (protocol.txt, "Meta Commands").
-//!
-//! Must not know how flags are checked (`flags`), what a command does with them, or how an answer is spelled
-//! (`meta_reply`).
+//! The key and flags of a meta command, and which flags are returned in the reply (protocol.txt, "Meta Commands").
 
 use std::fmt;
 
@@ -40,13 +37,13 @@ impl<'a> MetaKey<'a> {
         Self { sent, is_base64: false, is_binary: true }
     }
 
-    /// A key in base64; `None` if it is none.
+    /// A key in base64, or `None` if it is not valid base64.
     pub(super) fn base64(sent: &'a [u8]) -> Option<Self> {
         let mut decoded = [0; KEY_BYTES_MAX];
         base64::decode(sent, &mut decoded).map(|_| Self { sent, is_base64: true, is_binary: false })
     }
 
-    /// One that is sent in the same way.
+    /// Creates another key with the same encoding as this one.
     pub(super) fn sent_as<'b>(&self, sent: &'b [u8]) -> MetaKey<'b> {
         MetaKey { sent, is_base64: self.is_base64, is_binary: self.is_binary }
     }
@@ -71,7 +68,7 @@ impl<'a> MetaKey<'a> {
         (!self.is_base64).then_some(self.sent)
     }
 
-    /// As it is stored.
+    /// Decodes the key into an owned [`Key`].
     pub fn to_key(&self) -> Key {
         let mut decoded = [0; KEY_BYTES_MAX];
         Key::copy_from(self.bytes(&mut decoded)).expect("a meta key is 1 to 250 bytes long")
@@ -96,10 +93,10 @@ impl fmt::Debug for MetaKey<'_> {
     }
 }
 
-/// What `mg`, `ms`, `md` and `ma` have in common: a key, and flags that were checked when the line was read. Each command
-/// heeds those that mean something to it.
+/// The parts that `mg`, `ms`, `md` and `ma` have in common: a key and validated flags. Each command ignores the flags
+/// that do not apply to it.
 ///
-/// Small, since every request is one: the arguments of flags are read again when they are asked for.
+/// The arguments of flags are parsed again on access, which keeps this type small.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MetaRequest<'a> {
     key: MetaKey<'a>,
@@ -109,7 +106,7 @@ pub struct MetaRequest<'a> {
     sent: u64,
 }
 
-/// Among the letters sent: the client may change nothing. No flag has this bit.
+/// A pseudo-flag in `sent`: the client has read-only access. No real flag uses this bit.
 const ONLY_READS: u64 = 1 << 63;
 
 impl<'a> MetaRequest<'a> {
@@ -118,7 +115,7 @@ impl<'a> MetaRequest<'a> {
         Self { key: MetaKey::plain(key), line: &[], sent: 0 }
     }
 
-    /// Notes a flag without an argument; false if it is none, or sent before.
+    /// Records a flag without an argument. Returns false if the letter is not such a flag, or is a duplicate.
     #[inline]
     pub(super) fn add_flag(&mut self, letter: u8) -> bool {
         let letter = bit(letter);
@@ -127,23 +124,23 @@ impl<'a> MetaRequest<'a> {
         is_new
     }
 
-    /// With these flags, which the caller has written itself.
+    /// Creates a request from flags that the caller has generated.
     pub(crate) fn from_flags(key: MetaKey<'a>, line: &'a [u8]) -> Self {
         let sent = tokens(line).fold(0, |sent, word| sent | bit(word[0]));
         Self { key, line, sent }
     }
 
-    /// With these flags, all of which the caller has checked; `sent` are the bits of their letters.
+    /// Creates a request from flags that the caller has validated. `sent` has the bits of their letters.
     pub(super) fn of_checked(key: MetaKey<'a>, line: &'a [u8], sent: u64) -> Self {
         Self { key, line, sent }
     }
 
-    /// With the words of the flags that were noted.
+    /// Sets the text of the flags that were recorded.
     pub(super) fn with_line(self, line: &'a [u8]) -> Self {
         Self { line, ..self }
     }
 
-    /// The same of another key.
+    /// Returns the same request for another key.
     pub(super) fn with_key(&self, key: MetaKey<'a>) -> Self {
         Self { key, ..*self }
     }
@@ -153,17 +150,17 @@ impl<'a> MetaRequest<'a> {
         self.key
     }
 
-    /// `q`: hide the answers that say nothing new.
+    /// `q`: suppress the replies that carry no information.
     pub fn is_quiet(&self) -> bool {
         self.has(b'q')
     }
 
-    /// `v`: the value is wanted.
+    /// `v`: return the value.
     pub fn wants_value(&self) -> bool {
         self.has(b'v')
     }
 
-    /// `u`: the read is not to be noticed.
+    /// `u`: the read does not count as an access to the item.
     pub fn is_peek(&self) -> bool {
         self.has(b'u')
     }
@@ -173,22 +170,22 @@ impl<'a> MetaRequest<'a> {
         self.seconds(b'T')
     }
 
-    /// `N`: create what is absent, with this exptime.
+    /// `N`: create a missing item, with this exptime.
     pub fn vivify(&self) -> Option<i64> {
         self.seconds(b'N')
     }
 
-    /// `R`: win if the item ends sooner than this exptime says.
+    /// `R`: win the lease if the item expires before this exptime.
     pub fn recache(&self) -> Option<i64> {
         self.seconds(b'R')
     }
 
-    /// Whether `T` stands before `R`, which then judges the new expiry.
+    /// Whether `T` comes before `R`, which is then compared with the new expiry.
     pub fn recaches_after_touch(&self) -> bool {
         self.is_before(b'T', b'R')
     }
 
-    /// Whether `T` stands behind `N`, and so gives the expiry of what is created.
+    /// Whether `T` comes after `N`, and so sets the expiry of a created item.
     pub fn touches_after_vivify(&self) -> bool {
         self.is_before(b'N', b'T')
     }
@@ -218,12 +215,12 @@ impl<'a> MetaRequest<'a> {
         self.argument(b'F').and_then(number::strict_u32).unwrap_or(0)
     }
 
-    /// `J`: the number of what is created; 0 by default.
+    /// `J`: the initial value of a created item; 0 by default.
     pub fn initial(&self) -> u64 {
         self.number(b'J').unwrap_or(0)
     }
 
-    /// `D`: by how much to count; 1 by default.
+    /// `D`: the amount to add or subtract; 1 by default.
     pub fn delta(&self) -> u64 {
         self.number(b'D').unwrap_or(1)
     }
@@ -233,12 +230,12 @@ impl<'a> MetaRequest<'a> {
         std::str::from_utf8(self.argument(b'L')?).ok()?.parse().ok()
     }
 
-    /// The same from a client that may change nothing.
+    /// Marks the request as coming from a read-only client.
     pub fn only_reading(self) -> Self {
         Self { sent: self.sent | ONLY_READS, ..self }
     }
 
-    /// Whether the client may change nothing: then no lease is for it.
+    /// Whether the client is read-only, and so cannot win a lease.
     pub fn only_reads(&self) -> bool {
         self.sent & ONLY_READS != 0
     }
@@ -248,7 +245,7 @@ impl<'a> MetaRequest<'a> {
         letters.iter().any(|&letter| self.has(letter))
     }
 
-    /// What of the flags comes back.
+    /// Copies the flags that are returned in the reply.
     pub fn echo(&self) -> EchoFlags {
         let mut words = SmallVec::new();
         for word in self.echoed() {
@@ -264,7 +261,7 @@ impl<'a> MetaRequest<'a> {
         echoed.map(|word| if word[0] == b'O' { word } else { &word[..1] })
     }
 
-    /// The trace that the request belongs to, if its opaque token says so.
+    /// The trace id in the opaque token, if it has one.
     pub fn trace(&self) -> Option<[u8; 16]> {
         self.argument(b'O').and_then(trace_id)
     }
@@ -273,7 +270,7 @@ impl<'a> MetaRequest<'a> {
         self.sent & bit(letter) != 0
     }
 
-    /// What stands behind a letter; `None` if it was not sent.
+    /// The argument of a flag, or `None` if the flag was not sent.
     fn argument(&self, letter: u8) -> Option<&'a [u8]> {
         if self.has(letter) { tokens(self.line).find(|word| word[0] == letter).map(|word| &word[1..]) } else { None }
     }
@@ -292,7 +289,7 @@ impl<'a> MetaRequest<'a> {
         self.has(first) && self.has(second) && position(first) < position(second)
     }
 
-    /// An opaque token that is too long is told last, after all else was found right.
+    /// Checks the length of the opaque token. This error is reported only if there is no other.
     pub(super) fn check_opaque(&self) -> Result<(), ErrorReply> {
         match self.argument(b'O') {
             Some(opaque) if opaque.len() >= OPAQUE_BYTES_MAX => Err(ErrorReply::OpaqueTooLong),
@@ -327,7 +324,7 @@ impl<'a> MetaRequest<'a> {
     }
 }
 
-/// `M` was not sent. memcached takes a NUL for the same.
+/// The mode if `M` was not sent. memcached treats a NUL argument in the same way.
 const NO_MODE: u8 = 0;
 
 /// The flags of a request that come back in its answer, in the order sent, kept until the answer is known.

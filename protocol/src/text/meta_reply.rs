@@ -1,6 +1,6 @@
-//! The answer line of a meta command: a code, then what the request's flags ask for, in their order.
+//! Encodes the reply line of a meta command: a code, then the fields that the request's flags select, in their order.
 //!
-//! Must not know how the answer came about. A fact that the command does not give is left out, whatever flag asks for it.
+//! A field that the command does not provide is omitted, even if a flag requests it.
 
 use bytes::{BufMut, BytesMut};
 use smallvec::SmallVec;
@@ -12,7 +12,7 @@ use super::names;
 /// An answer line with its CR LF. The usual ones need no heap.
 pub type MetaLine = SmallVec<[u8; 96]>;
 
-/// What the line begins with.
+/// The code at the start of a meta command's reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum MetaCode {
     /// `VA <bytes>`: a value follows.
@@ -29,7 +29,7 @@ pub enum MetaCode {
     Exists,
 }
 
-/// What an answer can tell. Times are in seconds.
+/// The fields that a meta reply can contain. Times are in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MetaReplyFields<'a> {
     /// `k`: the key as stored.
@@ -38,11 +38,11 @@ pub struct MetaReplyFields<'a> {
     pub binary_key: Option<bool>,
     /// `s`: bytes of the value.
     pub size: Option<usize>,
-    /// `t`: what is left of the item's life, -1 for ever.
+    /// `t`: the remaining TTL, or -1 for never.
     pub ttl: Option<i64>,
-    /// `t` behind a `T` of the request.
+    /// `t` if it follows a `T` in the request.
     pub ttl_touched: Option<i64>,
-    /// `t` behind an `N` of the request that created the item.
+    /// `t` if it follows an `N` that created the item.
     pub ttl_created: Option<i64>,
     /// `c`: the cas token.
     pub token: Option<u64>,
@@ -52,15 +52,15 @@ pub struct MetaReplyFields<'a> {
     pub idle: Option<u32>,
     /// `h`: whether it had been read.
     pub fetched: Option<bool>,
-    /// `Z`: another client has been asked to fetch the value anew.
+    /// `Z`: another client has won the lease to reload the value.
     pub lost: bool,
     /// `X`: the value is stale.
     pub stale: bool,
-    /// `W`: this client is asked to fetch the value anew.
+    /// `W`: this client has won the lease to reload the value.
     pub won: bool,
 }
 
-/// Spells an answer line.
+/// Encodes a reply line.
 pub fn meta_line(code: MetaCode, echo: &EchoFlags, fields: &MetaReplyFields<'_>) -> MetaLine {
     let mut line = MetaLine::new();
     let words = echo.words.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
@@ -68,7 +68,7 @@ pub fn meta_line(code: MetaCode, echo: &EchoFlags, fields: &MetaReplyFields<'_>)
     line
 }
 
-/// Spells an answer line straight behind what is in `out`.
+/// Appends a reply line to `out`.
 pub fn put_meta_line(code: MetaCode, request: &MetaRequest<'_>, fields: &MetaReplyFields<'_>, out: &mut BytesMut) {
     encode(code, request.echoed(), request.key().is_base64(), fields, |bytes| out.put_slice(bytes));
 }
@@ -119,7 +119,7 @@ fn encode<'a>(
     line(names::CRLF);
 }
 
-/// The answer line of a miss in place of that of a hit, which a miss repeats the key and the opaque token of.
+/// Converts the reply line of a hit into that of a miss, which keeps only the key and the opaque token.
 pub fn miss_line(hit: &[u8]) -> MetaLine {
     let mut line = MetaLine::from_slice(MetaCode::Miss.word());
     let hit = hit.strip_suffix(names::CRLF).unwrap_or(hit);
@@ -143,7 +143,7 @@ fn put_key(key: &[u8], binary: bool, line: &mut impl FnMut(&[u8])) {
 }
 
 impl MetaCode {
-    /// The code that this word is, but for `VA`.
+    /// Parses any code except `VA`.
     pub(super) fn without_value(word: &[u8]) -> Option<Self> {
         [Self::Done, Self::Miss, Self::NotFound, Self::NotStored, Self::Exists]
             .into_iter()

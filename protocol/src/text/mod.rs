@@ -1,15 +1,14 @@
-//! The memcached text protocol, once, for server and client: classic and meta commands, and their replies.
+//! memcached's text protocol, for both server and client: classic and meta commands, and their replies.
 //!
-//! Must not know sockets, clocks, who owns a key or how it is kept: bytes in, values out, and back. Whatever a peer
-//! sends is answered with a value of [`Step`] or [`ReplyStep`], never with a panic.
+//! Any input gives a [`ParseStep`] or [`ReplyStep`], never a panic.
 //!
 //! ```text
-//! server   bytes ── parse (framing) ── grammar (one line) ──> Step<Command>      Response ── encode ──> bytes
-//!            └───── plain (what is sent most) ────────────────────┘
+//! server   bytes ── parse (framing) ── grammar (one line) ──> Command            Response ── encode ──> bytes
+//!            └───── fast_path (the most common commands) ───────┘
 //! client   bytes <── encode_* ── Command's parts                      ReplyStep <── parse_reply ── bytes
 //! ```
 //!
-//! The yardstick is protocol.txt and what memcached 1.6.45 answers.
+//! The reference is protocol.txt and the behaviour of memcached 1.6.45.
 
 mod admin;
 mod base64;

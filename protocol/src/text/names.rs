@@ -1,6 +1,4 @@
-//! The words of the protocol that both sides must spell alike.
-//!
-//! Must not know what the words mean: that is `grammar`, `response` and `reply`.
+//! The command names and reply words that the parsers and encoders share.
 
 pub(super) const GET: &[u8] = b"get";
 pub(super) const GETS: &[u8] = b"gets";

@@ -1,8 +1,6 @@
-//! Numbers as the text protocol writes them: decimal only, and each argument as strict about its form as memcached is.
-//!
-//! Must not know which argument is of which kind.
+//! Parses the decimal numbers of the text protocol. Each argument is as strict about its form as in memcached.
 
-/// The largest `<bytes>` of a data block: a signed 32-bit number that leaves room for the CR LF.
+/// The largest `<bytes>` of a data block: with the CR LF, the length still fits a signed 32-bit number.
 const BLOCK_BYTES_MAX: i32 = 2_147_483_645;
 
 /// The longest strict 32-bit number, in bytes; leading zeros count.
@@ -70,8 +68,8 @@ pub(super) fn block_len(token: &[u8]) -> Option<usize> {
     usize::try_from(number).ok()
 }
 
-/// As C's strtoul and strtol read: blanks, a sign, digits; then the end, or a blank and whatever follows it. The sign
-/// and the magnitude. Spaces part words, so the blanks here are the other ones.
+/// Parses a sign and a magnitude as C's strtoul and strtol do: whitespace, a sign, digits, and then the end or
+/// whitespace followed by anything. Spaces separate words, so only other whitespace occurs here.
 fn lenient(token: &[u8]) -> Option<(bool, u64)> {
     let is_blank = |byte: u8| matches!(byte, b'\t' | 0x0b | 0x0c | b'\r');
     let start = token.iter().position(|&byte| !is_blank(byte))?;

@@ -1,7 +1,6 @@
-//! Framing: where a command starts and ends in the bytes of a connection, and what to do when it never does.
+//! Framing: finds where each command starts and ends in a connection's bytes, and rejects lines that never end.
 //!
-//! Must not know the commands (`grammar`) or sockets: the caller owns the buffer, drops what was consumed and swallows
-//! what is to be swallowed.
+//! The caller owns the buffer. It removes the `consumed` bytes, and discards `swallow` further bytes from the stream.
 
 use super::command::{Command, StoreVerb};
 use super::error_reply::ErrorReply;
@@ -12,7 +11,7 @@ use super::meta::MetaKey;
 use super::{fast_path, names};
 use crate::message::StoreMode;
 
-/// The shortest line, its end included; shorter ones are refused whatever they say.
+/// The shortest line, including its end. Shorter ones are always refused.
 const LINE_BYTES_MIN: usize = 4;
 
 /// Bytes that may be waiting for their line end, except for get and gets: what memcached waits for.
@@ -36,48 +35,48 @@ pub struct TextLimits {
     pub get_line_bytes_max: usize,
 }
 
-/// What the front of the buffer holds.
+/// The result of parsing a command from the front of a buffer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParseStep<'a> {
     /// Need more bytes.
     Incomplete {
-        /// At least this many bytes in the buffer, counted from its front: a hint for its growth. More than there are
-        /// now; at most the line, [`TextLimits::item_bytes_max`] and 2.
+        /// The minimum length of the buffer, as a hint for growing it. It exceeds the current length, and is at most
+        /// the line plus [`TextLimits::item_bytes_max`] plus 2.
         needed: usize,
     },
-    /// A whole command.
+    /// A complete command.
     Command {
-        /// Bytes of the buffer that were it.
+        /// The length of the command in bytes.
         consumed: usize,
-        /// What it asks for.
+        /// The parsed command.
         command: Command<'a>,
     },
     /// A malformed command.
     Reject {
-        /// Bytes of the buffer that were it.
+        /// The number of bytes to remove from the buffer.
         consumed: usize,
-        /// Bytes of the stream after those that are to be thrown away; they may not have arrived yet.
+        /// The number of further bytes to discard from the stream. They may not have arrived yet.
         swallow: usize,
-        /// What to answer.
+        /// The error to send.
         error: ErrorReply,
-        /// Whether to keep silent instead.
+        /// Whether `noreply` suppresses the error.
         quiet: bool,
     },
-    /// A value over the limit, told as soon as its line is complete, so that it is never buffered. The answer is
-    /// [`ErrorReply::ObjectTooLarge`].
+    /// A value over the size limit. It is reported as soon as its line is complete, so that it is never buffered. The
+    /// reply is [`ErrorReply::ObjectTooLarge`].
     TooLarge {
-        /// Bytes of the buffer that were its line.
+        /// The length of the command's line.
         consumed: usize,
-        /// Bytes of the stream after those that are to be thrown away: the data block.
+        /// The length of the data block, which must be discarded.
         swallow: usize,
         /// The key.
         key: MetaKey<'a>,
-        /// Whether its old value goes, as for set and ms; the other storage commands keep it.
+        /// Whether the old value must be removed, as for set and ms. The other storage commands keep it.
         removes: bool,
-        /// Whether to keep silent instead.
+        /// Whether `noreply` suppresses the error.
         quiet: bool,
     },
-    /// Close without a word: an over-long line, or HTTP.
+    /// Close the connection without a reply, after an over-long line or HTTP.
     Close,
 }
 
@@ -90,26 +89,26 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
     LineScanner::default().parse(buffer, limits)
 }
 
-/// A storage command whose line is there and whose data block is not, as a whole.
+/// A storage command whose line has arrived, but whose data block is incomplete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AwaitedBlock<'a> {
-    /// Bytes of the buffer that are its line.
+    /// The length of the command's line.
     pub consumed: usize,
-    /// Bytes of the stream after those that are its data block.
+    /// The length of the data block, including its CR LF.
     pub swallow: usize,
     /// Bytes of its value.
     pub value_len: usize,
     /// The key.
     pub key: MetaKey<'a>,
-    /// Whether its old value goes if the new one cannot be received, as for set and ms.
+    /// Whether the old value must be removed if the new one cannot be received, as for set and ms.
     pub removes: bool,
-    /// Whether to keep silent then.
+    /// Whether `noreply` suppresses the error in that case.
     pub quiet: bool,
 }
 
-/// What [`Step::Incomplete`] waits for, if it is the data block of the command at the front of `buffer`: for a caller that
-/// must know more of a large one before it makes room. `None` while the line itself has not come. The block is within
-/// [`TextLimits::item_bytes_max`], or the step would have been another one.
+/// Describes the data block that [`ParseStep::Incomplete`] waits for, so that the caller can decide whether to allocate
+/// memory for a large one. Returns `None` while the line is incomplete. The block is within
+/// [`TextLimits::item_bytes_max`], because parsing would have reported it otherwise.
 pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
     let consumed = memchr::memchr(b'\n', buffer)? + 1;
     let line = &buffer[..consumed - 1];
@@ -126,7 +125,7 @@ pub fn awaited_block(buffer: &[u8]) -> Option<AwaitedBlock<'_>> {
 /// not n times. One for each connection.
 ///
 /// Between calls the buffer may only grow at its end, until a call returns something other than
-/// [`Step::Incomplete`]; then the consumed front goes and the next command starts afresh.
+/// [`ParseStep::Incomplete`]; then the consumed front goes and the next command starts afresh.
 #[derive(Clone, Default, Debug)]
 pub struct LineScanner {
     /// Bytes at the front of the buffer that hold no line end.
@@ -164,8 +163,7 @@ impl LineScanner {
         self.parse_general(buffer, limits)
     }
 
-    /// [`LineScanner::parse`] without a shortcut for what is sent most. Kept apart from it, so that the short way stays
-    /// short.
+    /// [`LineScanner::parse`] without the fast path. It is not inlined, so that the fast path stays small.
     #[inline(never)]
     pub(super) fn parse_general<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
         let scanned = std::mem::take(&mut self.scanned).min(buffer.len());

@@ -1,7 +1,6 @@
-//! What a server answered, for a client: bytes to one reply line at a time, a value with its data block.
+//! Parses a server's replies, for clients: one line at a time, together with its data block.
 //!
-//! Must not know which command is being answered: a client that pipelines knows what it expects. Values are bounded by
-//! the client, which sees in [`ReplyStep::Incomplete`] how much one needs before it buffers it.
+//! The client must limit the size of values. [`ReplyStep::Incomplete`] reports the size before the value is buffered.
 
 use super::keys::tokens;
 use super::meta_reply::MetaCode;
@@ -11,20 +10,20 @@ use crate::key::KEY_BYTES_MAX;
 /// The longest reply line, in bytes with its end; the longest known are some statistics of a few hundred.
 pub const REPLY_LINE_BYTES_MAX: usize = 16 * 1024;
 
-/// What the front of the buffer holds.
+/// The result of parsing a reply from the front of a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplyStep<'a> {
     /// Need more bytes.
     Incomplete {
-        /// At least this many bytes in the buffer, counted from its front; more than there are now. Up to 2 GiB when
-        /// the server announces such a value: hold it against a limit before growing anything.
+        /// The minimum length of the buffer, which exceeds the current one. A server can announce up to 2 GiB, so check
+        /// it against a limit before allocating.
         needed: usize,
     },
     /// One line, with its data block if it has one.
     Reply {
-        /// Bytes of the buffer that were it.
+        /// The length of the reply in bytes.
         consumed: usize,
-        /// What it says.
+        /// The parsed reply.
         reply: ReplyLine<'a>,
     },
     /// Not the memcached protocol, or out of step with it: the connection is of no further use.
@@ -76,25 +75,25 @@ pub enum ReplyLine<'a> {
     },
     /// `CONFIG` with its block: the answer to `config get`, which ends with `END`.
     Config {
-        /// What was asked for, such as `cluster`.
+        /// The requested config, such as `cluster`.
         name: &'a [u8],
         /// The block without its CR LF.
         block: &'a [u8],
     },
     /// The answer to a meta command: one line, and a data block behind `VA`.
     Meta {
-        /// What it begins with.
+        /// The reply code.
         code: MetaCode,
-        /// The flags that came back, as sent: [`meta_fact`] finds one.
+        /// The flags that came back, as sent: [`meta_flag`] finds one.
         flags: &'a [u8],
         /// The data block without its CR LF; empty but for `VA`.
         value: &'a [u8],
     },
-    /// `ERROR`, with the text after it if there is any: the command is unknown or the connection unwanted.
+    /// `ERROR`, with the text after it if there is any: the command is unknown, or the connection is refused.
     Error(&'a [u8]),
     /// `CLIENT_ERROR` and this text: the request was wrong and did nothing.
     ClientError(&'a [u8]),
-    /// `SERVER_ERROR` and this text: the server could not, or does not know whether it could.
+    /// `SERVER_ERROR` and this text: the request failed, or the server does not know whether it took effect.
     ServerError(&'a [u8]),
 }
 
@@ -142,7 +141,7 @@ fn value<'a>(buffer: &'a [u8], line_end: usize, head: &'a [u8]) -> Option<ReplyS
     with_block(buffer, line_end, value_len, |value| ReplyLine::Value { key, flags, cas, value })
 }
 
-/// `<name> <flags> <bytes>` and the block after the line. What stands behind is for later releases.
+/// `<name> <flags> <bytes>` and the block after the line. Further words are reserved for later releases.
 fn config<'a>(buffer: &'a [u8], line_end: usize, head: &'a [u8]) -> Option<ReplyStep<'a>> {
     let mut words = tokens(head);
     let name = words.next()?;
@@ -190,7 +189,7 @@ fn single_line(line: &[u8]) -> Option<ReplyLine<'_>> {
     Some(reply)
 }
 
-/// A reply with something of its own to say.
+/// Parses a single-line reply that is not a fixed word.
 fn with_arguments(line: &[u8]) -> Option<ReplyLine<'_>> {
     if let Some(stat) = line.strip_prefix(names::STAT_SPACE) {
         let name_end = memchr::memchr(b' ', stat).unwrap_or(stat.len());

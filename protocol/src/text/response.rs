@@ -1,6 +1,4 @@
-//! What a server answers, and its bytes.
-//!
-//! Must not know how an answer came about.
+//! A server's responses in the text protocol, and their encoding.
 
 use std::borrow::Cow;
 
@@ -11,7 +9,7 @@ use super::meta_reply::MetaLine;
 use super::names;
 use crate::entry::Item;
 
-/// The whole answer to one command that is not quiet.
+/// The complete response to one command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
     /// To get, gets, gat and gats: a `VALUE` block for each hit, then `END`.
@@ -25,19 +23,19 @@ pub enum Response {
     Blocks(Bytes),
     /// The value was stored.
     Stored,
-    /// add, replace, append or prepend did not find what it needs.
+    /// The condition of add, replace, append or prepend was not met.
     NotStored,
     /// cas: the item has another cas token.
     Exists,
     /// There is no such item.
     NotFound,
-    /// The item is gone.
+    /// The item was deleted.
     Deleted,
     /// The item has its new expiry.
     Touched,
     /// Done.
     Ok,
-    /// What incr or decr made of the value.
+    /// The new value after incr or decr.
     Number(u64),
     /// The server's version: digits and dots, which clients parse.
     Version(&'static str),
@@ -49,15 +47,15 @@ pub enum Response {
     Meta(MetaLine, Option<Bytes>),
     /// To `mn`.
     MetaNoop,
-    /// Nothing at all: `q` hides it.
+    /// No output, because the flag `q` suppresses it.
     Hidden,
-    /// Lines as they are, the last one ended: rare answers of forms of their own.
+    /// Preformatted lines, including the last line end, for responses with a special format.
     Text(Bytes),
     /// An error memcached also knows.
     Failed(ErrorReply),
     /// `SERVER_ERROR` and this text: memring's own, such as a quorum that was not reached.
     ServerError(String),
-    /// SERVER_ERROR: too few copies could answer, or hold what was written.
+    /// `SERVER_ERROR` and this text: too few replicas answered, or stored the write.
     Unmet(String),
 }
 
@@ -70,8 +68,8 @@ impl Response {
         self.encode_around(out, usize::MAX, |_, _| {});
     }
 
-    /// As [`Response::encode`], but a value of more than `copied_bytes_max` is not copied to `out`: `apart` is given it
-    /// when all that stands before it is in `out`.
+    /// Like [`Response::encode`], but a value larger than `copied_bytes_max` is not copied. It is passed to
+    /// `send_by_ref` once everything before it is in `out`.
     #[inline]
     pub fn encode_around(
         &self,
@@ -128,7 +126,7 @@ impl Response {
     }
 }
 
-/// "VALUE ", three numbers with a space before each, and two line ends: what a value takes beside itself and its key.
+/// The most bytes that a hit needs besides its key and value: "VALUE ", three numbers with spaces, and two line ends.
 pub const VALUE_OVERHEAD: usize = 6 + 11 + 21 + 21 + 4;
 
 /// The line before a value of a get's answer; the value and CR LF follow.

@@ -1,4 +1,4 @@
-//! The ring as `config get ring` tells it: what a client needs to place keys itself, as lines of words.
+//! The text format of `config get ring`, which gives a client what it needs to place keys itself.
 //!
 //! ```text
 //! CONFIG ring 0 <bytes>
@@ -9,9 +9,9 @@
 //! END
 //! ```
 //!
-//! The first line is the version of this form: who does not know it must not go on. Lines that begin with another word, and
-//! words with another name, are for later releases and passed over. Zone and cluster are percent-encoded. A node that knows
-//! no ring yet tells none. Must not know where the ring comes from, nor who asks.
+//! The first line is the format version, and a reader must stop if it does not know it. Unknown lines and attributes
+//! are reserved for later releases and are skipped. Zone and cluster are percent-encoded. A node without a ring sends
+//! only the version.
 
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use super::uri::{put_uri_encoded, uri_decoded};
 use crate::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingConfigError, RingId, RingMember, Share};
 use crate::version::{SLOTS_MAX, Slot};
 
-/// The version of the form.
+/// The version of the format.
 const FORMAT_VERSION: u32 = 1;
 
 /// The longest text of a ring, in bytes: as many members as there are slots, with names and zones of the greatest length.
@@ -44,7 +44,7 @@ impl fmt::Display for MemberState {
     }
 }
 
-/// A member's health, as the node that tells it knows it.
+/// A member's address and health, as the reporting node sees them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MemberHealth {
     /// Where clients reach it, if that is known.
@@ -55,7 +55,7 @@ pub struct MemberHealth {
     pub synced_permille: u16,
 }
 
-/// A ring, and how its members are.
+/// A ring config and the health of its members, as a node reports them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RingDescription {
     /// The ring config. One that was read has passed [`RingConfig::check`].
@@ -64,28 +64,28 @@ pub struct RingDescription {
     pub members: Vec<MemberHealth>,
 }
 
-/// Why a text is not a ring.
+/// Why a ring's text cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RingTextError {
-    /// The form is of a release to come.
+    /// The text has a format version from a later release.
     #[error("the ring is told in form {0}, this release reads {FORMAT_VERSION}")]
     Form(u32),
-    /// A line does not say what it should.
+    /// A line is malformed.
     #[error("malformed ring: {0}")]
     Malformed(&'static str),
-    /// The parts do not hold together.
+    /// The ring config is inconsistent.
     #[error(transparent)]
     Config(#[from] RingConfigError),
 }
 
-/// `config get` with what is asked for: `cluster` or `ring`.
+/// Appends `config get` for `cluster`, `ring` or `status`.
 pub fn encode_config_get(what: &'static str, out: &mut BytesMut) {
     out.put_slice(b"config get ");
     out.put_slice(what.as_bytes());
     out.put_slice(b"\r\n");
 }
 
-/// The text of a ring, without the lines before and behind it.
+/// Formats a ring, without the `CONFIG` and `END` lines.
 pub fn ring_text(ring: Option<&RingDescription>) -> String {
     let mut text = format!("{FORMAT_VERSION}\n");
     let Some(RingDescription { config, members }) = ring else { return text };
@@ -99,7 +99,7 @@ pub fn ring_text(ring: Option<&RingDescription>) -> String {
             MemberStatus::Joining => write!(text, "joining"),
             MemberStatus::Active => write!(text, "active"),
             MemberStatus::Leaving => write!(text, "leaving"),
-            // Earlier clients ignore an unknown word, but refuse an unknown standing.
+            // Earlier clients ignore an unknown attribute, but refuse an unknown status.
             MemberStatus::ChangingReplicas(next) => write!(text, "active next_replicas={next}"),
             MemberStatus::Changing(next) => {
                 write!(text, "changing next_zone={} next_weight={}", encoded(&next.zone), next.weight)
@@ -119,7 +119,7 @@ fn encoded(label: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Reads the text of a ring; `None` where the node that tells knows none yet.
+/// Parses the text of a ring. Returns `None` if the reporting node has no ring yet.
 pub fn read_ring_text(text: &[u8]) -> Result<Option<RingDescription>, RingTextError> {
     if text.len() > RING_TEXT_BYTES_MAX {
         return Err(RingTextError::Malformed("too long"));
@@ -181,7 +181,7 @@ fn parse_member(attributes: Attributes<'_>) -> Result<(RingMember, MemberHealth)
         _ => return Err(RingTextError::Malformed("standing")),
     };
     let share = Share { zone: attributes.label("zone")?, weight: attributes.parsed("weight")? };
-    // What is new in a later release's health of a member is not known here, and no reason to know no ring.
+    // A state from a later release counts as unknown, and does not invalidate the ring.
     let state = attributes.find("state").and_then(|word| STATES.iter().find(|(_, known)| *known == word));
     let health = MemberHealth {
         client: attributes.find("client").and_then(|client| client.parse().ok()),

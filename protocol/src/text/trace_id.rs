@@ -1,18 +1,18 @@
 //! Trace ids in the opaque tokens of meta commands.
 //!
-//! An opaque token has room for 31 letters, and a trace id in hexadecimal takes 32. So it is written in base64, behind a prefix
-//! that tells it from other tokens: `Ot:S/kvNXezTaajzpKdDg5HNg`. Must not know what a trace is for.
+//! An opaque token holds at most 31 characters, and a trace id in hexadecimal needs 32. So the id is written in base64,
+//! after a prefix that distinguishes it from other tokens: `Ot:S/kvNXezTaajzpKdDg5HNg`.
 
 use super::base64;
 
-/// What stands before the id.
+/// The prefix of an opaque token that carries a trace id.
 const PREFIX: &[u8] = b"t:";
 
 /// The 16 bytes of an id in base64.
 const ID_LETTERS: usize = 22;
 
-/// The trace id that an opaque token gives; either alphabet of base64 will do, with padding or without. `None` for other tokens, and
-/// for the id of no trace, which is zero.
+/// Parses the trace id in an opaque token. Both base64 alphabets are accepted, with or without padding. Returns `None`
+/// for other tokens, and for the invalid all-zero id.
 pub(super) fn trace_id(opaque: &[u8]) -> Option<[u8; 16]> {
     let (id, padding) = opaque.strip_prefix(PREFIX)?.split_at_checked(ID_LETTERS)?;
     if !(padding.is_empty() || padding == b"==") {
@@ -26,7 +26,7 @@ pub(super) fn trace_id(opaque: &[u8]) -> Option<[u8; 16]> {
             sent => *sent,
         };
     }
-    // What is no letter of base64 is left out, and then the length is wrong.
+    // Invalid characters are skipped, which makes the length wrong.
     let mut decoded = [0; 18];
     let length = base64::decode(&text, &mut decoded)?;
     let trace = <[u8; 16]>::try_from(&decoded[..length]).ok()?;

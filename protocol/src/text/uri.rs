@@ -1,6 +1,4 @@
 //! Percent-encoding of keys and labels in lines and dumps (RFC 3986, section 2.1): all but its unreserved characters.
-//!
-//! Must not know what the bytes are.
 
 use bytes::BufMut;
 
@@ -17,7 +15,7 @@ pub fn put_uri_encoded(bytes: &[u8], out: &mut impl BufMut) {
     }
 }
 
-/// What was encoded; `None` where a percent sign is not followed by two hexadecimal digits.
+/// Decodes percent-encoded bytes. Returns `None` if a percent sign is not followed by two hexadecimal digits.
 pub fn uri_decoded(encoded: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(encoded.len());
     let mut rest = encoded;

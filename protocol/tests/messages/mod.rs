@@ -1,6 +1,6 @@
-//! Strategies for every message between nodes, in one place for all tests of frames.
+//! Proptest strategies for every message between nodes, shared by all tests of frames.
 //!
-//! Large strategies are boxed: nested in each other, their value trees would overflow the stack. Must not know what the tests check.
+//! Large strategies are boxed, because their nested value trees would overflow the stack.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ pub(crate) fn encoded(message: &Message) -> BytesMut {
     bytes
 }
 
-/// Makes the header tell the length that the frame has.
+/// Sets the length in the header to the frame's real length.
 pub(crate) fn set_length(bytes: &mut BytesMut) {
     let body_len = (bytes.len() - HEADER_BYTES) as u32;
     bytes[..4].copy_from_slice(&body_len.to_le_bytes());

@@ -191,7 +191,7 @@ fn write_command(command: &Command<'_>, out: &mut String) -> std::fmt::Result {
         Command::MetaNoop => write!(out, "mn")?,
         Command::Accepted { .. } => write!(out, "accepted")?,
         Command::MemoryLimit { megabytes, .. } => write!(out, "cache_memlimit {megabytes}")?,
-        // Told by the server, after all else that can be wrong with a dump.
+        // The server reports this, after all other errors of a dump.
         Command::Crawler(Crawler::Metadump(None) | Crawler::Mgdump(None)) => {
             write!(out, "{}", ErrorReply::BadClass.as_str())?
         }
