@@ -1,6 +1,4 @@
-//! A store of the smallest size, always full: whatever happens to it, it answers as a plain map that is told what went.
-//!
-//! Must not know how the store lies in memory: all is seen from outside.
+//! A store of the smallest size, always full: after any calls, it answers as a plain map that follows its evictions.
 
 mod store_world;
 

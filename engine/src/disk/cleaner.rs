@@ -1,7 +1,7 @@
-//! Makes room on a disk: a segment goes, and what is still wanted in it is written anew.
+//! Segment cleaning: frees a segment of a disk, and rewrites the values in it that are worth keeping.
 //!
-//! Wanted is what was read since it was written there, and all that lives in a segment that is mostly dead. Must not know
-//! which segment goes: the store's `space` does.
+//! A value is kept if it was read since it was written, or if its segment is mostly garbage. `DiskSpace` chooses the
+//! segment.
 
 use super::file;
 use super::writer::DiskWriter;
@@ -9,20 +9,20 @@ use crate::now::Now;
 use crate::store::LoadOutcome;
 use crate::store::disk::Victim;
 
-/// Cleaning writes at most this part of the bytes that were admitted: it bounds the wear of the disk.
+/// Cleaning rewrites at most 1/N of the admitted bytes, which bounds the wear of the disk.
 const MOVE_BUDGET_DIVISOR: u64 = 4;
 
 impl DiskWriter {
-    /// Writes what waits, and makes room for more. Call it when [`DiskTier::on_work`](crate::store::DiskTier::on_work) says
-    /// so, and a few times a second.
+    /// Writes the pending values and frees segments for more. Call it when
+    /// [`DiskTier::on_work`](crate::store::DiskTier::on_work) fires, and a few times a second.
     pub fn work(&mut self, now: Now) {
         let shares = self.shared.store.disk_shares(&self.tier);
         for _ in 0..self.tier.config.segments {
-            // What a disk holds that takes nothing may still be read.
+            // Do not clean a disk that fails writes: its values may still be readable.
             if !self.flush(now) {
                 return;
             }
-            // With a margin for the keys, so that nothing of a sparse segment is lost.
+            // Halved as a margin for the keys, so that all values of a sparse segment can be moved.
             let sparse_below = (self.movable_bytes() as usize).min(self.tier.config.segment_bytes) / 2;
             let victim = self.tier.lock().space.next_victim(&shares, sparse_below, now.cluster.seconds() as u32);
             let Some(victim) = victim else { return };
@@ -39,11 +39,11 @@ impl DiskWriter {
         self.flush(now);
         let footer = self.read_footer(victim.slot);
         if footer.is_damaged {
-            // The stubs that it does not name go when they are asked for, or for room.
+            // Stubs that the footer does not list are dropped later, when they are read or evicted.
             self.tier.lock().stats.damaged += 1;
             tracing::warn!("a segment of {} is damaged; its values are misses", self.file.name());
         }
-        // Half of the segment at least is won.
+        // Unless the segment is sparse, free at least half of it.
         let budget_max = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
         let mut budget = self.movable_bytes().min(budget_max);
         let mut stubs = footer.stubs;

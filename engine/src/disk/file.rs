@@ -1,6 +1,4 @@
-//! What the engine needs of a file, and the reading of one value.
-//!
-//! Must not know who wants it.
+//! The file interface that the engine needs, and the verified read of one value.
 
 use std::io;
 
@@ -9,20 +7,20 @@ use crate::store::{DiskRead, DiskTier, LoadOutcome};
 
 /// A file of a fixed length. What was never written reads as zeros.
 pub trait DiskFile: Send + Sync {
-    /// What the log calls it.
+    /// The file's name, for log messages.
     fn name(&self) -> &str;
 
-    /// Appends `len` bytes from an offset on to an empty buffer that has room for them.
+    /// Reads `len` bytes at `offset` into an empty buffer with enough capacity.
     fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Writes all of these, one behind the other.
+    /// Writes the parts contiguously, starting at `offset`.
     fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
 
-    /// Waits until what was written would outlast a power failure.
+    /// Blocks until the written data would survive a power failure.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// Reads a value and checks it.
+/// Reads a value and verifies its checksum.
 pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome {
     let addr = read.at.addr;
     let Some(segment) = tier.lock().space.segment(addr.segment()) else { return LoadOutcome::Lost };
@@ -37,7 +35,7 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome
             bytes.truncate(read.value_len());
             return LoadOutcome::Value(buffer_pool::share(bytes));
         }
-        // Its slot has another segment by now.
+        // The segment was freed and its slot reused during the read.
         Ok(false) if state.space.segment(addr.segment()).is_none() => return LoadOutcome::Lost,
         Ok(false) => (&mut state.stats.damaged, "wrong checksum".to_owned()),
         Err(error) => (&mut state.stats.failed_reads, error.to_string()),

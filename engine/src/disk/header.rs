@@ -1,4 +1,4 @@
-//! The head of a disk's file: whose it is, and how its last run has ended.
+//! The header of a disk's file: which node owns the file, and how the last run ended.
 //!
 //! ```text
 //! "memring values" 14 bytes, version u16, owner u32 (crc32 of cluster and node name), segment bytes u32,
@@ -6,10 +6,11 @@
 //! snapshot (codec: u64; 0: none), zeros up to 512 bytes
 //! ```
 //!
-//! All numbers are little-endian. Footers do not depend on it, so a damaged head costs a member of a ring no value.
+//! All numbers are little-endian. Footers do not depend on the header, so a member of a ring loses no value if it is
+//! damaged.
 //!
-//! `snapshot` identifies the snapshot beside the file that the last run has written. Earlier releases ignore the field and write
-//! it as 0, so a snapshot is not used after any other run.
+//! `snapshot` identifies the snapshot that the last run wrote beside the file. Earlier releases ignore the field and
+//! write it as 0, so a snapshot is not used after any other run.
 
 use bytes::BufMut;
 use memring_protocol::codec;
@@ -19,7 +20,7 @@ use memring_protocol::flush::FlushState;
 use crate::state::Settings;
 use crate::store::disk::HEADER_BYTES;
 
-/// One sector: it is written whole or not at all.
+/// One sector, so that the write is atomic.
 pub(super) const BYTES: usize = 512;
 
 const _: () = assert!(BYTES <= HEADER_BYTES);
@@ -31,7 +32,7 @@ const SEGMENT_BYTES_AT: usize = 20;
 const CRC_AT: usize = 24;
 const CLOSED_AT: usize = 28;
 
-/// The planned stop of a ring's only member. Moments are the wall clock's.
+/// The record of a planned stop of a ring's only member. Times are wall-clock times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CleanShutdown {
     pub(super) run: u64,
@@ -39,7 +40,7 @@ pub(super) struct CleanShutdown {
     pub(super) flush: FlushState,
 }
 
-/// What all heads of one node's file begin with.
+/// The constant start of the header: format, owner and segment size.
 pub(super) struct FileIdentity(Vec<u8>);
 
 impl FileIdentity {
@@ -51,7 +52,7 @@ impl FileIdentity {
         Self(bytes)
     }
 
-    /// What the checksums of a slot's footer begin with.
+    /// The seed of the checksum chain of a slot's footer.
     pub(super) fn seed(&self, slot: u32) -> u32 {
         self.crc_with(&slot.to_le_bytes())
     }
@@ -64,7 +65,7 @@ impl FileIdentity {
         [&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat()
     }
 
-    /// What a head of [`BYTES`] says, or what is wrong with it.
+    /// Decodes a header of [`BYTES`] into the shutdown record and the snapshot id, or returns why it is invalid.
     pub(super) fn decode_header(&self, header: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
         const DAMAGED: &str = "its head is damaged";
         if header.iter().all(|byte| *byte == 0) {

@@ -1,7 +1,7 @@
-//! The work of a disk's own threads: values are written and read, segments are cleaned, and a run hands its values to the next.
+//! The work of a disk's threads: writing and reading values, cleaning segments, and keeping values across a restart.
 //!
-//! These are the only functions of the engine that wait, and they do so in a [`DiskFile`] that they are given: a real file by
-//! the server, bytes with faults by the simulator. Must not know requests or peers.
+//! These are the only functions of the engine that block. They do so in a [`DiskFile`]: a real file in the server, a
+//! buffer with injected faults in the simulator. Must not know requests or peers.
 
 mod cleaner;
 mod file;

@@ -1,8 +1,9 @@
-//! How a run hands the values on a disk to the next.
+//! Keeps the values on a disk across a restart.
 //!
-//! At a planned stop each footer is written anew with the items that live. A node that was alone says so in the head, and its
-//! next run trusts these footers: nobody has changed anything meanwhile. In all other cases the values are *leftovers*, which
-//! count only when recovery hears their very versions from another home, or a member's snapshot names them. Must not know recovery.
+//! A planned stop rewrites each footer with only the live items. A node that was alone records the stop in the header,
+//! and its next run trusts the footers, because no key can have changed meanwhile. In all other cases the values are
+//! *unverified*: one is used only if recovery receives exactly its version from another replica, or if the member's
+//! snapshot lists it.
 
 use std::io;
 use std::time::Duration;
@@ -15,25 +16,25 @@ use crate::now::Now;
 use crate::store::disk::WriteStream;
 use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
-/// What a file held at the start.
+/// What the scan of a disk's file found at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskScan {
-    /// Values that may be of use.
+    /// The number of values that may be usable.
     pub count: usize,
-    /// Whether they count without another home's word.
+    /// Whether they can be used without confirmation from another replica.
     pub is_trusted: bool,
-    /// Segments that were lost, wholly or in part.
+    /// The number of segments that were lost, fully or in part.
     pub damaged: u64,
-    /// Whether the file says that it was closed cleanly, and could not be marked as in use. The node must not serve then: a later
-    /// run would trust the file, and return values that this run has overwritten.
+    /// Whether the file is marked as cleanly closed and could not be marked as in use. The node must not serve then: a
+    /// later run would trust the file, and return values that this run has overwritten.
     pub stays_closed: bool,
-    /// What the last run has given to [`DiskWriter::note_snapshot`]; 0 if nothing.
+    /// The id that the last run passed to [`DiskWriter::record_snapshot`], or 0.
     pub snapshot: u64,
 }
 
 impl DiskWriter {
-    /// Reads the footers back, before the node has a ring. `goes_on` is told how many steps of how many are done. If it says
-    /// no, the answer is `None`, and the file is as good for the next run.
+    /// Reads the footers back, before the node has a ring. `keep_going` receives the completed and the total steps. If
+    /// it returns false, the result is `None` and the file stays valid for the next run.
     pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
         let (closed, snapshot) = self.read_header(now);
         if !self.begin_run(now) && closed.is_some() {
@@ -61,7 +62,8 @@ impl DiskWriter {
             let end = self.read(self.offset_from_end(slot, END_BYTES), END_BYTES).ok();
             used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (decode_label(&end).segment, slot)));
         }
-        // If memory is too small, the newest stay: stubs push out earlier ones, and leftovers end at a limit.
+        // If memory is too small, keep the newest values. Trusted stubs evict earlier ones, so they load oldest first.
+        // Unverified values stop at a limit, so they load newest first.
         used.sort_unstable();
         match closed {
             Some(closed) => self.shared.restore_flush(closed.flush),
@@ -97,7 +99,7 @@ impl DiskWriter {
         Some(scan)
     }
 
-    /// How the last run has ended, if its footers are to be trusted, and which snapshot it has written.
+    /// Returns the last run's shutdown record if its footers can be trusted, and the id of its snapshot.
     fn read_header(&self, now: Now) -> (Option<CleanShutdown>, u64) {
         let Ok(header) = self.read(0, header::BYTES) else { return (None, 0) };
         let is_old = |closed: CleanShutdown| {
@@ -113,13 +115,13 @@ impl DiskWriter {
         (None, 0)
     }
 
-    /// At a planned stop: notes in the file which snapshot this run has written beside it. Any later run erases the note.
+    /// Records, at a planned stop, which snapshot this run wrote beside the file. Any later run erases the record.
     pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
         self.write(0, &[&self.identity.encode_header(None, snapshot)])
     }
 
-    /// At a planned stop, when nothing changes any more: writes the values that are only in memory, for as long as `goes_on`
-    /// says, which is told how many steps of how many are done.
+    /// Writes the values that are only in memory, at a planned stop after all changes have ceased. `keep_going`
+    /// receives the completed and the total steps, and returns false to stop.
     pub fn write_out(&mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) {
         for partition in Partition::all().take_while(|at| keep_going(at.index() as u64, PARTITIONS.into())) {
             self.shared.store.write_out(now.cluster, &self.tier, partition);
@@ -129,11 +131,12 @@ impl DiskWriter {
         }
     }
 
-    /// The last of a planned stop: writes the footers anew, the newest first, for as long as `goes_on` says. Returns how many
-    /// segments were left as they are for want of time.
+    /// Rewrites the footers, newest first, as the last step of a planned stop. Returns how many segments were skipped
+    /// because `keep_going` returned false.
     pub fn close(mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
         self.flush(now);
-        // A node that has given its share away, or has not got it back yet, will want values that it does not hold.
+        // A node that has handed off its partitions, or has not recovered them yet, will need values that are not in
+        // its store.
         if self.shared.topology().me().is_none() || !self.shared.is_synced() {
             return Ok(0);
         }

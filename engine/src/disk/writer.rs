@@ -1,6 +1,6 @@
-//! Writes what waits for a disk, with its footers, and copes with a disk that takes nothing.
+//! Writes a disk's pending values with their footers, and handles write failures.
 //!
-//! Nothing is synced: checksums show what a power failure has lost. Must not know which segment goes.
+//! Values are not synced: checksums detect what a power failure lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -15,31 +15,31 @@ use crate::store::DiskTier;
 use crate::store::disk::Stub;
 use crate::store::disk::footer::{END_BYTES, FooterChain, FooterRead, SegmentLabel};
 
-/// A disk that has failed a write is tried again after this time.
+/// The delay before a disk that failed a write is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A file that found its file system full tries to grow again after this time.
+/// The delay before a file tries to grow again after its file system was full.
 const GROW_AFTER: Duration = Duration::from_secs(60);
 
-/// Bytes of a footer that are read at first: all of it with values of 100 KB.
+/// The size of the first read of a footer. It covers the entire footer if values have 100 KB.
 const FOOTER_READ_BYTES: usize = 64 << 10;
 
-/// The one that writes a disk's file.
+/// The only writer of a disk's file.
 pub struct DiskWriter {
     pub(super) shared: Arc<Shared>,
     pub(super) tier: Arc<DiskTier>,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) identity: FileIdentity,
-    /// How far the footers of this run's segments are.
+    /// The footer state of each segment written by this run, by segment number.
     pub(super) chains: BTreeMap<u64, FooterChain>,
-    /// While the disk takes nothing: when it is tried again.
+    /// When to retry, while writes are failing.
     retry_at: Option<Mono>,
     grow_at: Option<Mono>,
-    /// The first slot that the file system had no room for, until the file has grown into it.
+    /// The first slot that the file system had no space for, until the file has grown into it.
     full_from: Option<u32>,
 }
 
-/// What a footer says, as far as it can be read.
+/// The contents of a footer, as far as it could be read.
 #[derive(Default)]
 pub(super) struct Footer {
     pub(super) label: SegmentLabel,
@@ -48,13 +48,13 @@ pub(super) struct Footer {
 }
 
 impl DiskWriter {
-    /// The disk takes no value before [`DiskWriter::open`].
+    /// Creates a writer. The disk accepts no value before [`DiskWriter::open`].
     pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
         let identity = FileIdentity::new(shared.settings(), tier.config.segment_bytes);
         Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None, full_from: None }
     }
 
-    /// Writes what waits now. False if the disk takes nothing.
+    /// Writes all pending values. Returns false if the disk is failing.
     pub(super) fn flush(&mut self, now: Now) -> bool {
         if self.grow_at.take_if(|at| *at <= now.mono).is_some() {
             self.tier.lock().space.slots_end = u32::MAX;
@@ -73,7 +73,7 @@ impl DiskWriter {
         self.retry_at.is_none()
     }
 
-    /// Says in the head that the file is in use, for good. False if the disk does not take that.
+    /// Durably marks the file as in use in its header. Returns false if that write fails.
     pub(super) fn begin_run(&mut self, now: Now) -> bool {
         match self.write(0, &[&self.identity.encode_header(None, 0)]).and_then(|()| self.file.sync()) {
             Ok(()) if self.retry_at.take().is_some() => {
@@ -86,7 +86,7 @@ impl DiskWriter {
         self.retry_at.is_none()
     }
 
-    /// Values that lie one behind the other, and then their stubs.
+    /// Writes contiguous values of one segment, and then their stubs.
     fn write_values(&mut self, now: Now, stubs: &[Stub]) -> io::Result<()> {
         let (number, offset) = (stubs[0].at.addr.segment(), stubs[0].at.addr.offset());
         let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
@@ -98,7 +98,7 @@ impl DiskWriter {
             .write(self.tier.config.start_of(segment.slot) + u64::from(offset), &parts.collect::<Vec<_>>())
             .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
         if written.as_ref().is_err_and(is_out_of_space) {
-            // Slots are taken from the lowest on: those before this one have their room.
+            // Slots are used in ascending order, so the file system has already allocated the lower ones.
             let mut state = self.tier.lock();
             state.space.slots_end = state.space.slots_end.min(segment.slot);
             state.space.seal(number);
@@ -114,7 +114,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// An empty footer.
+    /// Returns the state of an empty footer.
     pub(super) fn new_chain(&self, slot: u32) -> FooterChain {
         FooterChain::new(self.identity.seed(slot))
     }
@@ -130,7 +130,7 @@ impl DiskWriter {
         self.write(self.offset_from_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
     }
 
-    /// Has the next run find no segment in a slot. If that fails, it finds values that nobody names.
+    /// Marks a slot as empty for the next run. If that fails, the next run finds values that nothing confirms.
     pub(super) fn erase_footer(&self, slot: u32) {
         let _ = self.write(self.offset_from_end(slot, END_BYTES), &[&[0; END_BYTES]]);
     }
@@ -156,7 +156,7 @@ impl DiskWriter {
         Footer { is_damaged: true, ..footer }
     }
 
-    /// Where the last bytes of a slot begin.
+    /// Returns the file offset of the last `len` bytes of a slot.
     pub(super) fn offset_from_end(&self, slot: u32, len: usize) -> u64 {
         self.tier.config.start_of(slot + 1) - len as u64
     }

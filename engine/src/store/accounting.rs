@@ -1,10 +1,8 @@
-//! What a heap allocation costs, in one place: every byte that the store counts goes through [`allocation`].
-//!
-//! Must not know what is allocated.
+//! The cost of a heap allocation. Every byte that the store accounts for goes through [`allocation`].
 
-/// Bytes that an allocation of `bytes` costs: rounded up to 16, and 16 more for the allocator's own header and slack.
-/// That is never less than what glibc takes (a size class every 16 bytes, 8 bytes of header); other allocators waste up
-/// to an eighth at large sizes, which the process's headroom above `-m` covers.
+/// Returns the cost of allocating `bytes`: rounded up to 16, plus 16 for the allocator's header and slack. That is
+/// never less than glibc uses (a size class every 16 bytes, 8 bytes of header). Other allocators waste up to an eighth
+/// at large sizes, which the process's headroom above `-m` covers.
 pub(super) const fn allocation(bytes: usize) -> usize {
     if bytes == 0 { 0 } else { bytes.next_multiple_of(16) + 16 }
 }

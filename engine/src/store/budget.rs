@@ -1,7 +1,7 @@
-//! How shards share the whole of the memory limit: what each takes of it, gives back, and has others give back.
+//! How shards divide the memory limit: each takes its budget from the shared pool, and returns what it does not need.
 //!
-//! A shard's budget grows with what it holds. As far as its equal share it may always grow; beyond that, with large values,
-//! while there is memory that nobody holds. Must not know what is evicted, or why: `evict` does.
+//! A shard's budget grows with its contents. It may always grow to the shard's equal share. It may exceed that by the
+//! size of its large values while the pool has free memory.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::reserve::{SLACK_SEGMENTS, SpaceRequest};
 use super::shard::Shard;
 use super::shared_pool::SharedPool;
 
-/// Segments, beside those that are kept free, that a budget grows and shrinks by: so that it seldom does.
+/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
 const STEP_SEGMENTS: usize = 4;
 
 impl Shard {
-    /// One of `shards` equal shards of a store whose limit is that of its commons, with some room to begin with.
+    /// Creates one of `shards` equal shards, with a small initial budget from the pool.
     pub(super) fn with_initial_budget(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
         let mut shard = Self::new(config, shared_pool, shards);
         shard.budget = shard.shared_pool.take_free(shard.used().min(shard.share));
@@ -25,11 +25,10 @@ impl Shard {
         shard
     }
 
-    /// Takes what a write needs, with `extra` bytes beside the log, and some room to work in, if the budget does not cover it
-    /// and more can be had.
+    /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
     #[inline]
     pub(super) fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
-        // A full store of small values has its share, and need not look further.
+        // A full store of small values already has its share, and stops at this check.
         if self.budget < self.share + self.large_bytes() + need.large {
             let needed = self.used() + extra + need.len + self.headroom();
             if needed > self.budget {
@@ -38,7 +37,7 @@ impl Shard {
         }
     }
 
-    /// Whether so many more bytes may be used, without anybody else giving way.
+    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
     pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let needed = self.used() + bytes;
         if needed > self.budget && needed <= self.share + self.large_bytes() {
@@ -47,7 +46,7 @@ impl Shard {
         needed <= self.budget
     }
 
-    /// Large values that were removed, to be dropped when no lock is held.
+    /// Returns the large values that were removed, for the caller to drop after it has released the lock.
     #[inline]
     pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
         let freed = self.larges.take_freed();
@@ -57,7 +56,7 @@ impl Shard {
         freed
     }
 
-    /// Gives back what it will not need soon.
+    /// Returns to the pool the budget that the shard will not need soon.
     pub(super) fn trim_budget(&mut self) {
         let step = STEP_SEGMENTS * self.segments.size();
         let kept = self.used() + self.headroom() + step;
@@ -67,7 +66,7 @@ impl Shard {
         }
     }
 
-    /// Keeps to a lower budget, or to what is used, if that is more.
+    /// Lowers the budget, but not below what is in use.
     pub(super) fn lower_budget(&mut self, budget: usize) {
         let budget = budget.max(self.used());
         if budget < self.budget {
@@ -76,12 +75,12 @@ impl Shard {
         }
     }
 
-    /// Bytes that are always to be had, beside those that are used, for records to be moved to.
+    /// Returns the bytes that are kept available for moving records.
     fn headroom(&self) -> usize {
         SLACK_SEGMENTS * self.unit() + self.segments.size()
     }
 
-    /// Bytes of large values: by so much it may be above its share, if there is memory.
+    /// Returns the bytes of large values, by which the budget may exceed the share if the pool has free memory.
     pub(super) fn large_bytes(&self) -> usize {
         self.larges.weights()
     }
@@ -99,10 +98,10 @@ impl Shard {
         let own = if self.share == limit || minimum > limit / 2 {
             self.share
         } else if need.large > 0 && self.shared_pool.flag_shortage() {
-            // Before anything here goes for it, all are asked for what they do not use.
+            // Overdraw once, which makes all shards return their unused budget before this one evicts.
             limit_here
         } else {
-            // A share may have become smaller than a large value, which has its room nevertheless.
+            // A large value is stored even if the share has become smaller than it.
             self.share.max(minimum)
         };
         let entitled = limit_here.min(own);
@@ -112,7 +111,7 @@ impl Shard {
         }
     }
 
-    /// Gives back all that holds nothing, but for room to work in.
+    /// Frees empty segments and returns all unused budget except the headroom.
     pub(super) fn release_unused(&mut self) {
         for log in self.logs.of_items() {
             while matches!(log.tail(&mut self.segments), Tail::Garbage(_)) {}

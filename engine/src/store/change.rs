@@ -1,66 +1,64 @@
-//! What is wanted of a key, and what came of it.
-//!
-//! Must not know how it is carried out.
+//! The arguments and results of the store's operations on one key.
 
 use memring_protocol::entry::{Entry, EntryRef};
 use memring_protocol::version::Ballot;
 
-/// What became of an entry from elsewhere.
+/// The result of applying an entry that was ordered elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApplyOutcome {
-    /// It is held now.
+    /// The entry was stored.
     Stored,
-    /// The same or a newer version is held, or it is flushed: nothing was changed.
+    /// The same or a newer version is stored, or the entry is flushed. Nothing changed.
     Superseded,
-    /// The partition has promised this ballot, above the fence: nothing was changed.
+    /// The partition has promised this ballot, which is above the fence. Nothing changed.
     Fenced(Ballot),
-    /// Key and value exceed the item limit. An older version is no longer held: it would be stale.
+    /// Key and value exceed the item limit. Any older version was removed, because it would be stale.
     TooLarge,
-    /// There is no room. An older version is no longer held: it would be stale.
+    /// There is no memory for the entry. Any older version was removed, because it would be stale.
     OutOfMemory,
 }
 
-/// What a read-modify-write wants done.
+/// The change that a read-modify-write makes to a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EntryChange<'a> {
-    /// Nothing.
+    /// Changes nothing.
     Keep,
-    /// Nothing but to take note that the item was read.
+    /// Only records that the item was read.
     Bump,
-    /// Hold this instead: the same item changed in place, so that how it has been read goes on.
+    /// Stores a modified version of the same item, which keeps its access history.
     Amend {
-        /// As for [`Change::Put`].
+        /// As for [`EntryChange::Put`].
         entry: Entry,
-        /// Whether to take note that it was read, too.
+        /// Whether to record a read as well.
         bump: bool,
     },
-    /// Hold this instead. Its version must be above [`Held::version`](super::Held::version) (asserted), and its stamp above the flush floor
-    /// (else it is absent at once).
+    /// Stores this entry. Its version must be above [`Held::version`](super::Held::version) (asserted), and its stamp
+    /// above the flush floor (otherwise it is absent at once).
     Put(Entry),
-    /// As [`Change::Put`], its value copied from where it lies.
+    /// Like [`EntryChange::Put`], for a borrowed entry whose value is copied.
     Write(EntryRef<'a>),
 }
 
-/// What became of a [`Change`].
+/// The result of a [`EntryChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UpdateOutcome {
-    /// It was [`Change::Keep`].
+    /// The change stored nothing.
     Kept,
-    /// The entry is held now.
+    /// The entry was stored.
     Put,
-    /// Key and value exceed the item limit: what was held is held still.
+    /// Key and value exceed the item limit. The previous entry remains.
     TooLarge,
-    /// There is no room: what was held is held still, if nothing else could go for it.
+    /// There is no memory for the entry. The previous one remains, unless it was evicted in the attempt.
     OutOfMemory,
 }
 
-/// What [`Store::look`](super::Store::look) came to.
+/// The result of [`Store::lookup`](super::Store::look).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ItemLookup<R> {
     /// There is no live item.
     Absent,
-    /// There is one that was not looked at.
+    /// There is a live item, but the caller declined it or its value is only on disk.
     Declined,
-    /// There is one, and this was made of it.
+    /// There is a live item, and this is what the caller made of it.
     Found(R),
 }

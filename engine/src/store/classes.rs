@@ -1,25 +1,24 @@
-//! What the store counts by size class: one class for each doubling of an item's size.
+//! Statistics by size class, with one class for each doubling of an item's size.
 //!
-//! Must not know how a client asks for it, nor its name in `stats`. The store has no slabs: a class is a word of
-//! memcached's for items of about a size, and costs nothing but these counts.
+//! The store has no slabs. Classes exist only for memcached's statistics, and cost nothing but these counters.
 
 use std::ops::AddAssign;
 
 use super::record::FIXED_BYTES;
 
-/// How many classes there are: the last one holds whatever is larger than 32 MiB, above the largest frame.
+/// The number of classes. The last one holds everything above 32 MiB, which exceeds the largest frame.
 pub const CLASSES: u32 = 20;
 
 /// The largest item of class 1, in bytes.
 const FIRST_CLASS_BYTES: usize = 64;
 
-/// Bytes that an item takes as `stats` tells them: key, value and the store's header.
+/// Returns an item's size as `stats` reports it: key, value and the store's header.
 #[inline]
 pub fn item_size(key_len: usize, value_len: usize) -> usize {
     FIXED_BYTES + key_len + value_len
 }
 
-/// The size class of an item of so many bytes: 1 for up to 64, and one for each doubling, up to [`CLASSES`].
+/// Returns the class of an item size: 1 for up to 64 bytes, and one more for each doubling, up to [`CLASSES`].
 pub fn class_of(item_size: usize) -> u32 {
     let bits = (item_size.saturating_sub(1) | (FIRST_CLASS_BYTES - 1)).ilog2() + 1;
     (bits - FIRST_CLASS_BYTES.ilog2() + 1).min(CLASSES)
@@ -32,7 +31,7 @@ pub fn class_bytes(class: u32) -> usize {
 
 macro_rules! class_stats {
     (sums { $($(#[$sum_doc:meta])* $sum:ident,)* } maxima { $($(#[$max_doc:meta])* $max:ident,)* }) => {
-        /// Counts of one class. Sums start at 0 with the store and at a reset; what is held is never reset.
+        /// The statistics of one class. A reset clears the counters, but not the gauges of what is stored.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct ClassStats {
             $($(#[$sum_doc])* pub $sum: u64,)*
@@ -50,41 +49,41 @@ macro_rules! class_stats {
 
 class_stats! {
     sums {
-        /// Items held.
+        /// Items stored.
         number,
-        /// Those of them that are on probation, in the small queue.
+        /// Stored items that are in the small queue.
         small,
-        /// Bytes of these items, as in [`super::StoreStats::bytes`].
+        /// Bytes of the stored items, as in [`super::StoreStats::bytes`].
         bytes,
-        /// Items dropped for room while they were live.
+        /// Live items evicted.
         evicted,
-        /// Those of them that had an expiry.
+        /// Evicted items that had an expiry.
         evicted_nonzero,
-        /// Those of them that no client had read.
+        /// Evicted items that no client had read.
         evicted_unfetched,
-        /// Those of them that had been read since they were last moved.
+        /// Evicted items that had been read since they were last moved.
         evicted_active,
         /// Expired items reclaimed without ever being read by a client.
         expired_unfetched,
-        /// Expired and flushed items dropped to make room.
+        /// Expired and flushed items reclaimed by eviction.
         reclaimed,
         /// Expired and flushed items that a sweep removed.
         crawler_reclaimed,
-        /// Items that sweeps have looked at.
+        /// Items that sweeps have examined.
         crawler_items_checked,
-        /// Items refused for want of room.
+        /// Items refused for lack of memory.
         out_of_memory,
-        /// Items that were proven and left the small queue for the main one.
+        /// Items promoted from the small queue to the main queue.
         moves_to_main,
-        /// Items that went round their queue once more.
+        /// Items reinserted at the head of their queue.
         moves_within_main,
-        /// Noticed reads of items in the small queue.
+        /// Recorded reads of items in the small queue.
         hits_to_small,
-        /// Noticed reads of items in the main queue.
+        /// Recorded reads of items in the main queue.
         hits_to_main,
     }
     maxima {
-        /// Seconds for which the item that was evicted last, in any one shard, had not been read.
+        /// The idle time in seconds of the item that was evicted last: the maximum over all shards.
         evicted_time_s,
         /// Seconds for which the oldest items of the small queue have not been read.
         age_small_s,
@@ -95,7 +94,7 @@ class_stats! {
     }
 }
 
-/// The counts of one shard.
+/// The class statistics of one shard.
 #[derive(Debug)]
 pub(super) struct Classes([ClassStats; CLASSES as usize]);
 
@@ -104,7 +103,7 @@ impl Classes {
         Self([ClassStats::default(); CLASSES as usize])
     }
 
-    /// The counts of the class of items of a size.
+    /// Returns the statistics of the class of an item size.
     pub(super) fn of_size(&mut self, item_size: usize) -> &mut ClassStats {
         &mut self.0[class_of(item_size) as usize - 1]
     }
@@ -113,7 +112,7 @@ impl Classes {
         &self.0
     }
 
-    /// Sums start over; what is held stays.
+    /// Clears the counters and keeps the gauges.
     pub(super) fn reset(&mut self) {
         for class in &mut self.0 {
             let ClassStats { number, small, bytes, used, .. } = *class;

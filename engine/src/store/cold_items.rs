@@ -1,6 +1,6 @@
-//! Items whose values are on disk alone, as requests meet them: a value comes back, or the item changes without it.
+//! Requests for items whose values are only on disk: loading the value, or changing the item without it.
 //!
-//! A value that cannot be had from there is evicted. Must not know who reads the disk.
+//! An item whose value cannot be read is evicted.
 
 use bytes::Bytes;
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, UnixMillis, ValueRef};
@@ -15,7 +15,8 @@ use super::shards::Store;
 use super::stubs::item_of;
 
 impl Store {
-    /// What must be read from a disk before the key's value is here. `None`: it is here, or nowhere.
+    /// Returns the disk read that is needed to get the key's value into memory, or `None` if the value is in memory or
+    /// absent.
     pub fn required_read<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> Option<DiskRead> {
         let key = key.into();
         self.with_shard(now, key.partition(), |shard, ctx| {
@@ -29,14 +30,15 @@ impl Store {
         })
     }
 
-    /// The version of a live item whose value is on disk alone, and the bytes of that.
+    /// Returns the version and the value length of a live item whose value is only on disk.
     pub fn version_on_disk(&self, now: UnixMillis, key: &Key) -> Option<(Version, usize)> {
         let ctx = self.has_disks().then(|| self.context(now))?;
         let shard = self.lock(key.partition());
         shard.stub_of(ctx, &key.into()).map(|(addr, at)| (shard.version(addr), at.value_len as usize))
     }
 
-    /// The entry of a key with the value that was read for it, which stays on disk alone. `None` if the key has another value by now.
+    /// Returns a key's entry with the value that was read for it, without loading that into the store. Returns `None`
+    /// if the key has another value by now.
     pub fn entry_from_disk(
         &self,
         now: UnixMillis,
@@ -49,7 +51,8 @@ impl Store {
         Some((shard.entry_with(addr, value.clone()), shard.record(addr).seen(now)))
     }
 
-    /// What was read for a key is here again, unless there is a newer value. Without a value the item is evicted.
+    /// Loads the result of a disk read into memory, unless the key has a newer value. If the read failed, evicts the
+    /// item.
     pub fn load_value(&self, now: UnixMillis, key: &Key, read: DiskRead, value: Option<&Bytes>) {
         let key = KeyRef::from(key);
         self.with_shard(now, key.partition(), |shard, ctx| {
@@ -61,8 +64,8 @@ impl Store {
         });
     }
 
-    /// As [`Store::apply`], for an entry that no client has asked for. Its value goes straight to a disk that takes
-    /// it: on its way through memory it would evict items that are too small for the disk.
+    /// Like [`Store::apply`], for an entry that no client has requested. Its value goes straight to a disk if one
+    /// admits it: on its way through memory it would evict items that are too small for the disk.
     pub fn apply_cold(&self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> ApplyOutcome {
         let key = KeyRef::from(key);
         self.with_shard(now, key.partition(), |shard, ctx| {
@@ -81,8 +84,9 @@ impl Store {
         })
     }
 
-    /// Makes version `to` of the live item of version `from`, with another expiry, wherever its value is. `to`'s ballot is a
-    /// fence as in [`Store::apply`]. `None` if that item is not here, and nothing newer.
+    /// Changes the expiry of the live item with version `from` and gives it version `to`, without reading its value
+    /// from disk. `to`'s ballot is a fence as in [`Store::apply`]. Returns `None` if neither that item nor a newer
+    /// entry is stored.
     pub fn touch(
         &self,
         now: UnixMillis,
@@ -113,7 +117,7 @@ impl Store {
 }
 
 impl Shard {
-    /// The stub of a key, if there is a live one.
+    /// Returns the address of a key's live stub, and where its value is on disk.
     pub(super) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(u32, Extent)> {
         let addr = self.find(key)?;
         let record = self.record(addr);
@@ -121,7 +125,7 @@ impl Shard {
         Some((addr, at))
     }
 
-    /// Whether the key's value is on disk alone. If it is over, that is counted.
+    /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
     #[cold]
     pub(super) fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
         let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
@@ -132,8 +136,8 @@ impl Shard {
         !is_dead
     }
 
-    /// Where the value of a record is, if it is not with it: in memory on its way to the disk, or there. A value that is lost
-    /// is read, too, and not found.
+    /// Returns a stub's value if it still waits in memory to be written, or else the read that fetches it. The read of
+    /// a lost value will fail. Returns `None` if the record is no stub.
     pub(super) fn locate_value(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
         let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
         Some(match self.disks().tier_at(at).find(at, None) {
@@ -142,7 +146,8 @@ impl Shard {
         })
     }
 
-    /// As [`Shard::apply`], for an item whose value is on disk: there alone if the entry has none.
+    /// Like [`Shard::apply`], for an item whose value is on disk. If `entry` has an empty value, it is stored as a
+    /// stub.
     pub(super) fn apply_on_disk(
         &mut self,
         ctx: AccessContext,
@@ -175,7 +180,7 @@ impl Shard {
     fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
         let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
         let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
-        // Whoever wants it would read it again and again.
+        // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
         if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
             && let Some((addr, _)) = self.stub_of(ctx, key)
         {

@@ -1,6 +1,4 @@
-//! What a shard counts of its items as they come, are met, and go.
-//!
-//! Must not decide anything: `shard`, `evict` and `walk` do, and tell it.
+//! Updates a shard's statistics as items are stored, read, moved and removed.
 
 use memring_protocol::entry::UnixMillis;
 
@@ -9,7 +7,8 @@ use super::queue::Queue;
 use super::shard::{AccessContext, Shard};
 use super::stats::StoreStats;
 
-/// Items at the tail of each queue whose ages are looked at: old items are there, and the lock is held.
+/// How many items at the tail of each queue are sampled for their age. The oldest items are there, and the lock is
+/// held.
 const AGES_MAX: usize = 64;
 
 impl Shard {
@@ -24,7 +23,7 @@ impl Shard {
         }
     }
 
-    /// Sums start over; what is held stays.
+    /// Clears the counters and keeps the gauges.
     pub(super) fn reset_stats(&mut self) {
         self.stats = StoreStats { bytes: self.stats.bytes, ..StoreStats::default() };
         self.classes.reset();
@@ -33,7 +32,7 @@ impl Shard {
         }
     }
 
-    /// A client's command met a dead item.
+    /// Counts a client's access to an expired or flushed item.
     pub(super) fn count_dead(&mut self, ctx: AccessContext, addr: u32) {
         let record = self.record(addr);
         if record.is_tombstone() {
@@ -46,7 +45,7 @@ impl Shard {
         }
     }
 
-    /// Counts an item that has its place.
+    /// Adds a newly written record to the gauges.
     pub(super) fn count_insert(&mut self, addr: u32) {
         let Some(footprint) = self.footprint(addr) else { return };
         self.stats.bytes += footprint.bytes;
@@ -64,7 +63,7 @@ impl Shard {
         }
     }
 
-    /// Counts an item out that is held still.
+    /// Subtracts a record that is about to be removed from the gauges.
     pub(super) fn count_remove(&mut self, addr: u32) {
         let Some(footprint) = self.footprint(addr) else { return };
         self.stats.bytes -= footprint.bytes;
@@ -86,7 +85,7 @@ impl Shard {
         self.record(addr).disk().map_or(0, |at| at.len() as u64)
     }
 
-    /// Counts an item that is another one where it stands.
+    /// Updates the gauges for an item that was overwritten in place.
     pub(super) fn count_overwrite(&mut self, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
         let class = self.classes.of_size(from.size);
@@ -103,7 +102,7 @@ impl Shard {
         }
     }
 
-    /// Counts a record that is about to leave the small queue for the main one, or to go round its queue once more.
+    /// Counts a record that is about to be promoted to the main queue, or reinserted in its own.
     pub(super) fn count_move(&mut self, addr: u32, to: Queue) {
         let (size, len, from) = (self.item_size(self.record(addr)), self.record(addr).len(), self.queue(addr));
         self.stats.moves += 1;
@@ -118,7 +117,7 @@ impl Shard {
         }
     }
 
-    /// Counts a live item that is about to be dropped for room.
+    /// Counts a live item that is about to be evicted.
     pub(super) fn count_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         let record = self.record(addr);
         let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
@@ -142,7 +141,7 @@ impl Shard {
         }
     }
 
-    /// Counts a dead record that is about to be dropped for room.
+    /// Counts an expired or flushed record that eviction is about to reclaim.
     pub(super) fn count_eviction_reclaim(&mut self, addr: u32) {
         if !self.record(addr).is_tombstone() {
             let size = self.item_size(self.record(addr));
@@ -151,7 +150,7 @@ impl Shard {
         }
     }
 
-    /// Counts an item that a sweep looks at; `over`, which it returns: and removes.
+    /// Counts an item that a sweep examines. Returns `is_reclaimed`.
     pub(super) fn count_examined(&mut self, addr: u32, is_reclaimed: bool) -> bool {
         if !self.record(addr).is_tombstone() {
             let size = self.item_size(self.record(addr));
@@ -164,7 +163,7 @@ impl Shard {
         is_reclaimed
     }
 
-    /// The counts of each class, with the ages of what is oldest now.
+    /// Returns the statistics of each class, with the current ages of its oldest items.
     pub(super) fn class_stats(&self, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
         let mut all = *self.classes.all();
         for queue in self.item_queues() {
@@ -182,7 +181,7 @@ impl Shard {
         all
     }
 
-    /// What is counted of an item; a tombstone is nothing.
+    /// Returns what a record adds to the gauges, or `None` for a tombstone.
     #[inline(always)]
     pub(super) fn footprint(&self, addr: u32) -> Option<ItemFootprint> {
         let (number, offset) = self.segments.split(addr);
@@ -201,11 +200,11 @@ impl Shard {
     }
 }
 
-/// What is counted of an item.
+/// What an item adds to the gauges.
 pub(super) struct ItemFootprint {
-    /// Its bytes as its class is told by.
+    /// The size that determines its class.
     pub(super) size: usize,
-    /// Its bytes as `stats` tells them.
+    /// Its bytes in memory, as `stats` reports them.
     pub(super) bytes: u64,
     /// 1 if it is in the small queue.
     pub(super) small: u64,

@@ -1,6 +1,4 @@
-//! What a read-modify-write sees of one key.
-//!
-//! Must not change anything: what is wanted is a [`Change`](super::Change), which the store carries out.
+//! The read-only view of one key that a read-modify-write decides on.
 
 use std::cell::Cell;
 
@@ -10,27 +8,27 @@ use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::shard::{AccessContext, Shard};
 
-/// What is held for one key, seen under the shard's lock.
+/// The current state of one key, borrowed under its shard's lock.
 pub struct CurrentEntry<'a> {
     pub(super) shard: &'a Shard,
     pub(super) addr: Option<u32>,
     pub(super) version: Option<Version>,
     pub(super) partition: Partition,
     pub(super) ctx: AccessContext<'a>,
-    /// Whether it was asked for and found dead.
+    /// Whether the caller requested the entry and it was expired or flushed.
     pub(super) found_dead: Cell<bool>,
 }
 
 impl CurrentEntry<'_> {
-    /// The version that is held, also of a tombstone, and also of an expired or flushed entry for as long as its record
-    /// is there: a new version must be above it.
+    /// Returns the stored version, which a new version must exceed. Tombstones have one, and so do expired and flushed
+    /// entries until they are reclaimed.
     #[inline]
     pub fn version(&self) -> Option<Version> {
         self.version
     }
 
-    /// The entry, its value copied: a live item or a tombstone. `None` when it is absent, expired or flushed. The value is
-    /// empty if it [is away](Held::is_away).
+    /// Returns a copy of the live item or tombstone, or `None` if it is absent, expired or flushed. The value is empty
+    /// if it is [only on disk](Held::is_away).
     pub fn entry(&self) -> Option<Entry> {
         let addr = self.addr?;
         let dead = self.ctx.is_dead(self.shard.record(addr));
@@ -38,7 +36,7 @@ impl CurrentEntry<'_> {
         (!dead).then(|| self.shard.entry(addr))
     }
 
-    /// Whether it is a live item whose value is on disk alone.
+    /// Returns whether it is a live item whose value is only on disk.
     pub fn is_on_disk_only(&self) -> bool {
         let record = self.addr.map(|addr| self.shard.record(addr));
         record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
@@ -54,7 +52,7 @@ impl CurrentEntry<'_> {
         self.addr.is_none() && self.shard.may_have_evicted(self.partition, version)
     }
 
-    /// How the entry has been read.
+    /// Returns whether and when the entry was read.
     pub fn seen(&self) -> AccessInfo {
         self.addr.map_or(AccessInfo::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
     }

@@ -1,18 +1,16 @@
-//! What goes next: S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP'23, algorithm 1).
+//! Eviction by S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP'23, algorithm 1).
 //!
-//! New items start in the small queue. Items that are read more than once there move on to the main queue. The others are
-//! evicted, and the ghost queue keeps their fingerprints. So a scan of items that nobody reads twice passes through a small
-//! part of the memory and leaves the rest alone.
+//! New items start in the small queue. Items that are read more than once there are promoted to the main queue. The
+//! others are evicted, and the ghost queue keeps their fingerprints. So a scan of items that nobody reads twice passes
+//! through a small part of the memory and leaves the rest alone.
 //!
-//! Three things are not in the paper. An item that was read once goes round the small queue again, which may therefore be
-//! smaller. The ghost queue remembers what left the main queue, too, and that stays longer if it returns. And reads right
-//! after a write do not count (see `log`).
+//! Three things are not in the paper. An item that was read once is reinserted in the small queue, which may therefore
+//! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
+//! reads right after a write do not count (see `Log`).
 //!
-//! The queues are logs, so memory is freed only at their tails. While too many bytes are dead, a queue is *cleaned*: live
-//! records at its tail move to its head, and none is evicted. Without this, one queue evicted while the other was full of
-//! dead bytes: with items that expire, live data fell at times from 91 % to 69 % of the memory.
-//!
-//! Must not know keys' bytes or partitions' ballots.
+//! The queues are logs, so memory is freed only at their tails. While there is too much garbage, a queue is
+//! *compacted*: live records at its tail move to its head, and none is evicted. Without this, one queue evicted while
+//! the other was full of garbage: with items that expire, live data fell at times from 91 % to 69 % of the memory.
 
 use memring_protocol::entry::Expiry;
 
@@ -22,61 +20,61 @@ use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
 use super::shard::{AccessContext, Shard};
 
-/// The small queue's part of the memory. In the paper it is a tenth, but what was read once goes at its end; here that goes
-/// round again, so half of it is enough.
+/// The small queue gets 1/N of the memory. The paper uses a tenth, but evicts items that were read once. Here they are
+/// reinserted, so half of that is enough.
 const SMALL_QUEUE_DIVISOR: usize = 20;
 
-/// Frequency above which an item of the small queue is proven.
+/// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;
 
-/// Records that one write may move before it drops whatever is oldest: bounds the time under the lock.
+/// The most records that one write moves before it evicts the oldest regardless. This bounds the time under the lock.
 const MOVES_MAX: u32 = 256;
 
-/// What looking at a record counts as that is not moved, in bytes.
+/// The cost of examining a record without moving it, in bytes of work.
 const EXAMINE_COST_BYTES: usize = 32;
 
-/// Passing over a dead byte is so much cheaper than copying a live one.
+/// Skipping a byte of garbage is this many times cheaper than copying a live one.
 const GARBAGE_DISCOUNT: usize = 16;
 
-/// Above this part of the memory dead bytes are cleaned.
+/// Queues are compacted while garbage exceeds 1/N of the memory.
 const GARBAGE_DIVISOR: usize = 16;
 
-/// What work at a tail is for.
+/// The purpose of a step at a queue's tail.
 #[derive(Clone, Copy)]
 enum TailGoal {
-    /// Something live goes.
+    /// Evict a live item.
     Evict,
-    /// What is dead goes, and nothing live.
+    /// Free garbage and dead entries, and evict nothing.
     Compact,
 }
 
-/// What one piece of work came to.
+/// The result of one step at a queue's tail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TailStep {
-    /// Something was done.
+    /// The step made progress.
     Done,
     /// The oldest record must stay where it is for now.
     Stuck,
-    /// There is nothing in the queue.
+    /// The queue is empty.
     Empty,
 }
 
-/// What making room has come to.
+/// The budget and progress of one attempt to free memory.
 #[derive(Default)]
 pub(super) struct EvictionWork {
-    /// Bytes of records that were looked at.
+    /// The work done so far, in bytes.
     pub(super) bytes: usize,
-    /// So many bytes are enough: from there on whatever is oldest goes.
+    /// The limit of `bytes`. Beyond it, the oldest record is evicted instead of moved.
     pub(super) quota: usize,
-    /// Bytes that are wanted in the log.
+    /// Bytes that the write needs in the log.
     pub(super) needed: usize,
     /// Records moved.
     pub(super) moves: u32,
     /// Whether anything was moved or dropped.
     pub(super) changed: bool,
-    /// Whether it is for a tombstone.
+    /// Whether the memory is for a tombstone.
     pub(super) for_tombstone: bool,
-    /// Whether it is ahead of need: then nothing goes because the quota is used up.
+    /// Whether this is work in advance, which stops instead of evicting when the quota is used up.
     pub(super) is_ahead: bool,
 }
 
@@ -87,7 +85,8 @@ impl EvictionWork {
 }
 
 impl Shard {
-    /// Does one piece of work at a tail, so that something goes. False when nothing may.
+    /// Does one step towards freeing memory: items first, then stubs, then tombstones. Returns false if nothing may be
+    /// dropped.
     pub(super) fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         if !self.evicts && self.compact_step(ctx, work) {
             return true;
@@ -106,7 +105,7 @@ impl Shard {
                 return step == TailStep::Done;
             }
         }
-        // An item does not push tombstones out of a store that may refuse: they hold back what was deleted.
+        // With eviction off, an item never displaces a tombstone, which keeps a deleted item from returning.
         work.changed = true;
         if self.evict_oldest_stub(ctx) {
             return true;
@@ -114,7 +113,7 @@ impl Shard {
         !work.is_ahead && (self.evicts || work.for_tombstone) && self.evict_oldest_tombstone()
     }
 
-    /// Does one piece of work towards dropping something live of one of several pools.
+    /// Does one step of eviction in one of several pools.
     #[cold]
     pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         let step = self.evict_next(ctx, work, pool);
@@ -122,9 +121,9 @@ impl Shard {
         step
     }
 
-    #[inline(always)] // With one pool, which is every write's way, all of it is known.
+    #[inline(always)] // With one pool, the usual case, the queues are constants.
     fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
-        // When all that may be moved was hot, something on probation goes, and nothing hot.
+        // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
         let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
         let other = if first == Queue::small(pool) { Queue::main(pool) } else { Queue::small(pool) };
@@ -137,7 +136,8 @@ impl Shard {
         TailStep::Empty
     }
 
-    /// Does one piece of work at the tail of the queue that wastes most, or else of the next. False when that is of no use.
+    /// Does one step of compaction in the queue with the larger fraction of garbage, or else in the other. Returns
+    /// false if neither helps.
     pub(super) fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         if !self.has_one_pool() {
             return self.compact_pools(ctx, work);
@@ -149,14 +149,14 @@ impl Shard {
         queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
-    /// [`Shard::clean`] among many queues: only the most wasteful one is worth it.
+    /// Does [`Shard::compact_step`] with several pools, where only the queue with the most garbage is worth it.
     #[cold]
     fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let wasteful = self.item_queues().max_by_key(|queue| self.log(*queue).garbage());
         wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
-    /// Which queue of a pool has to give something live: the small one above its share.
+    /// Returns whether a pool evicts from its small queue: if that is above its share, or the main queue is empty.
     #[inline(always)]
     fn evicts_from_small(&self, pool: usize) -> bool {
         let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
@@ -180,7 +180,7 @@ impl Shard {
         }
     }
 
-    /// Decides what becomes of the oldest record of a queue. False if it must stay where it is.
+    /// Reclaims, reinserts, promotes or evicts the oldest record of a queue. Returns false if it must stay where it is.
     fn process_oldest(
         &mut self,
         ctx: AccessContext,
@@ -198,8 +198,9 @@ impl Shard {
             work.changed = true;
             return true;
         }
+        // The queue and frequency with which the record lives on, or `None` to evict it.
         let reinsertion = match (goal, queue) {
-            // Going round is of use only for what lies dead there.
+            // Rotating the queue only helps if it has enough garbage.
             (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).consumed() < work.needed => {
                 return false;
             }
@@ -227,7 +228,7 @@ impl Shard {
         true
     }
 
-    /// The queue that an item goes to when it has proven itself.
+    /// Returns the main queue of an item's pool.
     fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
@@ -237,8 +238,8 @@ impl Shard {
         self.log(queue).segments_for(&self.segments, len.min(self.segments.size()), len) <= self.segments.free()
     }
 
-    /// Whether what is known of expiries where a record would be moved to can be paid for. A store that evicts pays with
-    /// what goes next; one that may refuse has nothing else that goes.
+    /// Returns whether there is memory for the expiry histogram of the segment that a record would move to. With
+    /// eviction there always is, because the next eviction pays for it.
     fn can_track_expiry_in(&self, addr: u32, to: Queue) -> bool {
         let record = self.record(addr);
         if self.evicts || record.expiry() == Expiry::NEVER {
@@ -251,7 +252,7 @@ impl Shard {
         }
     }
 
-    /// Moves a record on to the head of a queue.
+    /// Moves a record to the head of a queue, with a new frequency.
     fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Queue, frequency: u8) {
         self.count_move(addr, to);
         let moved = self.relocate(ctx, addr, to);
@@ -260,7 +261,7 @@ impl Shard {
         work.changed = true;
     }
 
-    /// What goes from memory: to the disk, if there is one that it is worth a place on.
+    /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
     pub(super) fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if self.disks.is_none() || !self.demote(ctx, addr) {
             self.record_eviction(ctx, addr, queue);
@@ -268,7 +269,7 @@ impl Shard {
         }
     }
 
-    /// Drops the oldest tombstone, or passes over dead bytes before it. False when there is none.
+    /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.
     fn evict_oldest_tombstone(&mut self) -> bool {
         match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
             Tail::Empty => return false,

@@ -1,34 +1,35 @@
-//! When the bytes of one segment end: a small histogram, so that a sweep visits the segments where it pays.
+//! A small histogram of when the bytes of one segment expire, so that a sweep visits only the segments where it pays.
 //!
-//! Must not know items or segments. Seconds are cluster time.
+//! Seconds are cluster time.
 //!
 //! ```text
 //! bucket      0      1      2      3      4       5        …  31               32
 //! seconds     0…2    3      4…5    6…7    8…11    12…15    …  98,304…131,071   131,072… (beyond)
 //! ```
 //!
-//! Two buckets an octave, counted from the base: the second of [`Expiries::clear`]. Within a bucket bytes are taken to
-//! end evenly, so [`Expiries::due`] is off by no more than the bytes of the one bucket that `now` lies in, and 64 for
-//! each bucket with anything in it. That is coarse when the base is long ago: whoever has walked the segment should clear
-//! it and add again what is left, which makes the base new, and must where [`Expiries::is_outlived`].
+//! There are two buckets per octave, counted from the base: the time of [`ExpiryHistogram::clear`]. Bytes are assumed
+//! to expire evenly within a bucket, so the error of [`ExpiryHistogram::due`] is at most the bytes of the bucket that
+//! `now` is in, plus 64 for each non-empty bucket. That is coarse when the base is long ago. After scanning a segment,
+//! the caller should therefore clear the histogram and add the remaining records again, and must do so if
+//! [`ExpiryHistogram::needs_rebuild`].
 
 /// Octaves from 2 seconds on, up to 2^17: a day and a half.
 const OCTAVES: u32 = 16;
 
-/// Two an octave, and one for what ends later.
+/// Two per octave, and one for everything that expires later.
 const BUCKETS: usize = OCTAVES as usize * 2 + 1;
 
 /// The last bucket: never due.
 const BEYOND: usize = BUCKETS - 1;
 
-/// Bytes that a count of 1 stands for: a count of 16 bits can tell 4 MiB, more than a segment holds.
+/// Bytes per count. A count of 16 bits then covers 4 MiB, which is more than a segment holds.
 const UNIT: i32 = 64;
 
-/// See the top of the file.
+/// A histogram of the bytes of a segment by their time of expiry, with logarithmic buckets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ExpiryHistogram {
     base_s: u32,
-    /// Bytes added that no count tells yet; below 0 when counts tell more.
+    /// The rounding remainder: bytes added but not counted yet. Negative if the counts were rounded up.
     rest: i16,
     /// Saturating.
     counts: [u16; BUCKETS],
@@ -39,25 +40,24 @@ impl ExpiryHistogram {
         Self { base_s: now_s, rest: 0, counts: [0; BUCKETS] }
     }
 
-    /// Starts over, with nothing in it and now as its base.
+    /// Empties the histogram and makes `now_s` its base.
     pub(super) fn clear(&mut self, now_s: u32) {
         *self = Self::new(now_s);
     }
 
-    /// Takes in bytes that end at a second; what ended before the base counts as ending then. Items that never end are
-    /// not added.
+    /// Adds bytes that expire at `at_s`, or at the base if that is later. Items without an expiry are not added.
     pub(super) fn add(&mut self, at_s: u32, bytes: u32) {
         let count = &mut self.counts[bucket_of(at_s.saturating_sub(self.base_s))];
-        // What does not fill a unit is left for the next item, wherever that ends: the sum stays right. But a bucket
-        // with anything in it says so.
+        // The remainder carries over to the next item, whatever its bucket, so the sum stays right. But a non-empty
+        // bucket never has a count of 0.
         let total = i32::from(self.rest).saturating_add_unsigned(bytes);
         let units = (total / UNIT).max(i32::from(*count == 0 && bytes > 0));
         self.rest = (total - units * UNIT) as i16;
         *count = count.saturating_add(u16::try_from(units).unwrap_or(u16::MAX));
     }
 
-    /// Bytes that have ended by now, about: see the top of the file. Above 0 once anything in a bucket that has passed
-    /// as a whole was added; 0 before [`Expiries::next`].
+    /// Estimates the bytes that have expired by now. The result is 0 before [`ExpiryHistogram::next`], and positive
+    /// once a non-empty bucket has fully passed.
     pub(super) fn due(&self, now_s: u32) -> u32 {
         let Some(age_s) = now_s.checked_sub(self.base_s) else { return 0 };
         let last = bucket_of(age_s);
@@ -66,20 +66,20 @@ impl ExpiryHistogram {
             return passed * UNIT as u32;
         }
         let (start_s, end_s) = (start_of(last), start_of(last + 1));
-        // Something that ends at a second has ended when it begins.
+        // An item that expires at a second is expired from the start of that second.
         let share = u64::from(self.counts[last]) * u64::from(age_s - start_s + 1) * UNIT as u64;
         passed * UNIT as u32 + (share / u64::from(end_s - start_s)) as u32
     }
 
-    /// A second before which nothing ends; `None` when nothing was added. What has ended stays in it until
-    /// [`Expiries::clear`].
+    /// Returns a second before which nothing expires, or `None` if the histogram is empty. Expired bytes stay in it
+    /// until [`ExpiryHistogram::clear`].
     pub(super) fn next(&self) -> Option<u32> {
         let first = self.counts.iter().position(|&count| count > 0)?;
         Some(self.base_s.saturating_add(start_of(first)))
     }
 
-    /// Whether something may have ended that [`Expiries::due`] does not tell, for it lay beyond the last octave: then
-    /// the segment must be walked, and what is left added again after [`Expiries::clear`].
+    /// Returns whether bytes beyond the last octave may have expired, which [`ExpiryHistogram::due`] does not report.
+    /// The segment must then be scanned and the histogram rebuilt.
     pub(super) fn needs_rebuild(&self, now_s: u32) -> bool {
         self.counts[BEYOND] > 0 && now_s.saturating_sub(self.base_s) >= start_of(BEYOND)
     }

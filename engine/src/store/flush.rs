@@ -1,6 +1,6 @@
-//! The flush register: which stamps are flushed, the one flush to come, the one that goes on, and the flushed prefixes.
+//! The flush register: the flush floor, the pending delayed flush, the running paced flush, and the flushed prefixes.
 //!
-//! Must not know entries. Reads are a few atomic loads, for every access to the store asks.
+//! Every access to the store consults it, so reading it takes only a few atomic loads.
 
 use std::sync::Arc;
 
@@ -14,39 +14,39 @@ use memring_protocol::version::Stamp;
 use super::prefixes::{Prefixes, ReclaimPasses};
 use super::sync::{AtomicU64, Mutex, Ordering};
 
-/// Nothing is to come.
+/// The value of `due` when nothing is scheduled.
 const NEVER: u64 = u64::MAX;
 
-/// What is flushed at one moment.
+/// A snapshot of which stamps are flushed.
 #[derive(Clone, Copy)]
 pub(super) struct Floors<'a> {
-    /// Above this nothing is. This one comparison is all that a read pays for flushes of any kind.
+    /// No stamp above this is flushed. This one comparison is all that a read pays for flushes of any kind.
     pub(super) highest: Stamp,
-    /// At or below this everything is. The same as `highest`, unless a paced flush goes on or a prefix is pending.
+    /// Every stamp up to this is flushed. It equals `highest` unless a paced flush is running or a prefix is flushed.
     pub(super) everywhere: Stamp,
     /// Decides the stamps in between.
     pub(super) register: &'a FlushRegister,
 }
 
-/// The flushes of a store.
+/// The flushes of a store. Readers use the atomics, which `publish` derives from `state`.
 pub(super) struct FlushRegister {
     highest: AtomicU64,
     everywhere: AtomicU64,
-    /// In `reached` partitions, those of the lowest numbers, everything up to this stamp is flushed.
+    /// Stamps up to this are flushed in the first `reached` partitions.
     paced: AtomicU64,
     reached: AtomicU64,
     /// Replaced only under the lock of `state`.
     prefixes: ArcSwap<Prefixes>,
-    /// When there is something to do next, in unix milliseconds.
+    /// When the next scheduled step is due, in unix milliseconds.
     due: AtomicU64,
     state: Mutex<RegisterState>,
 }
 
 struct RegisterState {
     flush: FlushState,
-    /// The identity of the last pending flush that has happened.
+    /// The identity of the last pending flush that took effect.
     applied: Option<Stamp>,
-    /// How many partitions the paced flush has been through here: a clock that is set back takes none of them back.
+    /// How many partitions the paced flush has covered on this node. It does not fall if the clock is set back.
     reached: u16,
     passes: ReclaimPasses,
 }
@@ -69,7 +69,7 @@ impl FlushRegister {
         }
     }
 
-    /// What is flushed at `now`. Does first what is due.
+    /// Returns what is flushed at `now`, after applying any step that is due.
     #[inline]
     pub(super) fn floors(&self, now: UnixMillis) -> Floors<'_> {
         if self.due.load(Ordering::Acquire) <= now.0 {
@@ -110,8 +110,8 @@ impl FlushRegister {
         has_space
     }
 
-    /// The next of the index's `tables` to search for flushed prefixes. One thread calls this, and searches each table before it
-    /// asks for the next.
+    /// Returns the next of the index's `tables` to search for flushed prefixes. One thread calls this, and searches
+    /// each table before it requests the next.
     pub(super) fn next_table(&self, tables: u64) -> Option<u64> {
         let mut state = self.state.lock();
         if state.passes.take_last_complete(tables) {
@@ -134,7 +134,7 @@ impl FlushRegister {
         let ended = before.table().ended_in(&table);
         state.passes.begin(!ended.is_empty());
         let prefixes = Prefixes::new(table, before.ending().merged(&ended));
-        // Raised first: a thread that sees the new digest may tell peers that this node applies the table.
+        // Raised first: a thread that sees the new digest may report to peers that this node applies the table.
         self.highest.fetch_max(prefixes.newest().0, Ordering::Release);
         self.prefixes.store(Arc::new(prefixes));
         self.publish(state);
@@ -144,7 +144,7 @@ impl FlushRegister {
         self.state.lock().flush
     }
 
-    /// The later of both, part by part: any order of merges ends the same.
+    /// Merges another flush state, keeping the later of each part. The result does not depend on the order of merges.
     pub(super) fn merge(&self, other: FlushState) {
         let mut state = self.state.lock();
         let mine = state.flush;
@@ -181,8 +181,9 @@ impl FlushRegister {
 
     fn publish(&self, state: &RegisterState) {
         let (floor, running) = (state.flush.floor, state.running());
-        // In this order: who sees a higher stamp sees how far it reaches, who sees that it begins anew sees that what it
-        // replaced holds everywhere, and who sees that nothing is due any more sees what came of it.
+        // The order of these stores matters. A reader that sees a higher paced stamp also sees how far it reaches. One
+        // that sees the reach restart also sees the floor of the replaced flush. One that sees that nothing is due also
+        // sees the result.
         let has_risen = self.everywhere.swap(floor.0, Ordering::Release) < floor.0;
         self.reached.store(state.reached.into(), Ordering::Release);
         let paced = running.map_or(floor, |paced| paced.stamp);
@@ -200,18 +201,18 @@ impl FlushRegister {
 }
 
 impl RegisterState {
-    /// The flush to come.
+    /// Returns the delayed flush that has not taken effect yet.
     fn pending(&self) -> Option<(Stamp, UnixMillis)> {
         self.flush.pending.filter(|(identity, _)| self.applied != Some(*identity))
     }
 
-    /// The paced flush that goes on.
+    /// Returns the paced flush that is in progress.
     fn running(&self) -> Option<PacedFlush> {
         self.flush.paced.filter(|paced| paced.stamp > self.flush.floor)
     }
 
-    /// Of two paced flushes the later one goes on; the other is done at once, for what it has flushed somewhere must not
-    /// come back.
+    /// Keeps the later of two paced flushes running. The other completes at once, because entries that it has already
+    /// flushed must not reappear.
     fn merge_paced(&mut self, other: Option<PacedFlush>) {
         let Some(other) = other else { return };
         match self.flush.paced {

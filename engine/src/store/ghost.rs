@@ -1,17 +1,18 @@
-//! The ghost queue of S3-FIFO: fingerprints of keys that were evicted.
+//! The ghost queue of S3-FIFO: fingerprints of evicted keys. A key that returns while it is remembered goes straight to
+//! the main queue.
 //!
-//! Must not know keys. A fingerprint that comes back while remembered goes straight to the main queue.
-//! It is a FIFO in buckets: the hash chooses a bucket of eight, and the oldest of the eight is forgotten. That keeps it
-//! at 2 bytes a fingerprint, without links or a table beside it. A key that was never remembered is taken for one that
-//! was in at most 8 of 32,768 cases.
+//! It is a bucketed FIFO: the hash chooses a bucket of eight, which forgets its oldest. That takes 2 bytes per
+//! fingerprint, without links or a separate table. The false positive rate is at most 8 in 32,768.
 //!
-//! Its size follows the number of items while it is used: every [`Ghost::fit`] carries a few buckets over, so no write
-//! waits for a copy of millions. Buckets lie in order of the hash, so both sizes fit into the same memory: growing fills
-//! it from the last bucket down, shrinking from the first bucket up, and a frontier says which size holds for a hash.
+//! Its size follows the number of items incrementally: every [`GhostQueue::fit`] migrates a few buckets, so no write
+//! waits for a copy of millions. Buckets are ordered by hash, so the old and the new size share the same memory.
+//! Growing fills it from the last bucket down, shrinking from the first bucket up, and a frontier decides which size
+//! applies to a hash.
 
 use super::accounting::allocation;
 
-/// Eight fingerprints of 16 bits, the newest lowest; 0 is empty. The lowest bit of each says whether its item was proven.
+/// Eight fingerprints of 16 bits, the newest lowest; 0 is empty. The lowest bit of each is set if its item was
+/// promoted.
 type Bucket = u128;
 
 const BUCKET_LEN: usize = 8;
@@ -25,32 +26,31 @@ const BUCKETS_MIN: usize = 8;
 /// copy 16 bytes for each, which is 20 KB when ten million keys are remembered.
 const CHUNK_BUCKETS: usize = 1024;
 
-/// So many keys more than there are items are remembered, as a part of these: some of their places are empty, those of keys
-/// that came back.
+/// There are 1/N more slots than items, because the slots of keys that returned stay empty.
 const HEADROOM_DIVISOR: usize = 4;
 
 /// A size is kept while the items differ from it by less than an eighth.
 const SLACK_DIVISOR: usize = 8;
 
-/// Buckets that one [`Ghost::fit`] carries over. Items come one a write, and an eighth more of them is one for each
-/// bucket: at four a write, the new size is there when the items have grown by a thirtieth more.
+/// Buckets that one [`GhostQueue::fit`] migrates. A write adds one item, and growth by an eighth is one item per
+/// bucket. At four buckets per write, a resize completes before the items have grown by another thirtieth.
 const BUCKETS_PER_FIT: usize = 4;
 
-/// One in numbers with 32 binary places.
+/// 1.0 in fixed point with 32 fractional bits.
 const ONE: u64 = 1 << 32;
 
-/// See the top of the file.
+/// An approximate FIFO set of the hashes of recently evicted keys.
 #[derive(Debug)]
 pub(super) struct GhostQueue {
-    /// Of [`CHUNK_BUCKETS`] each but the last; empty while growing has not come to it.
+    /// Each has [`CHUNK_BUCKETS`], except the last. A chunk is empty until growth reaches it.
     chunks: Vec<Box<[Bucket]>>,
     /// Bytes of the chunks and of their list.
     bytes: usize,
-    /// The size that is left behind, in buckets.
+    /// The size in buckets; during a resize, the old size.
     buckets: usize,
-    /// The size that is gone to; the same unless it is under way.
+    /// The new size during a resize, and otherwise equal to `buckets`.
     target: usize,
-    /// Of the wanted size, the first bucket that is there when growing, or the first that is not when shrinking.
+    /// In the new size: the first migrated bucket when growing, or the first unmigrated one when shrinking.
     frontier: usize,
 }
 
@@ -67,8 +67,8 @@ impl GhostQueue {
         self.bytes
     }
 
-    /// Bytes that [`Ghost::fit`] for so many items, or fewer, would add at most: it remembers somewhat more keys than the
-    /// queues hold items, but goes there by a chunk at a time.
+    /// Returns the most bytes that [`GhostQueue::fit`] for up to `items` items would allocate. It grows by one chunk at
+    /// a time.
     pub(super) fn growth(&self, items: usize) -> usize {
         if self.target > self.buckets {
             let next = (self.frontier - 1) / CHUNK_BUCKETS;
@@ -80,8 +80,8 @@ impl GhostQueue {
         longer + list_bytes(list.max(self.chunks.capacity())) - self.list_bytes()
     }
 
-    /// Goes a step towards the size for so many items, from when they are an eighth more or fewer than its fingerprints.
-    /// A resize that was begun is finished first.
+    /// Does one step of resizing for `items` items, if the size is off by more than an eighth. A resize in progress is
+    /// finished first.
     pub(super) fn fit(&mut self, items: usize) {
         if self.target != self.buckets {
             return self.migrate();
@@ -96,8 +96,8 @@ impl GhostQueue {
         *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_promoted));
     }
 
-    /// If the key is remembered, whether it was proven; it is forgotten with that. Its place stays empty, so that the others go in
-    /// their time.
+    /// Forgets a key and returns whether it was promoted, or `None` if it is unknown. Its slot stays empty, so that the
+    /// others age at the same rate.
     pub(super) fn take(&mut self, hash: u64) -> Option<bool> {
         const LOWEST_BITS: u64 = u64::MAX / 0xffff;
         const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
@@ -118,7 +118,7 @@ impl GhostQueue {
         Some(was_promoted)
     }
 
-    /// Whether the key is remembered. Unlike [`Ghost::take`], it changes nothing.
+    /// Whether the key is remembered. Unlike [`GhostQueue::take`], it changes nothing.
     #[cold]
     pub(super) fn contains(&self, hash: u64) -> bool {
         let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
@@ -131,7 +131,7 @@ impl GhostQueue {
         &mut self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS]
     }
 
-    /// Where a hash falls while a resize is under way.
+    /// Returns the bucket of a hash while a resize is in progress.
     #[inline(never)]
     fn bucket_during_resize(&self, hash: u64) -> usize {
         let at = scale(hash, self.target);
@@ -139,7 +139,7 @@ impl GhostQueue {
         if is_migrated { at } else { scale(hash, self.buckets) }
     }
 
-    /// The size for so many items in buckets, if it is another; at most double or half of what it is.
+    /// Returns the size in buckets for `items` items if a resize is needed. It at most doubles or halves.
     fn resize_target(&self, items: usize) -> Option<usize> {
         let (current, keys) = (self.buckets * BUCKET_LEN, items + items / HEADROOM_DIVISOR);
         if keys.abs_diff(current) <= current / SLACK_DIVISOR {
@@ -164,7 +164,7 @@ impl GhostQueue {
         }
     }
 
-    /// Fills the next few buckets of the wanted size, in one chunk; takes that size when all are filled.
+    /// Fills the next few buckets of the new size, within one chunk, and finishes the resize after the last.
     #[inline(never)]
     fn migrate(&mut self) {
         let grows = self.target > self.buckets;
@@ -174,7 +174,7 @@ impl GhostQueue {
                 self.set_chunk_len(at, chunk_len(at, self.target));
             }
         }
-        // Buckets of the size left behind that one of the wanted size stands for.
+        // The number of old buckets per new bucket, in fixed point.
         let width = self.buckets as u64 * ONE / self.target as u64;
         for _ in 0..BUCKETS_PER_FIT {
             let at = if grows { self.frontier - 1 } else { self.frontier };
@@ -203,9 +203,9 @@ impl GhostQueue {
         self.frontier = 0;
     }
 
-    /// What a bucket of the wanted size starts with, which stands for those left behind from `from` on over `width` (both
-    /// with 32 binary places): of each the newest, as many as its part of the width. The fingerprint does not say where
-    /// in its bucket a key fell, so of a bucket that is parted each side gets the newest.
+    /// Builds a new bucket from the old buckets in `from..from + width` (in fixed point), taking the newest
+    /// fingerprints of each in proportion to its overlap. A fingerprint does not reveal where in its bucket the hash
+    /// fell, so both halves of a split bucket get the newest.
     fn merged(&self, from: u64, width: u64) -> Bucket {
         let to = from + width;
         let (first, last) = (from / ONE, ((to - 1) / ONE).min(self.buckets as u64 - 1));
@@ -234,12 +234,13 @@ impl GhostQueue {
     }
 }
 
-/// The newest of two buckets, in turn as often as their shares say; when one has no more, of the other.
+/// Interleaves the newest fingerprints of two buckets in proportion to their shares. When one runs out, the other fills
+/// the rest.
 fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64) -> Bucket {
     if one | other == 0 {
         return 0;
     }
-    // Half a turn of credit, so that a small share is rounded and not always last.
+    // Start with half the credit, so that a small share is rounded and not always last.
     let (mut merged, all) = (0, share + other_share);
     let mut credit = all / 2;
     for _ in 0..BUCKET_LEN {
@@ -259,12 +260,12 @@ fn fingerprint(hash: u64) -> u16 {
     ((hash as u16) << 1).max(2)
 }
 
-/// Where a hash falls in `0..buckets`: in proportion, so any number of buckets will do.
+/// Maps a hash proportionally to `0..buckets`, which need not be a power of two.
 fn scale(hash: u64, buckets: usize) -> usize {
     ((u128::from(hash) * buckets as u128) >> 64) as usize
 }
 
-/// Buckets that chunk `at` has when there are so many.
+/// Returns the length of chunk `at` in a queue of `buckets` buckets.
 fn chunk_len(at: usize, buckets: usize) -> usize {
     (buckets - at * CHUNK_BUCKETS).min(CHUNK_BUCKETS)
 }
@@ -333,7 +334,7 @@ mod tests {
             let mut ghost = GhostQueue::new();
             (1..=8).for_each(|hash| ghost.remember(hash, hash % 3 == 0));
             assert_eq!([ghost.take(freed), ghost.take(freed)], [Some(freed % 3 == 0), None], "{freed}");
-            // Its place stays empty: the next two push the oldest two out, there or not.
+            // Its slot stays empty: the next two push the oldest two out, there or not.
             ghost.remember(9, false);
             ghost.remember(10, false);
             let left: Vec<u64> = (1..=10).filter(|&hash| ghost.take(hash).is_some()).collect();
@@ -349,7 +350,7 @@ mod tests {
         (0..100_000).for_each(|key| ghost.remember(hash(key), false));
         let strangers = 2_000_000;
         let mistaken = taken(&mut ghost, 1_000_000..1_000_000 + strangers);
-        // Each one that is mistaken empties a place, so it is fewer; the bound is for a full bucket.
+        // Each false positive empties a slot, so there are fewer; the bound is for a full bucket.
         assert!((1..=strangers as usize * 8 / 32_768).contains(&mistaken), "{mistaken}");
     }
 

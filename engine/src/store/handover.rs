@@ -1,7 +1,5 @@
-//! What a store hands over to the one of its process's next life: every live item with what eviction knows of it, so that
-//! what goes next is what would have gone next.
-//!
-//! Must not know where the items are meanwhile.
+//! Exports a store for the next run of its process: every live item with its eviction state, so that the eviction order
+//! survives the restart.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
@@ -15,11 +13,10 @@ use super::shard::{AccessContext, Shard, WriteError};
 use super::view::ItemView;
 use super::{ApplyOutcome, Store};
 
-/// In which order items are handed over, what eviction would drop last first: those that are proven, then those on probation by
-/// their heat.
+/// The order of export, most valuable first: promoted items, then those of the small queue by their heat.
 const PASSES: [(bool, Heat); 4] = [(true, Heat::Hot), (false, Heat::Hot), (false, Heat::Warm), (false, Heat::Cold)];
 
-/// How a copy of an item has been read.
+/// The access history of a stored item, as eviction uses it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AccessState {
     /// Whether it is in the main queue.
@@ -32,7 +29,7 @@ pub struct AccessState {
     pub accessed_s: u32,
 }
 
-/// An item that is handed over, seen under its shard's lock.
+/// An exported item, borrowed under its shard's lock.
 pub struct HandoverItem<'a> {
     /// Its key.
     pub key: &'a [u8],
@@ -40,26 +37,27 @@ pub struct HandoverItem<'a> {
     pub partition: Partition,
     /// Its version.
     pub version: Version,
-    /// How it has been read.
+    /// Its access history.
     pub access: AccessState,
-    /// Its value, and what memcached keeps beside it.
+    /// Its value and metadata.
     pub item: ItemView<'a>,
 }
 
-/// How far a handover is. Meant for a store that nobody writes to any more: what moves meanwhile is missed or shown twice.
+/// The cursor of a handover. The store should no longer be written to: a record that moves meanwhile is missed or
+/// visited twice.
 #[derive(Debug, Default)]
 pub struct Handover {
     /// Passes begun.
     begun: usize,
-    /// Of this pass, each shard's segments that are left, the newest last.
+    /// Each shard's remaining segments in this pass, the newest last.
     remaining: Vec<Vec<u32>>,
-    /// The shard whose turn it is: all shards' newest segments come first.
+    /// The shard to visit next. Shards alternate, so that the newest segments of all come first.
     shard: usize,
 }
 
 impl Store {
-    /// Shows the live items of the next segment, in the order of their queue; the newest segments come first. False when
-    /// there are no more.
+    /// Visits the live items of the next segment in queue order, newest segments first. Returns false when there are no
+    /// more.
     pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, visit: impl FnMut(&HandoverItem<'_>)) -> bool {
         while handover.remaining.iter().all(Vec::is_empty) {
             let Some((promoted, _)) = PASSES.get(handover.begun) else { return false };
@@ -75,8 +73,8 @@ impl Store {
         true
     }
 
-    /// Shows the tombstones of a partition, and its items whose values are on disk alone. An expired item that another replica may
-    /// have missed is shown as a tombstone.
+    /// Visits a partition's tombstones, and its items whose values are only on disk. An expired item that another
+    /// replica may have missed appears as a tombstone.
     pub(crate) fn hand_over_valueless(
         &self,
         now: UnixMillis,
@@ -90,7 +88,7 @@ impl Store {
         }
     }
 
-    /// Takes an item that an earlier store has handed over, unless there is a newer one.
+    /// Stores an item that an earlier run exported, unless the key has a newer entry.
     pub fn inherit(
         &self,
         now: UnixMillis,
@@ -103,7 +101,7 @@ impl Store {
 }
 
 impl Shard {
-    /// The segments of the queues of proven items, or of the others, the oldest of each first.
+    /// Returns the segments of the main queues, or of the small ones, oldest first within each queue.
     fn segments_of(&self, promoted: bool) -> Vec<u32> {
         let older = |number: &u32| Some(self.segments.get(*number).older).filter(|&older| older != NONE);
         let newest = self.item_queues().filter(|queue| queue.is_main() == promoted);
@@ -157,7 +155,7 @@ impl Shard {
             return ApplyOutcome::Superseded;
         }
         if access.promoted {
-            // Whom the ghost queue remembers goes to the main one.
+            // A key in the ghost queue is inserted into the main queue.
             self.ghost.remember(self.index.hash(key.digest().token()), true);
         }
         match self.put(ctx, key, None, entry, false) {

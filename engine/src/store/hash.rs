@@ -1,6 +1,4 @@
-//! Two mixes of a key's token: one keyed by a secret, for tables; one the same on every node, for digests.
-//!
-//! Must not know tables or queues.
+//! Two hashes of a key's token: a keyed one for hash tables, and one that is the same on every node for digests.
 
 use memring_protocol::version::Version;
 
@@ -10,15 +8,15 @@ fn fold(a: u64, b: u64) -> u64 {
     (product as u64) ^ (product >> 64) as u64
 }
 
-/// Where a key lies in the tables of one store. Tokens are public, and the low 50 bits of them are free within a
-/// partition, so a client could choose keys that fall together: the seed keeps it from knowing which do.
+/// Returns the hash of a token for the tables of one store. Tokens are public, and their low 50 bits are free within a
+/// partition, so without the secret seed a client could choose keys that collide.
 pub(super) fn table_hash(token: u64, seed: u64) -> u64 {
     let once = fold(token ^ seed, 0x9e37_79b9_7f4a_7c15);
     fold(once ^ seed.rotate_left(32), 0xe703_7ed1_a0b4_28db)
 }
 
-/// What a held entry adds to (and, being an XOR, takes from) its partition's digest. Compared between nodes: changing it
-/// changes the peer protocol.
+/// Returns an entry's contribution to its partition's digest, which is the XOR of all of them. Nodes compare digests,
+/// so changing this changes the peer protocol.
 pub(crate) fn entry_digest(token: u64, version: Version) -> u64 {
     let key = fold(token ^ 0xa076_1d64_78bd_642f, 0xe703_7ed1_a0b4_28db);
     let term = fold(key ^ version.ballot.0, 0x8ebc_6af0_9c88_c6e3);
@@ -41,7 +39,7 @@ mod tests {
         }
     }
 
-    /// Pinned: see [`digest_share`].
+    /// Pinned: see [`entry_digest`].
     const GOLDEN: u64 = 0xd758_69dc_2e8a_dcdf;
 
     #[test]

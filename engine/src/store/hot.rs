@@ -1,9 +1,8 @@
-//! The keys that are read most, about: Space-Saving (Metwally et al., "Efficient computation of frequent and top-k
+//! Finds the most frequently read keys with Space-Saving (Metwally et al., "Efficient computation of frequent and top-k
 //! elements in data streams", ICDT'05).
 //!
-//! Must not know the store, nor which reads it is told of: one of 64 is enough. It has counters for so many keys; a key
-//! that has none takes over the lowest, with its count as what it may be wrong by. So a key read more often than the
-//! lowest count is among them, however many others there are.
+//! There is a fixed number of counters. A key without one takes over the lowest, whose count becomes its error bound.
+//! So every key that is read more often than the lowest count has a counter, however many other keys there are.
 
 use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
@@ -11,24 +10,24 @@ use memring_protocol::key::KEY_BYTES_MAX;
 use super::accounting::allocation;
 use super::hash::table_hash;
 
-/// One in so many reads is taken for the sketch of hot keys.
+/// About one in this many reads is sampled.
 pub(super) const HOT_SAMPLE: u64 = 64;
 
-/// Keys that have a counter: a key with more than a 32nd of the reads told of is surely among them.
+/// The number of counters. A key with more than 1/32 of the sampled reads is certain to have one.
 pub(super) const HOT_KEYS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug)]
 struct Counter {
-    /// Of the key: most that differ, differ here.
+    /// The key's hash, which avoids most key comparisons.
     hash: u64,
-    /// Reads, or more.
+    /// An upper bound of the key's reads.
     estimate: u64,
-    /// By how much it may be more.
+    /// The most by which `estimate` may be too high.
     error: u64,
     key_len: u8,
 }
 
-/// See the top of the file. Its memory is all there from the start: a read must not make the store larger.
+/// A sketch of a shard's most read keys. It allocates all its memory up front, because a read must not grow the store.
 #[derive(Debug)]
 pub(super) struct HotKeys {
     /// Up to [`HOT_KEYS_MAX`].
@@ -69,8 +68,8 @@ impl HotKeys {
         self.set_key(lowest, key);
     }
 
-    /// Up to `keys_max` keys, those with the highest estimate first: each with the estimate of its reads and by how much
-    /// that may be too high. It is never too low, but for what [`HotKeys::age`] says.
+    /// Returns up to `keys_max` keys with their estimate and its error bound, highest estimate first. An estimate is
+    /// never too low, apart from [`HotKeys::age`].
     pub(super) fn top(&self, keys_max: usize) -> Vec<(Bytes, u64, u64)> {
         let mut order: Vec<usize> = (0..self.counters.len()).collect();
         order.sort_by(|&a, &b| {
@@ -84,7 +83,7 @@ impl HotKeys {
         order.into_iter().take(keys_max).map(listed).collect()
     }
 
-    /// Halves all counts, so that what was hot gives way to what is. A key that comes to less than one read is dropped.
+    /// Halves all counts, so that old reads fade. A key that falls below one read is dropped.
     pub(super) fn age(&mut self) {
         for at in (0..self.counters.len()).rev() {
             let Counter { estimate, error, .. } = self.counters[at];
@@ -92,7 +91,7 @@ impl HotKeys {
                 self.drop_counter(at);
                 continue;
             }
-            // The estimate is rounded up and what is certain down: between them lies half of the truth.
+            // Round the upper bound up and the lower bound down, so that half the true count stays between them.
             let (halved, certain) = (estimate.div_ceil(2), (estimate - error) / 2);
             let counter = &mut self.counters[at];
             (counter.estimate, counter.error) = (halved, halved - certain);

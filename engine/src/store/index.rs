@@ -1,10 +1,9 @@
-//! Where a shard's records are, by partition: small tables of places, digests, promised ballots.
+//! A shard's index: small hash tables of record addresses, and each partition's digest and promised ballot.
 //!
-//! Must not know queues or time. Each partition has its own digest and ballot. Tables are small, so that none takes long to
-//! grow: a large store has several for each partition; in a small one, neighbours share a table, because thousands of nearly
-//! empty ones would fill a megabyte.
+//! Tables are small, so that none takes long to grow. A large store has several for each partition. In a small store,
+//! neighbouring partitions share a table, because thousands of nearly empty ones would fill a megabyte.
 //!
-//! One denser table for all, ordered by partition, took 6.7 bytes for an item instead of 9. But a get cost twice the
+//! One denser table for all, ordered by partition, took 6.7 bytes per item instead of 9. But a get cost twice the
 //! instructions, and in a large cluster, where a node holds few partitions, most of that table would be empty.
 
 use hashbrown::HashTable;
@@ -15,34 +14,34 @@ use super::accounting::allocation;
 use super::hash::{entry_digest, table_hash};
 use super::segments::Segments;
 
-/// Store memory for which there is one table, until every partition has its own (from 1 GiB on): some hundred small items, or
-/// dozens of 1 KB. With fewer, what each table has beside its places counts.
+/// Store memory per table, until every partition has its own (from 1 GiB on): some hundred small items, or dozens of 1
+/// KB. With fewer, the fixed overhead of a table would matter.
 const BYTES_PER_TABLE_MIN: usize = 64 << 10;
 
-/// Store memory for which there is one table at least: some thousand small items, which move in less than a millisecond.
+/// The most store memory per table: some thousand small items, which rehash in less than a millisecond.
 const BYTES_PER_TABLE_MAX: usize = 1 << 20;
 
 /// Below this capacity a table is not worth shrinking.
 const SHRINK_CAPACITY_MIN: usize = 28;
 
-/// What a write asks of its partition: side by side, for it asks for both.
+/// The state of one partition. The fields are adjacent because a write uses both.
 #[derive(Clone, Copy)]
 struct PartitionSummary {
     digest: u64,
     promised: Ballot,
 }
 
-/// See the top of the file.
+/// Maps the keys of one shard to the addresses of their records.
 pub(super) struct Index {
     tables: Box<[HashTable<u32>]>,
     partitions: Box<[PartitionSummary]>,
     /// Bytes of the tables' contents.
     tables_bytes: usize,
-    /// The low bits of a partition's number say the shard, the rest is its place here.
+    /// This many low bits of a partition's number select the shard. The rest is its index in `partitions`.
     shard_bits: u32,
-    /// Partitions of one table, as a power of two.
+    /// log2 of the partitions per table.
     group_bits: u32,
-    /// Tables of one partition, as a power of two.
+    /// log2 of the tables per partition.
     split_bits: u32,
     seed: u64,
 }
@@ -69,17 +68,17 @@ impl Index {
         self.fixed_bytes() + self.tables_bytes
     }
 
-    /// Those of them that it takes when nothing is held.
+    /// Returns the bytes that an empty index takes.
     pub(super) fn fixed_bytes(&self) -> usize {
         allocation(size_of_val(&*self.tables)) + allocation(size_of_val(&*self.partitions))
     }
 
-    /// Those of them that grow with what is held.
+    /// Returns the bytes that grow with the number of entries.
     pub(super) fn tables_bytes(&self) -> usize {
         self.tables_bytes
     }
 
-    /// Bytes that the next insert of a token adds to [`Index::bytes`], or more: a table doubles at most.
+    /// Returns the most bytes that inserting a token adds to [`Index::bytes`]. A table at most doubles.
     pub(super) fn growth(&self, token: Token) -> usize {
         let table = &self.tables[self.table_of(token)];
         if table.len() < table.capacity() {
@@ -97,7 +96,7 @@ impl Index {
     pub(super) fn find(&self, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
         let token = key.digest().token();
         let (table, hash) = (&self.tables[self.table_of(token)], self.hash(token));
-        // Tokens are 64 bits of SHA-1: two keys with the same one will hardly be met, but may.
+        // Tokens are 64 bits of SHA-1, so a collision is very unlikely, but possible.
         let addr = *table.find(hash, |&addr| segments.record(addr).token() == token)?;
         if segments.record(addr).has_key(key.as_bytes()) {
             return Some(addr);
@@ -112,12 +111,12 @@ impl Index {
             .copied()
     }
 
-    /// How many entries are in the table where a token's would be.
+    /// Returns the number of entries in a token's table.
     pub(super) fn table_len(&self, token: Token) -> usize {
         self.tables[self.table_of(token)].len()
     }
 
-    /// A record that is most likely the one of a token, if there is one: its record was not looked at.
+    /// Returns the address that most likely belongs to a token, without reading the record.
     pub(super) fn probe(&self, token: Token) -> Option<u32> {
         self.tables[self.table_of(token)].find(self.hash(token), |_| true).copied()
     }
@@ -127,7 +126,7 @@ impl Index {
         table.find(hash, |&addr| segments.record(addr).has_key(key.as_bytes())).copied()
     }
 
-    /// Adds a record whose key is not held.
+    /// Adds a record whose key is not in the index.
     pub(super) fn insert(&mut self, segments: &Segments, addr: u32) {
         let (token, seed) = (segments.record(addr).token(), self.seed);
         let at = self.table_of(token);
@@ -138,7 +137,7 @@ impl Index {
         self.count_resize(before, after);
     }
 
-    /// Takes a record out whose bytes are still there.
+    /// Removes a record, which must still be readable.
     pub(super) fn remove(&mut self, segments: &Segments, addr: u32) {
         let (token, seed) = (segments.record(addr).token(), self.seed);
         let at = self.table_of(token);
@@ -154,7 +153,7 @@ impl Index {
         self.count_resize(before, after);
     }
 
-    /// A record is somewhere else now, where its bytes are.
+    /// Changes the address of a record that was already written at `to`.
     pub(super) fn replace(&mut self, segments: &Segments, from: u32, to: u32) {
         let token = segments.record(to).token();
         let hash = self.hash(token);
@@ -163,13 +162,13 @@ impl Index {
         *entry.expect("every live record is in the index") = to;
     }
 
-    /// The entry of a token is another version now.
+    /// Updates the partition's digest for an entry that changes its version.
     pub(super) fn replace_in_digest(&mut self, token: Token, from: Version, to: Version) {
         let local = self.local(token.partition());
         self.partitions[local].digest ^= entry_digest(token.0, from) ^ entry_digest(token.0, to);
     }
 
-    /// Takes the share of an entry into its partition's digest, or out of it: called when it comes and when it goes.
+    /// XORs an entry into its partition's digest. Called once when the entry is stored, and once when it is removed.
     pub(super) fn toggle_in_digest(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
         self.partitions[local].digest ^= entry_digest(token.0, version);
@@ -186,7 +185,7 @@ impl Index {
         addrs.filter(move |&addr| segments.record(addr).partition() == partition)
     }
 
-    /// The places of all records. A key stays in its table wherever its record moves.
+    /// Returns the tables with the addresses of all records. A key stays in its table wherever its record moves.
     pub(super) fn tables(&self) -> &[HashTable<u32>] {
         &self.tables
     }
@@ -210,14 +209,14 @@ impl Index {
         }
     }
 
-    /// Its place among the partitions of this shard.
+    /// Returns a partition's index among the partitions of this shard.
     pub(super) fn local(&self, partition: Partition) -> usize {
         partition.index() >> self.shard_bits
     }
 
     fn table_of(&self, token: Token) -> usize {
         let group = self.local(token.partition()) >> self.group_bits;
-        // The lowest bits of a token say nothing else.
+        // The lowest bits of a token are not used for anything else.
         group << self.split_bits | token.0 as usize & ((1 << self.split_bits) - 1)
     }
 }

@@ -1,6 +1,4 @@
-//! What can be told of items without copying a value: the pages of a dump, and what was evicted while somebody watched.
-//!
-//! Must not know what a client is sent of it.
+//! Lists items without copying their values: for dumps, and for watchers of evictions.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
@@ -11,8 +9,8 @@ use super::shard::Shard;
 use super::sync::Ordering;
 
 impl Store {
-    /// The live items of a partition, in no order. All of them: to find where a part begins would take a walk over all for
-    /// each part. Nothing is counted, and no value is copied.
+    /// Returns all live items of a partition, in no order. There is no paging, because finding the start of each page
+    /// would take a scan of the partition. Nothing is counted, and no value is copied.
     pub fn list(&self, now: UnixMillis, partition: Partition) -> Vec<ItemMetadata> {
         let ctx = self.context(now);
         let shard = self.lock(partition);
@@ -20,7 +18,7 @@ impl Store {
         members.filter(|&addr| !ctx.is_dead(shard.record(addr))).filter_map(|addr| shard.metadata(addr)).collect()
     }
 
-    /// What [`Store::list`] would say of one key.
+    /// Returns the metadata of one key, as [`Store::list`] would.
     pub fn listing(&self, now: UnixMillis, key: &Key) -> Result<ItemMetadata, MissReason> {
         let ctx = self.context(now);
         let shard = self.lock(key.partition());
@@ -33,7 +31,7 @@ impl Store {
         }
     }
 
-    /// Whether live items that are evicted from now on are noted, for [`Store::take_evictions`].
+    /// Starts or stops recording evicted items for [`Store::take_evictions`].
     pub fn watch_evictions(&self, enabled: bool) {
         self.watches_evictions.store(enabled, Ordering::Relaxed);
         if !enabled {
@@ -55,7 +53,8 @@ impl Store {
         taken
     }
 
-    /// Called with a shard that may have evicted, still locked: what it notes afterwards sets the flag again.
+    /// Sets the flag if a shard has recorded evictions. The shard must still be locked, so that a later eviction sets
+    /// it again.
     pub(super) fn flag_evictions(&self, shard: &Shard) {
         if !shard.evictions.is_empty() {
             self.has_evictions.store(true, Ordering::Relaxed);

@@ -1,8 +1,8 @@
-//! Values too large for the log: kept as they came, by reference, so that nobody copies them and whoever sends one may go
-//! on while it is replaced.
+//! Values that are too large for the log. They are kept by reference, so they are not copied, and a reply can still
+//! send one after it was replaced.
 //!
-//! Must not know keys. A value above [`OWN_BYTES`] comes in an allocation of its own, nearly exact (its bytes' way into
-//! the process sees to that); a smaller one, which may be a part of something else, is copied.
+//! A value of at least [`OWN_BYTES`] arrives in an allocation of its own, of nearly exact size (the code that receives
+//! it ensures that). A smaller one may be a slice of a larger buffer, and is copied.
 
 use bytes::Bytes;
 use memring_protocol::entry::ValueRef;
@@ -11,7 +11,7 @@ use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use super::accounting::allocation;
 use crate::buffer_pool::{POOLED_BYTES, exact_copy};
 
-/// From here on a value is taken as it comes: from a client or, in fragments, from another node.
+/// From this size on, a value is kept as it was received from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
 
 const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "what is kept is no buffer that others wait for");
@@ -19,14 +19,14 @@ const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "what is kept is no buffer 
 /// What an allocation of this size is rounded to by the system.
 const PAGE_BYTES: usize = 4096;
 
-/// See the top of the file.
+/// The large values of one shard, by number.
 #[derive(Debug)]
 pub(super) struct LargeValues {
     values: Vec<Option<Bytes>>,
     free: Vec<u32>,
-    /// Removed, and not yet let go of: see [`Larges::take_gone`].
+    /// Values that were removed but not dropped yet: see [`LargeValues::take_freed`].
     freed: Vec<Bytes>,
-    /// Bytes of the values with what they are rounded to.
+    /// Bytes of the values, rounded to pages.
     bytes: usize,
 }
 
@@ -35,20 +35,20 @@ impl LargeValues {
         Self { values: Vec::new(), free: Vec::new(), freed: Vec::new(), bytes: 0 }
     }
 
-    /// Bytes of all it holds.
+    /// Returns the bytes of the values and the lists.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
             + allocation(self.values.capacity() * size_of::<Option<Bytes>>())
             + allocation(self.free.capacity() * size_of::<u32>())
     }
 
-    /// Bytes that all values count as in their queues.
+    /// Returns the sum of [`LargeValues::weight`] over all values.
     #[inline]
     pub(super) fn weights(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes that keeping a value of this length adds to [`Larges::bytes`], or more.
+    /// Returns the most bytes that inserting a value of this length adds to [`LargeValues::bytes`].
     pub(super) fn cost(&self, len: usize) -> usize {
         // The two lists double at most.
         let lists =
@@ -56,7 +56,7 @@ impl LargeValues {
         cost_of(len) + lists
     }
 
-    /// Keeps a value; its number is free for another one once it is removed.
+    /// Stores a value and returns its number, which is reused after the value is removed.
     pub(super) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
         let value = if value.len() < OWN_BYTES { exact_copy(&value) } else { value.to_bytes() };
         self.bytes += cost_of(value.len());
@@ -74,13 +74,13 @@ impl LargeValues {
         self.values[number as usize].as_ref().expect("a record's value is held as long as the record")
     }
 
-    /// What was removed since the last call: to be let go of when no lock is held.
+    /// Returns the values removed since the last call, for the caller to drop after it has released the lock.
     #[inline]
     pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
         if self.freed.is_empty() { None } else { Some(std::mem::take(&mut self.freed)) }
     }
 
-    /// Removes a value: its memory is free once it is taken by [`Larges::take_gone`] and nobody sends it any more.
+    /// Removes a value. Its memory is freed after [`LargeValues::take_freed`], once no reply refers to it.
     pub(super) fn remove(&mut self, number: u32) {
         let value = self.values[number as usize].take().expect("a value is removed once");
         self.bytes -= cost_of(value.len());
@@ -88,7 +88,7 @@ impl LargeValues {
         self.free.push(number);
     }
 
-    /// Bytes that a value counts as in its queue.
+    /// Returns the bytes that a value is charged to its queue.
     pub(super) fn weight(&self, number: u32) -> usize {
         cost_of(self.get(number).len())
     }

@@ -1,6 +1,4 @@
-//! What an entry will take up as a record, and the writing of its head: the other side of `record`, which reads.
-//!
-//! Must not know where it is written.
+//! Computes the size of a record and encodes its head. `Record` decodes it.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
@@ -12,27 +10,27 @@ use super::record::{
     TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len,
 };
 
-/// Where the bytes of a value are.
+/// Where a record's value is stored in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueStorage {
-    /// Behind the head.
+    /// In the log, after the head.
     Log,
-    /// Beside the log, under this number.
+    /// Among the large values, under this number.
     Large(u32),
 }
 
-/// What a record will take up.
+/// The tag and the sizes of a record that is about to be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RecordLayout {
     tag: u16,
-    /// Bytes of the head, which lies in one piece.
+    /// Bytes of the head, which is contiguous.
     pub(super) head_len: usize,
     /// Bytes of the value in the log.
     pub(super) value_len: usize,
 }
 
 impl RecordLayout {
-    /// Of an entry whose value goes beside the log if `is_large`.
+    /// Returns the layout of an entry. Its value is stored outside the log if `is_large`.
     pub(super) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
         let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
@@ -53,7 +51,7 @@ impl RecordLayout {
         Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
-    /// The same with a place on disk, where all of the value is if it is `away`.
+    /// Adds a disk address to the layout. With `disk_only`, the record is a stub without a value.
     pub(super) fn on_disk(self, key: &KeyRef<'_>, disk_only: bool) -> Self {
         let cleared = if disk_only { HAS_LONG | HAS_LARGE } else { 0 };
         let tag = self.tag & !cleared | HAS_DISK | if disk_only { DISK_ONLY } else { 0 };
@@ -66,18 +64,18 @@ impl RecordLayout {
         self.tag & (TOMBSTONE | DISK_ONLY) == 0
     }
 
-    /// Whether it ends.
+    /// Whether it has an expiry.
     pub(super) fn expires(&self) -> bool {
         self.tag & HAS_EXPIRY != 0
     }
 
-    /// Bytes in the log, all told.
+    /// Returns the total bytes in the log.
     pub(super) fn len(&self) -> usize {
         self.head_len + self.value_len
     }
 
-    /// Writes the head of a record over the first [`Shape::head_len`] bytes. The entry is the one that the shape was
-    /// taken of.
+    /// Encodes the head into the first [`RecordLayout::head_len`] bytes. `entry` must be the one that the layout was
+    /// computed for.
     pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, fields: &HeadFields<'_>) {
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
@@ -142,12 +140,12 @@ impl RecordLayout {
     }
 }
 
-/// What a record says beside its entry.
+/// The fields of a record's head that do not come from its entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HeadFields<'a> {
     pub(super) term: TermRef,
     pub(super) storage: ValueStorage,
-    /// Only of a shape that is on disk.
+    /// Set only if the layout has a disk address.
     pub(super) disk: Option<&'a Extent>,
     pub(super) history: AccessHistory,
 }

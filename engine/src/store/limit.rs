@@ -1,6 +1,4 @@
-//! The store as a whole: its limit, which may change, what it has counted, and listings of it.
-//!
-//! Must not know what a client calls these things.
+//! The store's memory limit, namespace shares and statistics.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
@@ -13,10 +11,10 @@ use super::sync::Ordering;
 use super::{ItemMetadata, MEMORY_LIMIT_MIN_BYTES, Store, StoreStats};
 
 impl Store {
-    /// Sets another memory limit, in bytes; the shards stay as many as they are. False, and nothing is changed, if what
-    /// is kept beside the items leaves no room under it, or without eviction, what is kept at all.
+    /// Changes the memory limit, in bytes. The number of shards stays the same. Returns false and changes nothing if
+    /// the fixed overhead does not fit under the limit or, with eviction off, the contents do not.
     ///
-    /// [`Store::fit`] carries it out: until that is done, a limit that was lowered may be exceeded.
+    /// A lowered limit may be exceeded until [`Store::shrink_to_limit`] has enforced it.
     pub fn set_limit(&self, limit_bytes: usize) -> bool {
         let limit_bytes = limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let share = limit_bytes / self.shards.len();
@@ -29,7 +27,7 @@ impl Store {
             }
         }
         self.shared_pool.set_limit(limit_bytes);
-        // Writes keep to what is used until a lower limit is carried out.
+        // Until a lower limit is enforced, writes cannot grow a shard beyond its current use.
         for shard in &self.shards {
             let mut shard = shard.lock();
             shard.share = share;
@@ -43,8 +41,8 @@ impl Store {
         self.shared_pool.limit_bytes()
     }
 
-    /// Goes towards a limit that was lowered: drops up to `records_max` records of each shard that is over its share. True
-    /// when it is kept to.
+    /// Drops up to `records_max` records from each shard that is above its share of a lowered limit. Returns true once
+    /// the limit is met.
     pub fn shrink_to_limit(&self, now: UnixMillis, records_max: usize) -> bool {
         let ctx = self.context(now);
         let mut fits = true;
@@ -74,7 +72,7 @@ impl Store {
         });
     }
 
-    /// Counts and sizes, summed shard by shard: not of one moment while other threads write.
+    /// Returns the statistics, summed shard by shard. They are no atomic snapshot while other threads write.
     pub fn stats(&self) -> StoreStats {
         let mut sum = StoreStats { limit_maxbytes: self.limit_bytes() as u64, ..StoreStats::default() };
         for shard in &self.shards {
@@ -83,8 +81,8 @@ impl Store {
         sum
     }
 
-    /// The counts of each size class, from class 1 on, summed shard by shard. The ages are those of the items nearest to
-    /// the end of their queues.
+    /// Returns the statistics of each size class, from class 1 on. The ages are those of the items nearest to the tails
+    /// of their queues.
     pub fn class_stats(&self, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
         let mut sum = [ClassStats::default(); CLASSES as usize];
         for shard in &self.shards {
@@ -96,7 +94,7 @@ impl Store {
         sum
     }
 
-    /// Counters start over; what is held stays.
+    /// Clears the counters and keeps the gauges.
     pub fn reset_stats(&self) {
         self.laps.store(0, Ordering::Relaxed);
         for shard in &self.shards {
@@ -104,7 +102,7 @@ impl Store {
         }
     }
 
-    /// How often sweeps have come round the whole store.
+    /// Returns how many passes over the entire store sweeps have completed.
     pub fn laps(&self) -> u64 {
         self.laps.load(Ordering::Relaxed)
     }
@@ -119,18 +117,18 @@ impl Store {
         listed
     }
 
-    /// So many places as a sweep of all of them looks at, at most: segments, and the records in them.
+    /// Returns the most segments and records that a complete sweep examines.
     pub fn sweep_len(&self) -> usize {
         let sweep_len = |shard: &Shard| shard.logs.all().map(|log| log.segments() + log.records()).sum::<usize>();
         self.shards.iter().map(|shard| sweep_len(&shard.lock())).sum()
     }
 
-    /// What each namespace is entitled to, in the order of their prefixes. From the first time on that one has a share, its
-    /// items are apart from those of others as they are written or moved.
+    /// Sets the share of each namespace, in the order of their prefixes. Once a namespace has had a share, its items
+    /// enter a pool of their own as they are written or moved.
     ///
     /// # Panics
     ///
-    /// If there are more than the store has namespaces.
+    /// If there are more shares than namespaces.
     pub fn set_shares(&self, shares: &[MemoryShare]) {
         let Some(all) = &self.shares else { return assert!(shares.is_empty(), "a share is of a namespace") };
         shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
@@ -140,12 +138,12 @@ impl Store {
         }
     }
 
-    /// The place of a key's namespace in [`Store::namespace_stats`].
+    /// Returns the index of a key's namespace in [`Store::namespace_stats`].
     pub fn namespace_of(&self, key: &[u8]) -> usize {
         self.shares.as_ref().map_or(DEFAULT_NAMESPACE, |shares| shares.namespace_of(key))
     }
 
-    /// What is held of each namespace: first of the keys without one, then in the order of their prefixes.
+    /// Returns the statistics of each namespace: first of the keys without one, then in the order of their prefixes.
     pub fn namespace_stats(&self) -> Vec<NamespaceStats> {
         let mut sums = vec![NamespaceStats::default(); self.shares.as_ref().map_or(1, |shares| shares.count())];
         for shard in &self.shards {

@@ -1,16 +1,16 @@
-//! A queue of records as a log: records are written at its head, and segments are freed at its tail.
+//! A queue of records stored as a log: records are written at its head, and segments are freed at its tail.
 //!
-//! A record's head lies in one segment. Its value can continue in the next ones, so their ends are not wasted. A removed
-//! record leaves *dead* bytes until the tail passes them. Must not know what records say.
+//! A record's head is within one segment. Its value can continue in the next ones, so their ends are not wasted. A
+//! removed record remains as *garbage* until the tail passes it.
 //!
-//! Why a log and not size classes: both were measured in 64 MiB. With values of mixed sizes, live keys and values took 97 %
-//! of the memory in the log and 91 % in classes. Classes held 4 % more when items were overwritten with ever new sizes. That
-//! is rare in a cache: chunks never change, and locks and counters are overwritten in place.
+//! Why a log and not size classes: both were measured in 64 MiB. With values of mixed sizes, live keys and values took
+//! 97 % of the memory in the log and 91 % in classes. Classes held 4 % more when items were overwritten with ever new
+//! sizes. That is rare in a cache: chunks never change, and locks and counters are overwritten in place.
 //!
 //! ```text
 //! tail                                                     head
 //! [xxxxx......|.........x..|.....x......|...               ]
-//!       ^cursor: all before it is done with
+//!       ^cursor: everything before it is consumed
 //! ```
 
 use memring_protocol::version::Stamp;
@@ -19,17 +19,17 @@ use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, set_removed};
 use super::segments::{NONE, Segments};
 
-/// Bytes of a filler that says its length.
+/// Bytes of a filler that includes its length.
 const FILLER_BYTES: usize = 5;
 
-/// Reads in so many of the newest segments, about a hundredth of the memory, raise no frequency. Reads right after a write are
-/// mostly of the same piece of work, and say little about later ones: the "correlated references" of LRU-K and 2Q.
+/// Reads in this many of the newest segments, about a hundredth of the memory, do not raise the frequency. Reads right
+/// after a write mostly belong to the same job and predict little: the "correlated references" of LRU-K and 2Q.
 const FRESH_SEGMENTS: usize = 8;
 
-/// A shorter log counts all reads: it needs all of its length to tell items apart.
+/// A log with fewer segments counts all reads, because it needs its full length to distinguish hot items.
 const LONG_SEGMENTS: usize = 4 * FRESH_SEGMENTS;
 
-/// See the top of the file.
+/// A FIFO queue of records in a doubly linked list of segments.
 #[derive(Debug)]
 pub(super) struct Log {
     /// Which of the shard's queues it is.
@@ -37,29 +37,29 @@ pub(super) struct Log {
     oldest: u32,
     newest: u32,
     segments: usize,
-    /// Whether its tail has ever moved on. In a store with room, what is newest may be days old.
+    /// Whether it has ever freed a segment. Until then the store is not full, and its newest records may be days old.
     has_wrapped: bool,
-    /// In the oldest segment: what is before it is done with.
+    /// The offset of the tail in the oldest segment.
     cursor: u32,
-    /// Bytes written from the cursor on, dead ones too.
+    /// Bytes written after the cursor, including garbage.
     written: usize,
-    /// Records from the cursor on, dead ones too.
+    /// Records after the cursor, including removed ones.
     records: usize,
     /// Live records, and their bytes.
     len: usize,
     live: usize,
-    /// Bytes of the large values of its records, which lie elsewhere.
+    /// Bytes of its records' large values, which are outside the log.
     pub(super) large: usize,
 }
 
-/// What the tail of a log holds.
+/// What is at the tail of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tail {
-    /// Nothing: the log is empty.
+    /// The log is empty.
     Empty,
-    /// So many dead bytes, which are gone now.
+    /// This many bytes of garbage, which were skipped and freed.
     Garbage(usize),
-    /// A record.
+    /// The address of a record that is not removed.
     Live(u32),
 }
 
@@ -91,12 +91,12 @@ impl Log {
         self.segments
     }
 
-    /// Records in it, dead ones too.
+    /// Returns the number of records, including removed ones.
     pub(super) fn records(&self) -> usize {
         self.records
     }
 
-    /// Bytes of records that were removed, and of what fills gaps.
+    /// Returns the bytes of removed records and fillers.
     pub(super) fn garbage(&self) -> usize {
         self.written - self.live
     }
@@ -111,7 +111,7 @@ impl Log {
         self.live + self.large
     }
 
-    /// Bytes of the oldest segment that are done with.
+    /// Returns the bytes of the oldest segment that the tail has passed.
     pub(super) fn consumed(&self) -> usize {
         self.cursor as usize
     }
@@ -136,7 +136,7 @@ impl Log {
         len.saturating_sub(usable).div_ceil(segments.size())
     }
 
-    /// Writes a record at the head. Room was made: as many segments are free as [`Log::segments_for`] says.
+    /// Writes a record at the head. As many segments must be free as [`Log::segments_for`] returns.
     pub(super) fn append(
         &mut self,
         segments: &mut Segments,
@@ -157,7 +157,7 @@ impl Log {
         addr
     }
 
-    /// Copies a record of any log of these segments to the head. Room was made, as for [`Log::append`].
+    /// Copies a record from any log of the shard to the head. Segments must be free as for [`Log::append`].
     pub(super) fn append_copy(&mut self, segments: &mut Segments, floor: Stamp, from: u32) -> u32 {
         let record = segments.record(from);
         let (head_len, len) = (record.head_len(), record.len());
@@ -179,8 +179,8 @@ impl Log {
         addr
     }
 
-    /// Replaces a record by one that is not longer, and whose head fits in its segment, where it stands.
-    #[inline(always)] // It has one caller, most writes' way.
+    /// Overwrites a record in place. The new one must not be longer, and its head must fit into the segment.
+    #[inline(always)] // Its only caller is on the path of most writes.
     pub(super) fn overwrite(
         &mut self,
         segments: &mut Segments,
@@ -208,7 +208,7 @@ impl Log {
             value = &value[copied..];
         }
         if at.0 == first.0 && new_len < old_len {
-            // In later segments, all before their first record is passed over anyway.
+            // Later segments need no filler: a scan starts at their first record anyway.
             let segment = segments.get_mut(at.0);
             let end = segment.used.min(at.1 + (old_len - new_len) as u32);
             fill(&mut segment.bytes_mut()[at.1 as usize..end as usize]);
@@ -216,14 +216,14 @@ impl Log {
         self.live -= old_len - new_len;
     }
 
-    /// Marks a record dead.
+    /// Marks a record as removed.
     pub(super) fn remove(&mut self, segments: &mut Segments, addr: u32) {
         self.live -= segments.record(addr).len();
         self.len -= 1;
         set_removed(segments.bytes_mut(addr));
     }
 
-    /// The oldest live record; or passes over dead bytes, to the end of a segment at most, which is free then.
+    /// Advances the tail to the oldest live record. If the oldest segment has none, frees that segment instead.
     pub(super) fn tail(&mut self, segments: &mut Segments) -> Tail {
         if self.oldest == NONE {
             return Tail::Empty;
@@ -246,7 +246,7 @@ impl Log {
         Tail::Garbage(consumed)
     }
 
-    /// Its records, dead ones too, from the oldest on.
+    /// Returns the addresses of its records, including removed ones, oldest first.
     pub(super) fn oldest_first<'a>(&self, segments: &'a Segments) -> impl Iterator<Item = u32> + use<'a> {
         let (mut number, mut at) = (self.oldest, self.cursor);
         std::iter::from_fn(move || {
@@ -284,7 +284,7 @@ impl Log {
         })
     }
 
-    /// Opens a segment unless the head fits into the newest one, and says where the record begins.
+    /// Returns the address of the next record, after opening a segment if its head does not fit into the newest one.
     fn begin_record(&mut self, segments: &mut Segments, floor: Stamp, head_len: usize) -> u32 {
         if self.newest == NONE || segments.size() - (segments.get(self.newest).used as usize) < head_len {
             self.open(segments, floor);
@@ -297,7 +297,7 @@ impl Log {
         segments.addr(self.newest, used)
     }
 
-    /// Takes room for up to `len` bytes, one at least, in the newest segment: where it is, and how much.
+    /// Allocates between 1 and `len` bytes in the newest segment, and returns their position and length.
     fn allocate(&mut self, segments: &mut Segments, floor: Stamp, len: usize) -> ((u32, u32), usize) {
         if segments.get(self.newest).used as usize == segments.size() {
             self.open(segments, floor);
@@ -351,7 +351,7 @@ impl Log {
     }
 }
 
-/// Fills a gap behind a record that became shorter.
+/// Fills the gap after a record that became shorter.
 fn fill(gap: &mut [u8]) {
     if gap.len() < FILLER_BYTES {
         gap.fill(FILLER_BYTE);

@@ -1,6 +1,4 @@
-//! The store as a whole, now and then: what is over goes, what is dead is cleaned up, what is hot is told.
-//!
-//! Must not know who asks, nor how often.
+//! Periodic maintenance of the store: reclaims dead entries, compacts garbage and reports hot keys.
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
@@ -9,36 +7,35 @@ use super::hot::HOT_SAMPLE;
 use super::shards::{PaddedShard, Store};
 use super::sync::Ordering;
 
-/// Bytes that tidying looks through under one lock.
+/// The most bytes that maintenance scans under one lock.
 const MAINTAIN_STEP_BYTES: usize = 256 << 10;
 
-/// Segments that one tidying goes past: some 50 ns each.
+/// The most segments that one maintenance call visits, at about 50 ns each.
 const MAINTAIN_SEGMENTS_MAX: usize = 4096;
 
 /// Searching a table of the index costs as much as this many of its entries, even if it is empty.
 const TABLE_COST_ENTRIES: usize = 4;
 
-/// A key that is read much: one in 64 reads or so is counted, and counts fade.
+/// A frequently read key. About one read in 64 is sampled, and counts decay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HotKey {
     /// The key, 1 to 250 bytes.
     pub key: Bytes,
-    /// Its reads, estimated.
+    /// The estimated number of reads.
     pub reads: u64,
-    /// By how much the estimate may be too high for other keys' reads.
+    /// The most by which reads of other keys may have inflated the estimate.
     pub error: u64,
 }
 
 impl Store {
-    /// Reclaims expired and flushed entries and tombstones past
-    /// [`TOMBSTONE_LIFE_MS`](super::TOMBSTONE_LIFE_MS) in the background: looks at up to
-    /// `entries_max` places for entries from where the last call stopped, one lap at most, and returns how many entries
-    /// it removed.
+    /// Reclaims expired and flushed entries, and tombstones older than [`TOMBSTONE_TTL_MS`](super::TOMBSTONE_TTL_MS).
+    /// Examines up to `entries_max` segments and records from where the last call stopped, one lap at most, and returns
+    /// how many entries it removed.
     pub fn sweep(&self, now: UnixMillis, entries_max: usize) -> usize {
         let ctx = self.context(now);
         let (mut left, mut removed) = (entries_max, 0);
         let first = self.sweep_from.load(Ordering::Relaxed);
-        // Once around and, for what the last call left out of the first shard, that one again.
+        // One lap, and then the first shard again for the part before its cursor.
         for step in 0..=self.shards.len() {
             let at = (first + step) % self.shards.len();
             let mut shard = self.shards[at].lock();
@@ -58,9 +55,9 @@ impl Store {
         removed
     }
 
-    /// Keeps the store tidy in the background: looks through what is known to hold much that is over, about `bytes_max`
-    /// bytes of it, and cleans up where too much is dead. No shard is locked for longer than a millisecond. Returns how
-    /// many entries it removed. To be called every 50 ms or so.
+    /// Scans about `bytes_max` bytes of the segments that are known to hold many dead entries, and compacts queues with
+    /// too much garbage. No shard is locked for longer than a millisecond. Returns how many entries it removed. Call it
+    /// about every 50 ms.
     pub fn maintain(&self, now: UnixMillis, bytes_max: usize) -> usize {
         let ctx = self.context(now);
         let first = self.maintain_from.load(Ordering::Relaxed);
@@ -114,7 +111,7 @@ impl Store {
         true
     }
 
-    /// The keys that clients have read most of late, hottest first, `keys_max` of them at most.
+    /// Returns up to `keys_max` of the keys that clients have recently read most, hottest first.
     pub fn hot_keys(&self, keys_max: usize) -> Vec<HotKey> {
         let of_shard = |shard: &PaddedShard| {
             let hot = shard.lock().hot.top(keys_max);

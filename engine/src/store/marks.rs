@@ -1,8 +1,8 @@
 //! Eviction marks: what the absence of a key proves.
 //!
-//! A partition's mark covers every entry that the store has dropped for want of room. An absent key has never had a version
-//! above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer version
-//! of that key. So the version that it holds of a key is always the newest that it has ever stored.
+//! A partition's mark covers every entry that the store has evicted. An absent key has never had a version above the
+//! mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer version of
+//! that key. So the version that it holds of a key is always the newest that it has ever stored.
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{EvictionMark, Version};
@@ -12,17 +12,18 @@ use super::shard::Shard;
 use super::shards::Store;
 
 impl Store {
-    /// What was evicted from a partition. Nothing, if the store has never had another replica.
+    /// Returns a partition's eviction mark. It is empty if the store has never had another replica.
     pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
         self.lock(partition).eviction_mark(partition)
     }
 
-    /// Counts what the mark covers as evicted, unless it is held.
+    /// Raises a partition's eviction mark, so that absent keys below `mark` count as evicted.
     pub(crate) fn raise_eviction_mark(&self, partition: Partition, mark: EvictionMark) {
         self.lock(partition).raise_eviction_mark(partition, mark);
     }
 
-    /// Evicts the entry with this token if `is_wrong` says so of its version. Another replica's `version` then counts as evicted too.
+    /// Evicts the entry with this token if `should_evict` accepts its version. Another replica's `version` then counts
+    /// as evicted too.
     pub(crate) fn evict_if(&self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
         let mut shard = self.lock(token.partition());
         if let Some(addr) = shard.index.find_token(&shard.segments, token)
@@ -35,7 +36,7 @@ impl Store {
 }
 
 impl Shard {
-    /// Allocates what only a store with other replicas needs. This is one of so many shards.
+    /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
     pub(super) fn begin_replication(&mut self, shards: usize) {
         self.watermarks.allocate(
             usize::from(PARTITIONS) / shards,
@@ -56,7 +57,7 @@ impl Shard {
         }
     }
 
-    /// Notes that a live entry is about to be dropped.
+    /// Raises the eviction mark for a live entry that is about to be dropped.
     #[inline(never)]
     pub(super) fn mark_evicted(&mut self, addr: u32) {
         self.raise_eviction_mark(self.record(addr).partition(), EvictionMark::of(self.version(addr)));

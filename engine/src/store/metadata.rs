@@ -1,20 +1,20 @@
-//! Items as they are listed: what is told of them, without their values.
+//! The metadata of items, for dumps and for watchers of evictions.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks};
 
 use super::classes::{class_of, item_size};
 
-/// Evicted items that a shard keeps until they are taken: some 40 KB. More than a write drops, and they are taken after
-/// each turn.
+/// The most evicted items that a shard buffers: about 40 KB. That is more than one write evicts, and the buffer is
+/// drained after each loop iteration.
 const EVICTIONS_MAX: usize = 128;
 
-/// An item but for its value.
+/// An item's key and metadata, without its value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ItemMetadata {
     /// Its key, 1 to 250 bytes.
     pub key: Bytes,
-    /// When it ends.
+    /// When it expires.
     pub expiry: Expiry,
     /// When this copy was last read by a client or stored, in unix seconds.
     pub accessed_s: u32,
@@ -24,26 +24,26 @@ pub struct ItemMetadata {
     pub fetched: bool,
     /// The client's flags.
     pub flags: u32,
-    /// What meta commands noted on it.
+    /// The marks that meta commands set on it.
     pub marks: ItemMarks,
     /// Bytes of its value.
     pub value_bytes: usize,
 }
 
-/// Why an item is not there.
+/// Why a key has no live item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MissReason {
-    /// It never was, was deleted, or went long ago.
+    /// It was never stored, was deleted, or was already reclaimed.
     #[default]
     Absent,
-    /// Its time is over, and nobody has met it since.
+    /// It has expired and is not reclaimed yet.
     Expired,
-    /// It was flushed, and nobody has met it since.
+    /// It was flushed and is not reclaimed yet.
     Flushed,
 }
 
 impl ItemMetadata {
-    /// Its bytes as `stats` tells them.
+    /// Returns its size in bytes, as `stats` reports it.
     pub fn size(&self) -> usize {
         item_size(self.key.len(), self.value_bytes)
     }
@@ -54,17 +54,17 @@ impl ItemMetadata {
     }
 }
 
-/// What was evicted and has not been told yet.
+/// Evictions that have not been reported yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Evictions {
     /// The items, in the order in which each shard dropped them.
     pub items: Vec<ItemMetadata>,
-    /// How many more there were than are kept.
+    /// How many more were evicted than the buffer holds.
     pub missed: u64,
 }
 
 impl Evictions {
-    /// Notes an item; tombstones are `None`, and are nobody's business.
+    /// Records an evicted item. Tombstones are passed as `None` and ignored.
     pub(super) fn record(&mut self, listing: Option<ItemMetadata>) {
         let Some(listing) = listing else { return };
         if self.items.len() < EVICTIONS_MAX {

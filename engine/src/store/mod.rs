@@ -1,23 +1,25 @@
-//! The store: what this node remembers. Bounded, sharded, evicting by S3-FIFO, the same for one node and for many.
+//! The store: a node's items. It is bounded, sharded, evicts by S3-FIFO, and is the same for one node and for many.
 //!
-//! Must not know wires, clusters, clocks or threads: `now` is an argument and all is done when a call returns. How
-//! records lie in memory is private to this room.
+//! Must not know the wire, the cluster, clocks or threads: `now` is an argument, and all work is done when a call
+//! returns. The memory layout of records is private to this module.
 //!
 //! ```text
 //! Store ── flush register
-//!   ├─ commons       memory that no shard holds: they share the limit
-//!   ├─ shares        what each namespace holds and is entitled to
-//!   ├─ disks         where values lie that memory has no room for
+//!   ├─ shared pool   the part of the memory limit that is in no shard's budget
+//!   ├─ shares        each namespace's use of memory, and its minimum and maximum
+//!   ├─ disks         values that were evicted from memory
 //!   └─ Shard (partition mod S, one lock each)
-//!        ├─ index     key -> place of its record; digests; promised ballots of partitions
-//!        ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs: records in …
-//!        ├─ segments  … equal pieces of memory, each in one of the queues, or free
-//!        ├─ larges    values too large for the log
-//!        └─ ghost     fingerprints of what was evicted
+//!        ├─ index     key -> address of its record; digests and promised ballots of partitions
+//!        ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs
+//!        ├─ segments  equal blocks of memory, each in one log or free
+//!        ├─ larges    values too large for a log
+//!        └─ ghost     fingerprints of evicted keys
 //! ```
 //!
-//! Words: an entry is *held* while its record is in memory. A held entry is *dead* when it has expired or is flushed: no
-//! reader sees it, but it is held until an access, an eviction, a page or a sweep meets and reclaims it.
+//! A *record* is an entry as it is laid out in memory, and an *address* (`addr`) locates it within its shard. An entry
+//! is *dead* when it has expired or is flushed: no reader sees it, but it stays until an access, eviction or scan
+//! *reclaims* it. The bytes of a removed record are *garbage* until the tail of its log passes them. To *bump* an item
+//! is to record a read of it for eviction.
 
 mod accounting;
 mod budget;
@@ -108,17 +110,17 @@ pub use self::tombstones::TOMBSTONE_TTL_MS;
 pub use self::view::ItemView;
 
 impl Store {
-    /// A live item for a client's read: bumps its frequency and counts a hit or a miss.
+    /// Returns a live item for a client's read. Bumps it, and counts a hit or a miss.
     pub fn get(&self, now: UnixMillis, key: &Key) -> Option<Item> {
         self.fetch(now, key, true).map(|(item, _)| item)
     }
 
-    /// As [`Store::get`], with how the item had been read before; bumps only if the read is to be noticed.
+    /// Like [`Store::get`], and also returns the item's previous access state. Bumps it only if `bump` is set.
     pub fn fetch(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Item, AccessInfo)> {
         self.with_item(now, key, bump, |item| (item.to_item(), item.seen()))
     }
 
-    /// A live item for a client's read, as by [`Store::fetch`], shown under its shard's lock: `look` must be short and
+    /// Like [`Store::fetch`], but passes the item to `view_item` under its shard's lock. The closure must be short and
     /// must not call the store.
     pub fn with_item<'k, R>(
         &self,
@@ -133,8 +135,8 @@ impl Store {
         }
     }
 
-    /// As [`Store::with_item`], but where `look` finds that the item is not for it and returns `None`, it is as if nobody
-    /// had asked: nothing is counted or noticed.
+    /// Like [`Store::with_item`], but `view_item` can decline the item by returning `None`. Nothing is counted or
+    /// bumped then.
     #[inline]
     pub fn lookup<'k, R>(
         &self,
@@ -162,13 +164,13 @@ impl Store {
         ItemLookup::Found(found)
     }
 
-    /// What is held, a tombstone too, for a peer's read: no count. Expired and flushed entries are `None`. With it, how
-    /// it had been read before; bumps the frequency only if the read is to be noticed.
+    /// Returns an item or tombstone and its previous access state, for a peer's read. Expired and flushed entries are
+    /// `None`. Counts no hit or miss, and bumps the item only if `bump` is set.
     pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, AccessInfo)> {
         if let ItemLookup::Found(found) = self.read_in_memory(now, key, bump) { Some(found) } else { None }
     }
 
-    /// As [`Store::read`], but declines an item whose value is on disk alone.
+    /// Like [`Store::read`], but declines an item whose value is only on disk.
     pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> ItemLookup<(Entry, AccessInfo)> {
         let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
@@ -183,7 +185,7 @@ impl Store {
         ItemLookup::Found(found)
     }
 
-    /// What [`Store::read`] finds, unnoticed.
+    /// Like [`Store::read`], without a bump.
     pub fn peek(&self, now: UnixMillis, key: &Key) -> Option<Entry> {
         self.read(now, key, false).map(|(entry, _)| entry)
     }
@@ -199,7 +201,8 @@ impl Store {
         Some(shard.version(addr))
     }
 
-    /// As [`Store::version`], with an item shown under the same lock, as by [`Store::look`]; no hit or miss is counted.
+    /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.
+    /// Counts no hit or miss.
     pub fn lookup_with_version<'k, R>(
         &self,
         now: UnixMillis,
@@ -224,11 +227,11 @@ impl Store {
         (version, ItemLookup::Found(found))
     }
 
-    /// Keeps an entry that another node ordered, if it is newer than what is held and its term still stands.
+    /// Stores an entry that another node ordered, if it is newer than the stored one and its term is still current.
     ///
-    /// With a fence it is refused when the partition has promised a ballot above, and raises the promise to the fence
-    /// otherwise, even if the entry is superseded. Without one the version alone decides. An entry at or below the
-    /// [eviction mark](Store::eviction_mark) counts as superseded if its key is absent.
+    /// With a fence, the entry is refused if the partition has promised a higher ballot. Otherwise the promise is
+    /// raised to the fence, even if the entry is superseded. Without a fence the version alone decides. An entry at or
+    /// below the [eviction mark](Store::eviction_mark) counts as superseded if its key is absent.
     pub fn apply<'a>(
         &self,
         now: UnixMillis,
@@ -240,8 +243,8 @@ impl Store {
         self.apply_as_of(now, key.into(), fence, &entry, entry.version.stamp)
     }
 
-    /// As [`Store::apply`], for an entry that was the newest of its key before the stamp `as_of`. Only an eviction from then on
-    /// keeps it out.
+    /// Like [`Store::apply`], for an entry that was the newest of its key until the stamp `as_of`. Only an eviction
+    /// from that stamp on supersedes it.
     #[inline]
     pub fn apply_as_of(
         &self,
@@ -262,7 +265,7 @@ impl Store {
     ///
     /// # Panics
     ///
-    /// When `decide` puts a version that is not above [`Held::version`]: the caller lost the order of writes.
+    /// When `decide` puts a version that is not above [`CurrentEntry::version`]: the caller lost the order of writes.
     #[inline]
     pub fn update<'a, R>(
         &self,
@@ -314,15 +317,15 @@ impl Store {
         (updated, result)
     }
 
-    /// The flush state. A pending or paced flush does what is due when an access or a sweep finds it so.
+    /// Returns the flush state. A pending or paced flush advances when an access or a sweep finds it due.
     pub fn flush(&self) -> FlushState {
         self.flush.state()
     }
 
-    /// Takes in a flush state: the higher floor, and of the pending flushes the one with the later identity. When `now` of
-    /// some call reaches its moment, the floor rises to the end of that millisecond. A flush at once that must also replace
-    /// a pending one is (its floor, pending: (its floor as identity, a moment in the past)). Of two paced flushes the later
-    /// one goes on, and the floor rises to the other one's stamp.
+    /// Merges a flush state: the higher floor, and the pending flush with the later identity. When the `now` of any
+    /// call reaches the time of that flush, the floor rises to the end of that millisecond. An immediate flush that
+    /// must also cancel a pending one passes its floor, and a pending flush with that floor as its identity and a time
+    /// in the past. Of two paced flushes the later one continues, and the floor rises to the other one's stamp.
     pub fn merge_flush(&self, other: FlushState) {
         self.flush.merge(other);
     }

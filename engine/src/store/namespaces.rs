@@ -1,6 +1,4 @@
-//! What a shard holds of each namespace.
-//!
-//! Must not know queues or records.
+//! A shard's statistics by namespace.
 
 use std::ops::AddAssign;
 use std::sync::Arc;
@@ -8,18 +6,18 @@ use std::sync::Arc;
 use super::accounting::allocation;
 use super::shares::NamespaceShares;
 
-/// What is held and was evicted of one namespace.
+/// The contents and evictions of one namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct NamespaceStats {
-    /// Items held.
+    /// Items stored.
     pub items: u64,
     /// Bytes of these items, as in [`super::StoreStats::bytes`].
     pub bytes: u64,
     /// Bytes that their values take on disk.
     pub disk_bytes: u64,
-    /// Items dropped for room while they were live.
+    /// Live items evicted.
     pub evictions: u64,
-    /// Seconds for which the item that was evicted last, in any one shard, had not been read.
+    /// The idle time in seconds of the item that was evicted last: the maximum over all shards.
     pub evicted_age_s: u64,
 }
 
@@ -33,11 +31,11 @@ impl AddAssign for NamespaceStats {
     }
 }
 
-/// What a shard knows of namespaces.
+/// One shard's state for namespaces.
 pub(super) struct ShardNamespaces {
     pub(super) shares: Arc<NamespaceShares>,
     pub(super) stats: Box<[NamespaceStats]>,
-    /// What the shares know of each pool here.
+    /// The bytes of each pool that this shard last reported to `shares`.
     pub(super) reported: Vec<usize>,
 }
 

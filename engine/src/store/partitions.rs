@@ -1,6 +1,4 @@
-//! The store by partition: promised ballots, digests, pages of entries.
-//!
-//! Must not know what nodes do with them.
+//! The store's operations on partitions: promised ballots, digests, and pages of entries.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
@@ -14,8 +12,9 @@ use super::hash::entry_digest;
 use super::scan::{KnownEntries, MissingValue, RawPage};
 
 impl Store {
-    /// Promises a term: lower ballots are refused from now on. Returns a digest of the partition's entries and eviction mark at this
-    /// moment, also when this very ballot was promised before (a duplicate message); or the higher ballot that was.
+    /// Promises a ballot, so that lower ones are refused from now on. Returns a digest of the partition's current
+    /// entries and eviction mark, also if this ballot was promised before (a duplicate message). Fails with the higher
+    /// ballot if one was promised.
     pub fn promise(&self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
         let mut shard = self.lock(partition);
         shard.promise(partition, ballot)?;
@@ -28,21 +27,22 @@ impl Store {
         self.lock(partition).index.promised(partition)
     }
 
-    /// Makes a partition's promised ballot at least this: what a copying replica learns from another.
+    /// Raises a partition's promised ballot to one learned from the replica that it is copied from.
     pub fn raise_promised(&self, partition: Partition, ballot: Ballot) {
-        // Already higher is as good.
+        // A higher promise is fine too.
         let _ = self.lock(partition).promise(partition, ballot);
     }
 
-    /// XOR over all that is held of a partition (tombstones and dead entries too) of a mix of key and version: the same
-    /// on every node that holds the same. 0 when nothing is held. [`Store::page`] reclaims the dead ones.
+    /// Returns the XOR of a hash of key and version over all of a partition's entries, including tombstones and dead
+    /// ones. It is equal on nodes with equal contents, and 0 if there are none. [`Store::page`] reclaims the dead
+    /// entries.
     pub fn digest(&self, partition: Partition) -> u64 {
         self.lock(partition).index.digest(partition)
     }
 
-    /// Entries of a partition, tombstones too, in the order of their key digests from `cursor` on (0 is the start), until
-    /// `limit_bytes` of keys and values (and 32 for each entry) are passed; at least one if there is any. With them the
-    /// next cursor, or `None` at the end.
+    /// Returns a partition's items and tombstones in token order from `cursor` on (0 is the start), and the next cursor
+    /// or `None` at the end. The page ends once keys and values, plus 32 bytes per entry, exceed `limit_bytes`. It has
+    /// at least one entry if any is left.
     pub fn page(
         &self,
         now: UnixMillis,
@@ -58,7 +58,7 @@ impl Store {
         (entries, next)
     }
 
-    /// The same, with those whose values are on disk alone, which come without them.
+    /// Like [`Store::page`], but includes the items whose values are only on disk, with empty values.
     pub fn page_with_disk_reads(
         &self,
         now: UnixMillis,
@@ -94,14 +94,14 @@ impl Store {
         shard.raise_eviction_mark(partition, mark);
     }
 
-    /// Forgets a partition: its entries, its promised ballot and its eviction mark.
+    /// Removes a partition's entries, promised ballot and eviction mark.
     pub fn clear_partition(&self, partition: Partition) {
         self.lock(partition).clear_partition(partition);
     }
 
-    /// The digest of each of a partition's [`BUCKETS`]: those of entries whose token has this number in the six bits
-    /// behind the partition's own. Reclaims the dead ones first, so that their XOR is [`Store::digest`] from then on. Walks
-    /// the partition.
+    /// Returns the digest of each of a partition's [`BUCKETS`], which the six bits of a token after the partition's
+    /// select. Scans the partition and reclaims its dead entries first, so the XOR of the result equals
+    /// [`Store::digest`].
     pub fn bucket_digests(&self, now: UnixMillis, partition: Partition) -> [u64; BUCKETS] {
         let ctx = self.context(now);
         let mut shard = self.lock(partition);
@@ -114,9 +114,9 @@ impl Store {
         digests
     }
 
-    /// Token and version of what is held of some buckets of a partition (a bit for each), tombstones too, in the order of
-    /// tokens from `first` on. At most `entries_max` of them, unless more keys than that have one token; with them the next
-    /// token to go on at. Reclaims dead entries. Walks the partition.
+    /// Lists token and version of the items and tombstones in some buckets of a partition (one bit for each), in token
+    /// order from `first` on. Lists at most `entries_max`, unless more keys than that share one token. Scans the
+    /// partition and reclaims its dead entries.
     pub fn versions(
         &self,
         now: UnixMillis,
@@ -150,7 +150,7 @@ impl Store {
         VersionPage { entries: listed, next, evicted }
     }
 
-    /// Key and version of what is held under these tokens, which must be sorted. Walks the partition.
+    /// Returns key and version of the entries with these tokens, which must be sorted. Scans the partition.
     pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
         let shard = self.lock(partition);
         let addrs = shard.index.members(&shard.segments, partition);
@@ -162,8 +162,8 @@ impl Store {
         found.into_iter().map(with_key).collect()
     }
 
-    /// As [`Store::page`], but of entries of one heat only: whoever copies a partition may begin with what is read most.
-    /// The pages of all heats are the partition, unless what is read meanwhile changes its heat.
+    /// Like [`Store::page`], for entries of one heat, so that a copy can begin with the most read. The pages of all
+    /// heats make up the partition, unless a read changes an entry's heat meanwhile.
     pub fn page_of_heat(
         &self,
         now: UnixMillis,
@@ -179,34 +179,35 @@ impl Store {
     }
 }
 
-/// Some entries of a partition, in order.
+/// One page of a partition's entries, in token order.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct EntryPage {
-    /// With their keys.
+    /// The entries with their keys.
     pub entries: Vec<(Key, Entry)>,
-    /// Where to go on; `None` at the end.
+    /// The cursor of the next page, or `None` at the end.
     pub next: Option<u64>,
-    /// Those whose values are to be read from a disk.
+    /// The entries whose values must still be read from a disk.
     pub disk_reads: Vec<MissingValue>,
-    /// Those that are read.
+    /// The popularity of the entries that have been read.
     pub popular: PopularItems,
 }
 
-/// What a replica holds of some buckets of a partition, without keys and values.
+/// One page of the versions in some buckets of a partition, without keys and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VersionPage {
-    /// Token and version of each entry, in this order.
+    /// Token and version of each entry, sorted.
     pub entries: Vec<(Token, Version)>,
-    /// Where to go on; `None` at the end.
+    /// The first token of the next page, or `None` at the end.
     pub next: Option<Token>,
-    /// What is not listed may have been evicted if its stamp is not above this: no younger one ever was.
+    /// The highest evicted stamp. An entry that is not listed may have been evicted only if its stamp is not above
+    /// this.
     pub evicted: Stamp,
 }
 
-/// How an entry has been read, as far as eviction knows.
+/// How often an entry has been read, as far as eviction knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Heat {
-    /// Proven, or read twice and more since it was stored or moved.
+    /// Promoted, or read at least twice since it was stored or moved.
     Hot,
     /// Read once.
     Warm,
@@ -215,7 +216,7 @@ pub enum Heat {
 }
 
 impl Heat {
-    /// All, the hottest first.
+    /// All heats, the hottest first.
     pub const ALL: [Self; 3] = [Self::Hot, Self::Warm, Self::Cold];
 }
 
@@ -224,7 +225,7 @@ pub(crate) fn bucket_of(token: Token) -> usize {
     (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
 }
 
-/// Hashing keys is left to when the lock is free.
+/// Converts a page's key bytes to keys. That hashes them, so it is done outside the lock.
 fn with_keys(RawPage { entries, next, disk_reads, popular }: RawPage) -> EntryPage {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
     EntryPage { entries: entries.into_iter().map(with_key).collect(), next, disk_reads, popular }

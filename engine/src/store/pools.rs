@@ -1,6 +1,4 @@
-//! A shard's pools of items: which one an item belongs in, and which one gives way.
-//!
-//! Must not know which record of a pool goes: `evict` does.
+//! A shard's pools of items: which one an item belongs in, and which one is evicted from.
 
 use super::log::Log;
 use super::namespaces::{NamespaceStats, ShardNamespaces};
@@ -8,17 +6,17 @@ use super::queue::Queue;
 use super::shard::Shard;
 use super::shares::DEFAULT_NAMESPACE;
 
-/// A pool's account is told of so many bytes at once, so that shards seldom write to the same cache line.
+/// A pool's usage is reported in steps of this many bytes, so that shards rarely write to the same cache line.
 const REPORT_STEP_BYTES: usize = 4 << 10;
 
 impl Shard {
-    /// Tells items of these namespaces apart from now on.
+    /// Starts to count items by namespace.
     pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
         self.fixed_bytes += namespaces.bytes();
         self.namespaces = Some(Box::new(namespaces));
     }
 
-    /// Has so many pools, if there were fewer.
+    /// Raises the number of pools to `pools`.
     pub(super) fn grow_pools(&mut self, pools: usize) {
         let Some(namespaces) = &mut self.namespaces else { return };
         if pools > namespaces.reported.len() {
@@ -29,7 +27,7 @@ impl Shard {
         }
     }
 
-    /// What is held of all keys, where there are no namespaces. What is on disk, the disks know.
+    /// Returns the statistics of all keys, for a store without namespaces. The caller adds the bytes on disk.
     pub(super) fn total_namespace_stats(&self) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         NamespaceStats {
@@ -59,7 +57,7 @@ impl Shard {
         if namespace < self.logs.pools() { namespace } else { DEFAULT_NAMESPACE }
     }
 
-    /// The pool that gives way next.
+    /// Returns the pool to evict from next.
     #[inline]
     pub(super) fn victim_pool(&self) -> usize {
         if self.has_one_pool() { DEFAULT_NAMESPACE } else { self.victim_among_many() }
@@ -83,13 +81,13 @@ impl Shard {
         self.pool(pool).iter().map(|log| log.weight()).sum()
     }
 
-    /// Bytes by which a pool would be above its maximum with so many more.
+    /// Returns the bytes by which a pool would exceed its maximum with `more` bytes added.
     pub(super) fn excess_of(&mut self, pool: usize, more: usize) -> usize {
         self.report_pool_usage(pool);
         self.namespaces.as_ref().map_or(0, |namespaces| namespaces.shares.excess(pool, more))
     }
 
-    /// Tells the shares what a pool holds, if that has changed by much.
+    /// Reports a pool's size to the shares, if it has changed enough.
     pub(super) fn report_pool_usage(&mut self, pool: usize) {
         let weight = self.pool_weight(pool);
         if let Some(namespaces) = &mut self.namespaces
@@ -100,14 +98,14 @@ impl Shard {
         }
     }
 
-    /// Tells the shares what all pools hold.
+    /// Reports the sizes of all pools to the shares.
     pub(super) fn report_usage(&mut self) {
         if !self.has_one_pool() {
             (0..self.logs.pools()).for_each(|pool| self.report_pool_usage(pool));
         }
     }
 
-    /// Notes a change of what is held of a key's namespace.
+    /// Updates the statistics of a record's namespace.
     #[cold]
     pub(super) fn update_namespace(&mut self, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
         if let Some(namespaces) = &mut self.namespaces {

@@ -13,7 +13,7 @@ use super::record::{FREQUENCY_MAX, set_frequency};
 use super::shard::Shard;
 use super::shards::Store;
 
-/// Bytes of a shard for which one report can wait: the buffer takes at most 0.2 % of the memory.
+/// Bytes of a shard per buffered report: the buffer takes at most 0.2 % of the memory.
 const BYTES_PER_REPORT: usize = 8192;
 
 /// The reports of a shard that wait to be sent. Empty and without capacity while there is no other replica.
@@ -24,7 +24,7 @@ pub(super) struct PopularityReports {
 }
 
 impl PopularityReports {
-    /// The buffer of one of so many shards. All buffers together fit into one message.
+    /// Creates the buffer of one of `shards` shards. All buffers together fit into one message.
     pub(super) fn new(shard_bytes: usize, shards: usize) -> Self {
         let capacity = (shard_bytes / BYTES_PER_REPORT).min(POPULAR_ITEMS_MAX / shards);
         Self { items: Vec::with_capacity(capacity), bytes: allocation(capacity * size_of::<(Token, Popularity)>()) }
@@ -58,7 +58,7 @@ impl Store {
         }
     }
 
-    /// How much an item is read here.
+    /// Returns an item's popularity on this node.
     pub fn popularity<'k>(&self, key: impl Into<KeyRef<'k>>) -> Popularity {
         let key = key.into();
         let shard = self.lock(key.partition());
@@ -79,7 +79,7 @@ impl Shard {
             let token = self.record(addr).token();
             self.reports.items.push((token, popularity));
         } else if popularity.frequency == FREQUENCY_MAX {
-            // A saturated counter would not change again, so the next read must have another chance to report.
+            // A saturated counter would never change again. Lower it, so that the next read retries the report.
             set_frequency(self.segments.bytes_mut(addr), FREQUENCY_MAX - 1);
         }
     }

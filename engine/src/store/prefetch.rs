@@ -1,10 +1,10 @@
-//! Fetches the memory for lookups of many keys at once.
+//! Prefetches the memory for the lookups of many keys at once.
 //!
-//! A lookup reads a table's head, its buckets, a segment's descriptor and a record. Each is probably not in the processor's
-//! cache, and a single lookup waits for one after the other. Here the processor fetches all heads, then all buckets, and so
-//! on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join Performance through Prefetching",
-//! 2004; with loads, because there is no safe prefetch.) Values are still copied key by key, in the order asked: grouping
-//! them by shard would need a second copy. Must not change anything, and no answer depends on it.
+//! A lookup reads a table's header, its buckets, a segment's descriptor and a record. Each is probably a cache miss,
+//! and a single lookup waits for one after the other. Here the processor fetches all headers, then all buckets, and so
+//! on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join Performance through
+//! Prefetching", 2004; with loads, because there is no safe prefetch.) Values are still copied key by key, in request
+//! order: grouping them by shard would need a second copy. Prefetching changes nothing, and no result depends on it.
 
 use std::hint::black_box;
 
@@ -13,14 +13,14 @@ use memring_protocol::key::{KeyRef, Token};
 use super::Store;
 use super::shard::Shard;
 
-/// Keys that are touched together: more would push each other out of the nearest cache again.
+/// The most keys that are prefetched together. More would evict each other from the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
 
-/// Bytes of a record behind its head that are touched: the head, a key and the first of the value.
+/// The offsets in a record that are loaded. They cover its head, a key and the start of the value.
 const PREFETCH_OFFSETS: [usize; 2] = [0, 64];
 
 impl Store {
-    /// Touches what lookups of these keys will touch, of the first [`WARMED_MAX`] of them. Locks each shard once.
+    /// Prefetches what lookups of the first [`PREFETCH_KEYS_MAX`] of these keys will read. Locks each shard once.
     pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
         let keys = &keys[..keys.len().min(PREFETCH_KEYS_MAX)];
         let tokens = &mut [(0, Token(0)); PREFETCH_KEYS_MAX][..keys.len()];

@@ -1,7 +1,7 @@
 //! The prefix flushes that a store applies, and the progress of removing their entries.
 //!
-//! A flush that has ended in the cluster's table still applies here until a pass over the whole index, begun after its end, is
-//! complete. Only then is the store certain to hold none of its entries. Must not know entries, nor when a flush ends.
+//! A flush that has ended in the cluster's table still applies here until a full pass over the index, begun after its
+//! end, is complete. Only then is the store certain to hold none of its entries.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Prefixes {
     }
 }
 
-/// Passes over the tables of the index. They go round in a circle, so a new pass begins where the current one is.
+/// The progress of passes over the tables of the index. They are circular, so a new pass begins at the current table.
 #[derive(Debug, Default)]
 pub(super) struct ReclaimPasses {
     /// The number of tables that were handed out.
@@ -60,7 +60,7 @@ pub(super) struct ReclaimPasses {
 }
 
 impl ReclaimPasses {
-    /// Begins a pass. `is_last`: flushes have ended, and wait for it.
+    /// Begins a pass. `is_last` means that flushes have ended and wait for this pass.
     pub(super) fn begin(&mut self, is_last: bool) {
         self.begun = Some(self.steps);
         if is_last {
@@ -68,12 +68,12 @@ impl ReclaimPasses {
         }
     }
 
-    /// Whether the ending flushes have had their last pass. It is true once.
+    /// Returns true, once, when the ending flushes have had their last pass.
     pub(super) fn take_last_complete(&mut self, tables: u64) -> bool {
         self.last_begun.take_if(|begun| self.steps - *begun >= tables).is_some()
     }
 
-    /// The next of so many tables to search. The previous one must have been searched.
+    /// Returns the next of `tables` tables to search. The previous one must have been searched.
     pub(super) fn next_table(&mut self, tables: u64) -> Option<u64> {
         self.begun.take_if(|begun| self.steps - *begun >= tables);
         self.begun?;

@@ -1,37 +1,37 @@
-//! The queues of a shard and their logs: one of tombstones, one of items whose values are on disk, and for each pool of items a
-//! small one and a main one.
+//! The queues of a shard and their logs: one for tombstones, one for stubs, and a small and a main one for each pool of
+//! items.
 //!
-//! A pool holds the items of one namespace that has a share of the memory; the first one holds all others. Its logs lie in the
-//! shard itself, for every write comes to them. Must not know what is in a queue.
+//! A pool holds the items of one namespace that has a share of the memory. The first pool holds all other items. Its
+//! logs are inline in the shard, because every write uses them.
 
 use std::ops::{Index, IndexMut};
 
 use super::accounting::allocation;
 use super::log::Log;
 
-/// Which queue a record waits in.
+/// Identifies one of a shard's queues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Queue(u16);
 
 impl Queue {
     /// The queue of tombstones.
     pub(super) const TOMBSTONES: Self = Self(0);
-    /// What is left in memory of items whose values are on disk.
+    /// The queue of stubs: the records of items whose values are only on disk.
     pub(super) const STUBS: Self = Self(1);
-    /// Where items of no share are on probation.
+    /// The small queue of the first pool.
     pub(super) const SMALL: Self = Self::small(0);
-    /// Where items of no share are that are proven.
+    /// The main queue of the first pool.
     pub(super) const MAIN: Self = Self::main(0);
 
     /// The first number of a queue of items in memory.
     const ITEMS: u16 = 2;
 
-    /// Where the items of a pool are on probation.
+    /// Returns a pool's small queue, where new items are on probation.
     pub(super) const fn small(pool: usize) -> Self {
         Self(2 * pool as u16 + Self::ITEMS)
     }
 
-    /// Where the proven items of a pool are.
+    /// Returns a pool's main queue, which holds the promoted items.
     pub(super) const fn main(pool: usize) -> Self {
         Self(2 * pool as u16 + Self::ITEMS + 1)
     }
@@ -52,9 +52,9 @@ impl Queue {
 
 /// The log of each queue.
 pub(super) struct Logs {
-    /// Of tombstones, of stubs, and of the first pool.
+    /// The logs of tombstones, of stubs, and of the first pool.
     first: [Log; 4],
-    /// Of the other pools.
+    /// The logs of the other pools.
     more: Vec<Log>,
 }
 
@@ -73,7 +73,7 @@ impl Logs {
         self.more.is_empty()
     }
 
-    /// Has so many pools, if there were fewer.
+    /// Raises the number of pools to `pools`.
     pub(super) fn grow_pools(&mut self, pools: usize) {
         for pool in self.pools()..pools {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
@@ -81,22 +81,22 @@ impl Logs {
         self.more.shrink_to_fit();
     }
 
-    /// Bytes of what does not lie in the shard itself.
+    /// Returns the bytes of the logs that are not inline.
     pub(super) fn bytes(&self) -> usize {
         allocation(size_of_val(&*self.more))
     }
 
-    /// All of them.
+    /// Returns all logs.
     pub(super) fn all(&self) -> impl Iterator<Item = &Log> {
         self.first.iter().chain(&self.more)
     }
 
-    /// Those of items in memory.
+    /// Returns the logs of the items in memory.
     pub(super) fn of_items(&mut self) -> impl Iterator<Item = &mut Log> {
         self.first[2..].iter_mut().chain(&mut self.more)
     }
 
-    /// A sum over those of items in memory. With one pool there is no loop: every write asks for some.
+    /// Sums a measure over the logs of the items in memory. Every write calls this, so with one pool there is no loop.
     #[inline(always)]
     pub(super) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {
         let [_, _, small, main] = &self.first;

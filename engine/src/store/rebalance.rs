@@ -1,6 +1,4 @@
-//! Shards that give way to another which has taken more memory than there was.
-//!
-//! Must not hold two of their locks.
+//! Shrinks other shards after one has overdrawn the shared pool. Never holds two shards' locks at once.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
@@ -9,11 +7,11 @@ use super::shard::{AccessContext, Shard};
 use super::shards::{PaddedShard, Store};
 use super::sync::MutexGuard;
 
-/// Records that one shard drops at a time while it makes way for others: then its lock is free for a moment.
+/// The most records that a shrinking shard drops before its lock is released for a moment.
 const SHRINK_STEP_RECORDS: usize = 256;
 
 impl Store {
-    /// Does work that may take or free memory under the lock of a partition's shard.
+    /// Runs `work`, which may allocate or free memory, under the lock of a partition's shard.
     pub(super) fn with_shard<R>(
         &self,
         now: UnixMillis,
@@ -26,8 +24,8 @@ impl Store {
         result
     }
 
-    /// What is to be done when a shard's lock is free again: large values that were removed are dropped now, for freeing a
-    /// gigabyte takes its time; and where a write took more memory than there was, others give way.
+    /// Unlocks a shard after a write. Then drops the removed large values, because freeing a gigabyte is slow, and
+    /// repays any debt to the shared pool.
     #[inline]
     pub(super) fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
         self.flag_evictions(&shard);
@@ -40,11 +38,11 @@ impl Store {
         }
     }
 
-    /// Has shards give back memory until nothing is owed: first what they do not use; then those that hold most give up what
-    /// they would drop next, and `taker`, which took it, is the last.
+    /// Shrinks shards until the shared pool has no debt. They first return unused budget. Then the largest ones evict,
+    /// and `debtor`, which overdrew the pool, evicts last.
     #[cold]
     pub(super) fn repay_debt(&self, ctx: AccessContext, debtor: Option<usize>) {
-        // Two that settle the same debt would have twice as much dropped.
+        // Two threads that repay the same debt would evict twice as much.
         let _repaying = self.repaying.lock();
         for shard in &self.shards {
             if self.shared_pool.debt() == 0 {
@@ -68,7 +66,7 @@ impl Store {
         }
     }
 
-    /// Has a shard go towards a lower budget, as far as something is owed. Whether it could go on.
+    /// Shrinks a shard towards `budget`, by no more than the debt. Returns whether it has further to go.
     fn shrink_shard(&self, ctx: AccessContext, at: usize, budget: usize) -> bool {
         let debt = self.shared_pool.debt();
         if debt == 0 {
@@ -85,7 +83,8 @@ impl Store {
     }
 }
 
-/// The level to which the highest must sink so that they give `wanted` together. They are in order, the highest first.
+/// Returns the level to which the highest budgets must fall to yield `needed` bytes together. `budgets` is sorted in
+/// descending order.
 fn level_below(budgets: &[(usize, usize)], needed: usize) -> usize {
     let mut sum = 0;
     for (count, &(budget, _)) in (1..).zip(budgets) {

@@ -1,18 +1,17 @@
-//! One entry as bytes: a head (fixed fields, the rare fields that it has, the key), then the value.
+//! The memory layout of an entry: a head (fixed fields, optional fields, the key), then the value.
 //!
 //! ```text
-//!  0  2  tag: what it is, which rare fields it has, how it was read
-//!  2  1  key length                       rare fields, in this order, each only when its bit is set:
+//!  0  2  tag: kind, which optional fields follow, access bits
+//!  2  1  key length                       optional fields, in this order, each only when its bit is set:
 //!  3  2  value length, the low 16 bits      8 ballot   4 flags   8 cas token   6 expiry, unix ms
 //!  5  4  last access, unix seconds          1 marks    2 value length, the high bits    4 number of a large value
-//!                                          12 place on disk, and value length there
+//!                                          12 address and length of the value on disk
 //!  9  8  token
 //! 17  2  number of the ballot's term      then the key, then the value
 //! 19  8  stamp
 //! ```
 //!
-//! Must not know where records are kept, nor what a term's number stands for. The layout is private to the store and may
-//! change from build to build.
+//! The layout is private to the store and may change from build to build.
 
 use memring_protocol::entry::{AccessInfo, Expiry, ItemMarks, UnixMillis};
 use memring_protocol::key::{Partition, Token};
@@ -45,7 +44,7 @@ pub(super) const FETCHED: u16 = 1 << 10;
 pub(super) const FREQUENCY_SHIFT: u32 = 11;
 const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 
-/// Its value is on disk, and in memory too unless it is away.
+/// The value is on disk. It is also in memory unless `DISK_ONLY` is set.
 pub(super) const HAS_DISK: u16 = 1 << 13;
 pub(super) const DISK_ONLY: u16 = 1 << 14;
 
@@ -66,7 +65,7 @@ const OPTIONAL: [(u16, u8); 8] = [
     (HAS_DISK, 12),
 ];
 
-/// The first byte of a filler that has its length, 4 bytes, behind it.
+/// The first byte of a filler whose length follows in 4 bytes.
 pub(super) const FILLER: u8 = 0xff;
 
 /// A filler of one byte.
@@ -76,16 +75,16 @@ pub(super) const FILLER_BYTE: u8 = 0xfe;
 /// SOSP'23, section 4.1).
 pub(super) const FREQUENCY_MAX: u8 = 3;
 
-/// How an entry's ballot is kept.
+/// How a record stores its ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TermRef {
-    /// By the number that the shard gave it.
+    /// As a number in the shard's table of terms.
     Number(u16),
-    /// As it is: the shard has no number left.
+    /// In the record itself, because the table is full.
     Inline(Ballot),
 }
 
-/// How a record was read, to be handed on to the record that takes its place.
+/// A record's access history, which the record that replaces it can inherit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct AccessHistory {
     pub(super) fetched: bool,
@@ -95,13 +94,13 @@ pub(super) struct AccessHistory {
 }
 
 impl AccessHistory {
-    /// Of what is stored now.
+    /// Returns the history of an item that is stored at `now`.
     pub(super) fn fresh(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
     }
 }
 
-/// Bytes of the rare fields that a tag names.
+/// Returns the bytes of the optional fields that a tag selects.
 #[inline]
 pub(super) fn optional_len(tag: u16) -> usize {
     if tag & OPTIONAL_BITS == 0 { 0 } else { sum_optional_len(tag) }
@@ -112,16 +111,16 @@ fn sum_optional_len(tag: u16) -> usize {
     OPTIONAL.iter().map(|&(bit, len)| if tag & bit == 0 { 0 } else { usize::from(len) }).sum()
 }
 
-/// A record as it lies in the log: its head, in one piece, and as much of the value as lies behind it.
+/// A view of a record in the log: its head, which is contiguous, and the part of its value in the same segment.
 #[derive(Clone, Copy)]
 pub(super) struct Record<'a> {
     fixed: &'a [u8; FIXED_BYTES],
-    /// The fixed fields, too; to the end of the segment.
+    /// All bytes from the start of the record to the end of the segment.
     bytes: &'a [u8],
 }
 
 impl<'a> Record<'a> {
-    /// The record that these bytes begin with; they go on to the end of its segment.
+    /// Views the record at the start of `bytes`, which extend to the end of its segment.
     #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { fixed: bytes.first_chunk().expect("a record has the fixed fields"), bytes }
@@ -176,14 +175,14 @@ impl<'a> Record<'a> {
         self.key_start() + self.key_len()
     }
 
-    /// Bytes of the value in the log: none if it is beside it.
+    /// Returns the bytes of the value in the log: 0 if it is stored elsewhere.
     #[inline]
     pub(super) fn value_len(self) -> usize {
         let low = usize::from(u16::from_le_bytes([self.fixed[VALUE_LEN_AT], self.fixed[VALUE_LEN_AT + 1]]));
         if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.u16_at(self.offset_of(HAS_LONG))) << 16 }
     }
 
-    /// Its bytes in the log, all told.
+    /// Returns the record's total bytes in the log.
     #[inline]
     pub(super) fn len(self) -> usize {
         self.head_len() + self.value_len()
@@ -201,7 +200,7 @@ impl<'a> Record<'a> {
         self.tag() & (TOMBSTONE | HAS_LARGE | HAS_DISK) == 0
     }
 
-    /// The number of its value, if that is beside the log.
+    /// Returns the number of its value if that is a large one.
     #[inline]
     pub(super) fn large(self) -> Option<u32> {
         (self.tag() & HAS_LARGE != 0).then(|| self.u32_at(self.offset_of(HAS_LARGE)))
@@ -215,7 +214,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Whether the value is on disk alone.
+    /// Returns whether the value is only on disk, which makes the record a stub.
     #[inline]
     pub(super) fn is_on_disk_only(self) -> bool {
         self.tag() & DISK_ONLY != 0
@@ -232,7 +231,7 @@ impl<'a> Record<'a> {
         self.tag() & TOMBSTONE != 0
     }
 
-    /// Whether it was removed or replaced: only its bytes are still there.
+    /// Returns whether it was removed or replaced, so that its bytes are garbage.
     #[inline]
     pub(super) fn is_removed(self) -> bool {
         self.tag() & REMOVED != 0
@@ -263,7 +262,7 @@ impl<'a> Record<'a> {
         Expiry::at_millis(u64::from_le_bytes(millis))
     }
 
-    /// Whether it is an item whose time is over.
+    /// Returns whether it is an item that has expired.
     #[inline]
     pub(super) fn is_expired(self, now: UnixMillis) -> bool {
         self.tag() & HAS_EXPIRY != 0 && self.expiry().is_past(now)
@@ -299,7 +298,7 @@ impl<'a> Record<'a> {
         AccessHistory { fetched: self.was_fetched(), frequency: self.frequency(), accessed_s: self.accessed_s() }
     }
 
-    /// How it has been read so far.
+    /// Returns whether it was read, and how long it has been idle.
     #[inline]
     pub(super) fn seen(self, now: UnixMillis) -> AccessInfo {
         AccessInfo { fetched: self.was_fetched(), idle_s: second_of(now).saturating_sub(self.accessed_s()) }
@@ -321,7 +320,7 @@ impl<'a> Record<'a> {
         FIXED_BYTES + optional_len(self.tag())
     }
 
-    /// Where a rare field begins that the record has: behind those whose bits come before its own in [`RARE`].
+    /// Returns the offset of an optional field that the record has. Fields are in the order of their bits.
     #[inline]
     fn offset_of(self, field: u16) -> usize {
         FIXED_BYTES + optional_len(self.tag() & (field - 1))
@@ -348,7 +347,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Notes a client's read of the record that begins here; if it `counts`, in the frequency too. Returns whether that changed.
+/// Records a client's read in the record at the start of `bytes`, and raises its frequency if `counts`. Returns whether
+/// the frequency changed.
 #[inline]
 pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) -> bool {
     let tag = Record::new(bytes).tag();
@@ -363,7 +363,7 @@ pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {
     set_tag(bytes, Record::new(bytes).tag() & !FREQUENCY_BITS | u16::from(frequency) << FREQUENCY_SHIFT);
 }
 
-/// Has the record that begins here been read as another one was.
+/// Sets the access history of the record at the start of `bytes`.
 pub(super) fn set_history(bytes: &mut [u8], history: AccessHistory) {
     let fetched = if history.fetched { FETCHED } else { 0 };
     set_tag(bytes, Record::new(bytes).tag() & !FETCHED | fetched);
@@ -371,13 +371,13 @@ pub(super) fn set_history(bytes: &mut [u8], history: AccessHistory) {
     bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&history.accessed_s.to_le_bytes());
 }
 
-/// The value of the stub that begins here has another place on disk.
+/// Sets the disk address of the stub at the start of `bytes`.
 pub(super) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
     let at = Record::new(bytes).offset_of(HAS_DISK);
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
-/// Notes that the record that begins here is no more.
+/// Marks the record at the start of `bytes` as removed.
 pub(super) fn set_removed(bytes: &mut [u8]) {
     set_tag(bytes, Record::new(bytes).tag() | REMOVED);
 }

@@ -1,4 +1,4 @@
-//! A shard's records: found, noticed, applied, moved, removed.
+//! The basic operations on a shard's records: find, bump, apply, move and remove.
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::{KeyRef, Partition};
@@ -12,8 +12,8 @@ use super::record::{Record, TermRef, record_fetch, second_of};
 use super::shard::{AccessContext, Shard, WriteError};
 
 impl Shard {
-    /// The record of a key unless it is dead: then it is reclaimed, and counted if a client asked. What others may have
-    /// missed leaves a tombstone, which is found instead.
+    /// Finds a key's record. A dead one is reclaimed, and counted if `counts`. If that leaves a tombstone, the
+    /// tombstone is returned.
     pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, counts: bool) -> Option<u32> {
         let addr = self.find(key)?;
         if ctx.is_dead(self.record(addr)) {
@@ -25,7 +25,8 @@ impl Shard {
         Some(addr)
     }
 
-    /// A client's read: counts, but a hit, which is [`Shard::count_hit`]'s.
+    /// Finds a live item in memory for a client's read. Counts a miss; the caller counts a hit with
+    /// [`Shard::count_hit`].
     #[inline(always)]
     pub(super) fn fetch(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<u32> {
         let Some(addr) = self.index.find(&self.segments, key) else {
@@ -34,7 +35,7 @@ impl Shard {
         };
         let record = self.record(addr);
         if !record.has_value() {
-            // Of what is on disk nothing is known yet.
+            // A stub is neither a hit nor a miss until its value has been read.
             self.stats.get_misses += u64::from(record.is_tombstone());
             return None;
         }
@@ -56,14 +57,14 @@ impl Shard {
         self.reclaim(ctx, addr);
     }
 
-    /// Takes note that an item was read, for eviction and for what meta commands tell.
+    /// Records a read of an item, for eviction and for the access state that meta commands report.
     pub(super) fn bump(&mut self, ctx: AccessContext, addr: u32) {
         if !self.record(addr).is_tombstone() {
             self.bump_item(ctx, addr, self.item_size(self.record(addr)));
         }
     }
 
-    /// [`Shard::notice`] of what is an item, of a size.
+    /// Like [`Shard::bump`], for a record that is known to be an item of this size.
     #[inline]
     pub(super) fn bump_item(&mut self, ctx: AccessContext, addr: u32, size: usize) {
         self.reads_until_sample -= 1;
@@ -85,8 +86,8 @@ impl Shard {
         }
     }
 
-    /// Takes a read for the sketch of hot keys, and says when the next one is: at irregular intervals, so that no rhythm of
-    /// a client's falls in with them.
+    /// Samples a read for the sketch of hot keys, and schedules the next sample. The interval varies, so that it cannot
+    /// resonate with a client's access pattern.
     #[cold]
     fn sample(&mut self, addr: u32) {
         self.hot.record(self.segments.record(addr).key());
@@ -97,7 +98,7 @@ impl Shard {
         self.reads_until_sample = HOT_SAMPLE / 2 + noise % HOT_SAMPLE;
     }
 
-    /// Keeps an entry if it is newer than what is held and its term still stands.
+    /// Stores an entry if it is newer than the stored one and its term is still current.
     pub(super) fn apply(
         &mut self,
         ctx: AccessContext,
@@ -124,7 +125,8 @@ impl Shard {
         match self.put(ctx, key, current, entry, amends) {
             Ok(_) => ApplyOutcome::Stored,
             Err(error) => {
-                // What is held is older than a write that others have: absent is right in a cache, stale is not.
+                // The stored entry is older than one that other replicas have. A cache may miss, but must not return
+                // stale data.
                 if let Some(addr) = self.find(key) {
                     self.discard(addr);
                 }
@@ -136,7 +138,7 @@ impl Shard {
         }
     }
 
-    /// Raises a partition's promised ballot, or says the higher one.
+    /// Raises a partition's promised ballot, or fails with the higher one that it has promised.
     pub(super) fn promise(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
         let promised = self.index.promised(partition);
         if promised > ballot {
@@ -146,8 +148,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Removes a dead record, and counts it. Where another replica may have missed an item that has expired here, a tombstone
-    /// takes its place, which this returns: the other's older copy may not have expired.
+    /// Removes a dead record and counts it. If another replica may have missed an item that has expired here, its older
+    /// copy may still be live. The item then becomes a tombstone, whose address is returned.
     pub(super) fn reclaim(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
         self.record_removal(ctx, addr);
         let record = self.record(addr);
@@ -166,7 +168,8 @@ impl Shard {
         None
     }
 
-    /// Takes note that a live item is about to be dropped.
+    /// Records the imminent eviction of a live item: for watchers, the eviction mark, the statistics and the ghost
+    /// queue.
     #[inline(always)]
     pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if ctx.watches_evictions {
@@ -189,7 +192,7 @@ impl Shard {
         self.remove(addr);
     }
 
-    /// Removes a record, whatever it is.
+    /// Removes a record of any kind.
     pub(super) fn remove(&mut self, addr: u32) {
         self.count_remove(addr);
         self.index.toggle_in_digest(self.record(addr).token(), self.version(addr));
@@ -197,7 +200,7 @@ impl Shard {
         self.free_record(addr);
     }
 
-    /// Moves a record to the head of a queue, and says where it is now. Room is there, as for an append.
+    /// Moves a record to the head of a queue and returns its new address. Segments must be free as for an append.
     pub(super) fn relocate(&mut self, ctx: AccessContext, addr: u32, to: Queue) -> u32 {
         let from = self.queue(addr);
         let moved = self.logs[to].append_copy(&mut self.segments, ctx.floors.everywhere, addr);
@@ -212,20 +215,21 @@ impl Shard {
         moved
     }
 
-    /// Puts a record that is only a head in the place of one of the same key and version, and says where it is. Room is there.
+    /// Replaces a record by one of the same key and version that has no value, and returns its address. Segments must
+    /// be free as for an append.
     pub(super) fn replace_by_head(&mut self, ctx: AccessContext, addr: u32, queue: Queue, head: &[u8]) -> u32 {
         let write_head = |into: &mut [u8]| into.copy_from_slice(head);
         let log = &mut self.logs[queue];
         let replacement = log.append(&mut self.segments, ctx.floors.everywhere, head.len(), write_head, &[]);
         self.count_insert(replacement);
         self.count_remove(addr);
-        // Key and version are what they were: so is the digest.
+        // Key and version are unchanged, and so is the digest.
         self.index.replace(&self.segments, addr, replacement);
         self.free_record(addr);
         replacement
     }
 
-    /// Gives up the bytes of a record that the index does not know any more.
+    /// Frees a record that is no longer in the index.
     pub(super) fn free_record(&mut self, addr: u32) {
         let queue = self.queue(addr);
         if !self.record(addr).is_log_only() {
@@ -235,7 +239,7 @@ impl Shard {
         self.logs[queue].remove(&mut self.segments, addr);
     }
 
-    /// Gives up what a record has outside of the log.
+    /// Releases a record's large value and its reference to a value on disk.
     #[inline(never)]
     fn release_value(&mut self, addr: u32, queue: Queue) {
         if let Some(number) = self.record(addr).large() {
@@ -247,7 +251,7 @@ impl Shard {
         }
     }
 
-    /// A record is about to leave the term that it was written in.
+    /// Releases a record's reference to its term.
     fn leave_term(&mut self, addr: u32) {
         if let TermRef::Number(number) = self.record(addr).term() {
             self.terms.release(number);
@@ -255,7 +259,7 @@ impl Shard {
     }
 }
 
-/// Whether an entry is the held item with its value unchanged.
+/// Returns whether an entry has the same value as the stored item.
 fn same_value(current: Record<'_>, entry: &EntryRef<'_>) -> bool {
     match &entry.body {
         BodyRef::Item(item) => current.cas() == Some(item.cas),

@@ -1,7 +1,8 @@
 //! Remembers why recently removed keys were removed.
 //!
-//! A read that meets an expired or flushed item reclaims it, so the record is gone by the time somebody asks why the read missed.
-//! The table is direct-mapped: a removal overwrites an earlier one in the same slot. Evictions are in the ghost queue instead.
+//! A read that finds an expired or flushed item reclaims it, so the record is gone by the time an operator investigates
+//! the miss. The table is direct-mapped: a removal overwrites an earlier one in the same slot. Evictions are in the
+//! ghost queue instead.
 
 use memring_protocol::key::Token;
 use memring_protocol::key_report::{KeyEvent, KeyEventKind};
@@ -41,7 +42,7 @@ impl Removals {
         allocation(size_of_val(&*self.slots))
     }
 
-    /// Notes a removal, unless a later one of the same key is known.
+    /// Records a removal, unless a later one of the same key is known.
     pub(super) fn insert(&mut self, token: Token, removal: KeyEvent) {
         let Some(kind) = KINDS.iter().position(|kind| *kind == removal.kind) else { return };
         let index = self.index(token);

@@ -1,51 +1,52 @@
-//! Making room: how much must go for a write, for a lower limit, or ahead of need.
+//! Decides how much memory to free: for a write, for a lower limit, or in advance.
 //!
-//! Each write does some of this work ahead of need, in proportion to its bytes, so that [`SLACK_SEGMENTS`] stay free. Cleaning
-//! wins back the first missing segment, and eviction the others. Must not know which record goes: `evict` does.
+//! Each write does some of this work in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free.
+//! Compaction recovers the first missing segment, and eviction the others.
 
 use super::evict::{EvictionWork, TailStep};
 use super::queue::Queue;
 use super::shard::{AccessContext, Shard};
 
-/// Bytes that a write may move for each byte that it takes: once ahead of need, and once before it drops whatever is
-/// oldest.
+/// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
+/// record regardless.
 const WORK_FACTOR: usize = 4;
 
 /// What even the smallest write may move, in bytes.
 const WORK_BYTES_MIN: usize = 8 << 10;
 
-/// What any write may move before it drops an item that is read: some ten microseconds of copying. Items that were stored together
-/// reach the tail together, and with less a hot set would lose a tenth of its items there.
+/// The bytes that any write may move before it evicts an item that is being read: about ten microseconds of copying.
+/// Items that were stored together reach the tail together, and with less a hot set would lose a tenth of its items
+/// there.
 const RESCUE_BYTES_MIN: usize = 256 << 10;
 
-/// Segments, or as much as the largest records take, that are kept free, or are the free parts of those at the heads and
-/// tails.
+/// The space that is kept free, in units of [`Shard::unit`]. The unused parts of the segments at heads and tails count
+/// towards it.
 pub(super) const SLACK_SEGMENTS: usize = 5;
 
-/// Of these, segments that a write leaves to the moves of the next one.
+/// The part of the slack that a write must leave for the moves of the next one.
 const RESERVE_SEGMENTS: usize = 2;
 
-/// Without eviction: how many bytes of live records a write looks at for dead ones.
+/// With eviction off, the bytes of live records that a write scans for dead ones.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
 
-/// What a write takes.
+/// The memory that a write needs.
 pub(super) struct SpaceRequest {
     pub(super) queue: Queue,
-    /// Bytes that lie in one piece.
+    /// Bytes of the record's head, which must be contiguous.
     pub(super) head_len: usize,
     /// Bytes in the log.
     pub(super) len: usize,
-    /// Bytes of a large value, beside the log.
+    /// Bytes of a large value, outside the log.
     pub(super) large: usize,
-    /// Bytes elsewhere.
+    /// Bytes by which the index and the expiry histograms may grow.
     pub(super) extra: usize,
-    /// Whether a held item goes on, a few bytes longer.
+    /// Whether the write modifies a stored item, which grows by a few bytes.
     pub(super) amends: bool,
 }
 
 impl Shard {
-    /// Drops records until a write has what it needs, and some more towards the next one. `None` if it cannot have it;
-    /// else whether any record is gone or somewhere else.
+    /// Frees memory for a write, and some more in advance. Returns whether any record was moved or removed, or `None`
+    /// if the write cannot fit.
     pub(super) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
@@ -55,19 +56,19 @@ impl Shard {
         let items = self.keys() + 1;
         let extra = outside_log + self.ghost.growth(items);
         self.grow_budget_for(need, extra);
-        // What can never be had is not tried for at the expense of all the others.
+        // Do not evict everything for a write that can never fit.
         if self.fixed() + outside_log + need.len + RESERVE_SEGMENTS * self.unit() + self.segments.size() > self.budget {
             return None;
         }
-        // A store that may refuse keeps room for the tombstone of what it is full of.
+        // With eviction off, keep a segment for the first tombstone, so that a full store can still delete.
         let for_first_tombstone = !self.evicts && !for_tombstone && self.log(Queue::TOMBSTONES).segments() == 0;
-        // A touch is not refused for the few bytes that it adds: what it leaves dead makes up for what it takes.
+        // A touch is not refused for the few bytes that it adds: the garbage that it leaves makes up for them.
         let is_touch = need.amends && !self.evicts;
         let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.segments.size());
         let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
         work.is_ahead = true;
         while self.evicts && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
-        // What was moved ahead of need is no reason to drop something hot now.
+        // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
         (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
         if !self.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
@@ -75,7 +76,7 @@ impl Shard {
         }
         loop {
             let missing = self.log(need.queue).segments_for(&self.segments, need.head_len, need.len) + reserve;
-            // If the system has no more memory than this, what there is has to do.
+            // If the allocation fails, continue with the segments that exist.
             while self.segments.free() < missing
                 && self.used() + extra + self.segments.cost_of_next() <= self.budget
                 && self.segments.map()
@@ -96,10 +97,10 @@ impl Shard {
         Some(work.changed)
     }
 
-    /// Goes towards another budget, dropping up to `records_max` records. True once the shard keeps to it, or when there
-    /// is nothing left to drop.
+    /// Shrinks towards a lower budget, dropping up to `records_max` records. Returns true once the budget is met or
+    /// nothing is left to drop.
     pub(super) fn shrink_to(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
-        // A tail that goes round for less than a segment gives nothing back, and would for ever.
+        // Rotating a queue with less than a segment of garbage frees nothing, and would never end.
         let needed = self.segments.size();
         let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
         let mut can_continue = true;
@@ -118,22 +119,22 @@ impl Shard {
                 break;
             }
         }
-        // Writes meanwhile keep to what is used now.
+        // Until the next call, writes cannot grow the shard beyond its current use.
         self.lower_budget(budget);
         self.budget <= budget || !can_continue
     }
 
-    /// Pays for what has grown a little without room being made for it, a list or a table, out of the free segments.
+    /// Unmaps free segments to pay for a list or table that has grown beyond the budget.
     pub(super) fn unmap_excess(&mut self) {
         while self.used() > self.budget && self.segments.unmap() {}
     }
 
-    /// Whether [`Shard::fit`] can come down to this share, beside large values, with room to work in.
+    /// Returns whether [`Shard::shrink_to`] can reach this share with some headroom, not counting large values.
     pub(super) fn can_fit(&self, share: usize) -> bool {
         if self.evicts { self.fixed() < share - share / 8 } else { self.min_bytes() - self.large_bytes() <= share }
     }
 
-    /// What is used when all has gone that may go.
+    /// Returns the bytes that remain in use after dropping everything that may be dropped.
     pub(super) fn min_bytes(&self) -> usize {
         if self.evicts {
             return self.fixed();
@@ -143,8 +144,8 @@ impl Shard {
         self.overhead() + self.larges.bytes() + live + live / 128 + rounding
     }
 
-    /// Moves up to `bytes_max` bytes of live records from the tail to the head of their queue, while too many bytes are
-    /// dead. What is over by now goes.
+    /// Moves up to `bytes_max` bytes of live records from the tails to the heads of their queues while there is too
+    /// much garbage. Dead records are reclaimed on the way.
     pub(super) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
         let mut work =
             EvictionWork { quota: bytes_max, for_tombstone: true, is_ahead: true, ..EvictionWork::default() };
@@ -152,7 +153,7 @@ impl Shard {
         self.unmap_excess();
     }
 
-    /// Does one piece of work towards the slack that should be. False when it is there, or nothing can be done.
+    /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
     fn work_ahead(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
         let (slack, unit) = (self.slack(extra), self.unit());
         if slack >= SLACK_SEGMENTS * unit {
@@ -162,7 +163,7 @@ impl Shard {
         cleaned || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
     }
 
-    /// Has a namespace that is above its maximum make room in itself for what is written to it, and as much again.
+    /// Evicts from a pool that is above its maximum, up to twice the size of the write.
     #[cold]
     fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, need: &SpaceRequest) {
         let (pool, needed) = (need.queue.pool(), need.len + need.large);
@@ -171,16 +172,16 @@ impl Shard {
         while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
     }
 
-    /// What slack and reserve are counted in: a segment, or the largest record there was, which a move may have to copy.
+    /// Returns the unit of slack and reserve: a segment, or the largest record so far, which a move may have to copy.
     pub(super) fn unit(&self) -> usize {
         self.segments.size().max(self.largest)
     }
 
-    /// Bytes that are free, or will be as soon as a tail or a head gets to the end of its segment, beside `extra` bytes.
+    /// Returns the bytes that are free, or will be once a tail or head reaches the end of its segment, less `extra`.
     fn slack(&self, extra: usize) -> usize {
         let size = self.segments.size();
         let heads_and_tails = self.logs.sum_of_items(|log| log.slack(&self.segments));
-        // Those of many queues are seldom free where they are wanted.
+        // With many queues, the unused parts are rarely in the queue that needs them.
         let heads_and_tails = if self.has_one_pool() { heads_and_tails } else { heads_and_tails.min(2 * size) };
         let unmapped = self.budget.saturating_sub(self.used() + extra) / size * size;
         self.segments.free() * size + unmapped + heads_and_tails

@@ -1,6 +1,4 @@
-//! Walks over a shard: pages of a partition, clearing one, the newest items of a class.
-//!
-//! Must not know who asked for them.
+//! Scans of a shard: paging through a partition, clearing one, and listing the newest items of a class.
 
 use bytes::Bytes;
 use memring_protocol::entry::Entry;
@@ -15,16 +13,16 @@ use super::record::Record;
 use super::segments::NONE;
 use super::shard::{AccessContext, Shard};
 
-/// What an entry counts in a page beside key and value: its version, flags, expiry and lengths on a wire.
+/// The bytes that an entry counts in a page beyond key and value: its version, flags, expiry and lengths on the wire.
 const PAGE_ENTRY_BYTES: usize = 32;
 
-/// How many items of a queue one listing looks at.
+/// The most items of a queue that one listing examines.
 const LIST_EXAMINED_MAX: usize = 65_536;
 
-/// Some entries of a partition.
+/// One page of a partition's entries, with keys that are not hashed yet.
 pub(super) struct RawPage {
     pub(super) entries: Vec<(Bytes, Entry)>,
-    /// Where the next one begins.
+    /// The cursor of the next page.
     pub(super) next: Option<u64>,
     pub(super) disk_reads: Vec<MissingValue>,
     pub(super) popular: PopularItems,
@@ -33,25 +31,25 @@ pub(super) struct RawPage {
 /// An entry of a page whose value is to be read from a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MissingValue {
-    /// Its place among the entries.
+    /// Its index in the page's entries.
     pub entry: usize,
     /// Where the value is.
     pub read: DiskRead,
 }
 
-/// The values that the reader of a page has already.
+/// The entries that the requester of a page already has.
 #[derive(Clone, Copy, Default)]
 pub struct KnownEntries<'a> {
-    /// Token and version of each, in order: these entries come without their values.
+    /// Sorted tokens and versions. These entries are returned without their values.
     pub versions: &'a [(u64, Version)],
-    /// It has not said what it has from this token to the end of its partition: a page ends there.
+    /// `versions` covers only the tokens below this one, so a page ends there.
     pub until: Option<u64>,
-    /// Asked once for each entry, under the shard's lock: whether to leave it out.
+    /// Returns whether to leave an entry out. Called once for each entry, under the shard's lock.
     pub omits: Option<&'a dyn Fn(Token, Version) -> bool>,
 }
 
 impl Shard {
-    /// See `Store::page`. Keys come as bytes: hashing them is left to when the lock is free.
+    /// Implements `Store::page`. Keys are returned as bytes, to be hashed outside the lock.
     pub(super) fn page(
         &mut self,
         ctx: AccessContext,
@@ -97,15 +95,15 @@ impl Shard {
         RawPage { entries, next: None, disk_reads, popular }
     }
 
-    /// Reclaims what is over of a partition.
+    /// Reclaims the dead entries of a partition.
     pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
         for addr in self.members_where(partition, |record| ctx.is_dead(record)) {
             self.reclaim(ctx, addr);
         }
     }
 
-    /// Reclaims the flushed entries of one table of the index, and returns how many entries it has looked at. Unlike a walk over
-    /// segments, this cannot miss a record that moves between two calls.
+    /// Reclaims the flushed entries of one table of the index, and returns how many entries it examined. Unlike a scan
+    /// of segments, this cannot miss a record that moves between two calls.
     pub(super) fn reclaim_flushed_in(&mut self, ctx: AccessContext, table: usize) -> usize {
         let addrs = &self.index.tables()[table];
         let searched = addrs.len();
@@ -138,8 +136,8 @@ impl Shard {
         assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
     }
 
-    /// Live items of a class, the newest segments of each queue first. Looks at up to [`LISTED_LOOKS_MAX`] items of each
-    /// queue, for the lock is held, and lists up to `items_max`.
+    /// Lists up to `items_max` live items of a class, from the newest segments of each queue first. Examines at most
+    /// [`LIST_EXAMINED_MAX`] items per queue, because the lock is held.
     pub(super) fn newest_of_class(&self, ctx: AccessContext, class: u32, items_max: usize) -> Vec<ItemMetadata> {
         let mut listed = Vec::new();
         for queue in self.item_queues() {

@@ -1,9 +1,9 @@
-//! The memory of one shard: equal segments, allocated one by one and given back one by one.
+//! The memory of one shard: equal segments, allocated and freed one by one.
 //!
 //! Segments are small because some always stay free. With 64 of them in a share, a tenth of the memory was lost.
 //!
-//! A place is a byte of this memory, as a number of 32 bits: the segment's number times its size, plus the offset. So a shard
-//! has 4 GiB at most, and a store with the most shards 1 TiB. Must not know records' fields or queues' order.
+//! An address identifies a byte of this memory in 32 bits: the segment's number times its size, plus the offset. So a
+//! shard has at most 4 GiB, and a store with the most shards 1 TiB.
 
 use memring_protocol::version::Stamp;
 
@@ -18,19 +18,19 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Segments in a shard's share. Five of them are slack: half a percent of the memory.
 const SEGMENTS_PER_SHARE: usize = 1024;
 
-/// The smallest segment: a page, which is what the system gives.
+/// The smallest segment: one page.
 const SEGMENT_BYTES_MIN: usize = 4 << 10;
 
-/// The largest segment: what a sweep looks through in one go.
+/// The largest segment, which bounds what a sweep scans at once.
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes of what is known of the expiries of one segment.
+/// Bytes of one segment's expiry histogram.
 pub(super) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>());
 
-/// Descriptors that are added at once, at least; else an eighth of what there is.
+/// The list of descriptors grows by an eighth, but at least by this many.
 const DESCRIPTORS_STEP_MIN: usize = 64;
 
-/// One piece of memory, and what is known of it: on a cache line of its own, for every access to a record comes here.
+/// The descriptor of one segment. It has a cache line of its own, because every access to a record reads it.
 #[repr(align(64))]
 pub(super) struct Segment {
     memory: Option<Box<[u8]>>,
@@ -40,17 +40,18 @@ pub(super) struct Segment {
     pub(super) older: u32,
     /// Bytes written.
     pub(super) used: u32,
-    /// Where the first record begins that begins here; [`NONE`] if none does. Before it is the rest of an older one.
+    /// The offset of the first record that starts in this segment, or [`NONE`]. The bytes before it continue an older
+    /// record.
     pub(super) first: u32,
-    /// How often it was taken for a queue: offsets in it are good for one time.
+    /// Incremented each time the segment is reused, which invalidates saved offsets.
     pub(super) generation: u32,
     /// Which queue it belongs to.
     pub(super) queue: Queue,
     /// Whether reads of its records raise their frequency.
     pub(super) counts_reads: bool,
-    /// The flush floor when it was last looked through.
+    /// The flush floor when it was last scanned.
     pub(super) floor: Stamp,
-    /// When the bytes of its records end, if any do.
+    /// When its records expire, if any do.
     pub(super) expiries: Option<Box<ExpiryHistogram>>,
 }
 
@@ -80,7 +81,7 @@ impl Segment {
         self.memory.as_deref_mut().expect("a segment in use has memory")
     }
 
-    /// The first record, dead or alive, that begins at `offset` or behind it.
+    /// Returns the offset of the first record, removed or not, that starts at or after `offset`.
     pub(super) fn record_from(&self, offset: u32) -> Option<u32> {
         let mut offset = offset.max(self.first);
         let bytes = self.bytes();
@@ -95,13 +96,13 @@ impl Segment {
         None
     }
 
-    /// The record that begins at an offset, as far as it lies here, with what lies behind it.
+    /// Returns the record that starts at an offset.
     #[inline(always)]
     pub(super) fn record(&self, offset: u32) -> Record<'_> {
         Record::new(&self.bytes()[offset as usize..])
     }
 
-    /// Where the record behind the one that begins at `offset` may begin.
+    /// Returns the offset after the record at `offset`, or the end of the written bytes.
     #[inline]
     pub(super) fn next_offset(&self, offset: u32) -> u32 {
         // A record has less than 2^31 bytes.
@@ -109,9 +110,9 @@ impl Segment {
     }
 }
 
-/// See the top of the file.
+/// All segments of a shard: in use, free, or without memory.
 pub(super) struct Segments {
-    /// Bytes of each, as a power of two.
+    /// log2 of the segment size.
     size_bits: u32,
     all: Vec<Segment>,
     /// Segments that have memory and no queue.
@@ -122,12 +123,12 @@ pub(super) struct Segments {
     mapped: usize,
     /// Bytes of the lists.
     descriptors_bytes: usize,
-    /// Bytes of what is known of expiries.
+    /// Bytes of the expiry histograms.
     expiries_bytes: usize,
 }
 
 impl Segments {
-    /// None yet, of a size for a share of so many bytes.
+    /// Creates an empty set with a segment size that suits a share of `share_bytes`.
     pub(super) fn new(share_bytes: usize) -> Self {
         let size_bits = (share_bytes / SEGMENTS_PER_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).ilog2();
         Self {
@@ -146,7 +147,7 @@ impl Segments {
         1 << self.size_bits
     }
 
-    /// Bytes of all that has memory, used or free, with the descriptors.
+    /// Returns the bytes of all mapped segments, used or free, with descriptors and histograms.
     pub(super) fn bytes(&self) -> usize {
         (self.mapped << self.size_bits) + self.descriptors_bytes + self.expiries_bytes
     }
@@ -162,7 +163,7 @@ impl Segments {
         self.free.len()
     }
 
-    /// Asks the system for the memory of one more; false if there is none to be had, or all places are taken.
+    /// Allocates one more free segment. Returns false if the allocation fails or the address space is exhausted.
     pub(super) fn map(&mut self) -> bool {
         if self.vacant.is_empty() && !self.grow_descriptors() {
             return false;
@@ -179,7 +180,7 @@ impl Segments {
         true
     }
 
-    /// Gives the memory of a free one back to the system; false if there is none.
+    /// Deallocates a free segment. Returns false if there is none.
     pub(super) fn unmap(&mut self) -> bool {
         let Some(number) = self.free.pop() else { return false };
         self.get_mut(number).memory = None;
@@ -188,11 +189,11 @@ impl Segments {
         true
     }
 
-    /// Takes a free one for a queue. Records that come into it are above the flush floor.
+    /// Assigns a free segment to a queue. The records written to it are above the flush floor.
     ///
     /// # Panics
     ///
-    /// If there is none: whoever writes has made room before.
+    /// If none is free. A writer must reserve space first.
     pub(super) fn take(&mut self, queue: Queue, floor: Stamp) -> u32 {
         let number = self.free.pop().expect("room was made");
         let segment = self.get_mut(number);
@@ -202,7 +203,7 @@ impl Segments {
         number
     }
 
-    /// Notes that so many bytes of a segment end at a second.
+    /// Records that `bytes` of a segment expire at `at_s`.
     pub(super) fn track_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
         let segment = &mut self.all[number as usize];
         let expiries = segment.expiries.get_or_insert_with(|| {
@@ -212,7 +213,7 @@ impl Segments {
         expiries.add(at_s, bytes);
     }
 
-    /// Takes one back that nothing is in any more.
+    /// Returns an empty segment to the free list.
     pub(super) fn release(&mut self, number: u32) {
         let segment = self.get_mut(number);
         (segment.used, segment.first) = (0, NONE);
@@ -247,27 +248,27 @@ impl Segments {
         (number << self.size_bits) + offset
     }
 
-    /// The segment of a place, and the offset in it.
+    /// Splits an address into segment number and offset.
     #[inline]
     pub(super) fn split(&self, addr: u32) -> (u32, u32) {
         (addr >> self.size_bits, addr & ((1 << self.size_bits) - 1))
     }
 
-    /// The record that begins at a place.
+    /// Returns the record at an address.
     #[inline(always)]
     pub(super) fn record(&self, addr: u32) -> Record<'_> {
         let (number, offset) = self.split(addr);
         self.get(number).record(offset)
     }
 
-    /// The bytes from a place to the end of its segment.
+    /// Returns the bytes from an address to the end of its segment.
     #[inline]
     pub(super) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
         let (number, offset) = self.split(addr);
         &mut self.get_mut(number).bytes_mut()[offset as usize..]
     }
 
-    /// The queue that a place is in.
+    /// Returns the queue that an address is in.
     #[inline]
     pub(super) fn queue(&self, addr: u32) -> Queue {
         self.get(self.split(addr).0).queue
@@ -284,15 +285,15 @@ impl Segments {
         self.get_mut(to.0).memory = Some(memory);
     }
 
-    /// How many are described once it is more.
+    /// Returns the number of descriptors after the next growth.
     fn next_descriptor_count(&self) -> usize {
         self.all.len() + (self.all.len() / 8).max(DESCRIPTORS_STEP_MIN)
     }
 
-    /// Describes more segments, all vacant; false if all places are taken.
+    /// Adds descriptors of vacant segments. Returns false if the address space is exhausted.
     fn grow_descriptors(&mut self) -> bool {
         let (count, more) = (self.all.len(), self.next_descriptor_count());
-        // The last place is no place.
+        // `u32::MAX` is not a valid address.
         if more << self.size_bits >= u32::MAX as usize {
             return false;
         }
@@ -307,7 +308,7 @@ impl Segments {
     }
 }
 
-/// Bytes of the lists of so many segments.
+/// Returns the bytes of the lists for `count` segments.
 fn descriptors_bytes(count: usize) -> usize {
     allocation(count * size_of::<Segment>()) + 2 * allocation(count * size_of::<u32>())
 }

@@ -1,7 +1,4 @@
 //! One shard: the records of its partitions in their queues, and the index that finds them.
-//!
-//! Must not know other shards or locks. `reading` says what a record holds, `writing` keeps entries, `evict` makes room,
-//! `walk` pages, `sweep` finds what is over; this file finds, moves, removes.
 
 use std::sync::Arc;
 
@@ -31,21 +28,21 @@ use super::sync::Mutex;
 use super::terms::TermTable;
 use super::watermarks::WatermarkTable;
 
-/// The part of a shard's memory up to which a value lies in the log: room for moving some is kept free.
+/// Values of up to 1/N of a shard's memory are stored in the log. Space for moving a few of them is kept free.
 const LOG_VALUE_DIVISOR: usize = 256;
 
-/// … and within these bounds, in bytes: a small value beside the log costs more than it is worth, a large one in it is
+/// The bounds of that size, in bytes. A small value outside the log has too much overhead, and a large one in it is
 /// copied under the lock.
 const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
 
-/// What decides whether a record is gone.
+/// The time and flush state of one access to the store, which decide whether a record is dead.
 #[derive(Clone, Copy)]
 pub(super) struct AccessContext<'a> {
     /// Cluster time.
     pub(super) now: UnixMillis,
     /// What is flushed.
     pub(super) floors: Floors<'a>,
-    /// Whether somebody wants to be told what is evicted.
+    /// Whether evicted items are recorded for a watcher.
     pub(super) watches_evictions: bool,
 }
 
@@ -61,7 +58,7 @@ impl AccessContext<'_> {
         stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)
     }
 
-    /// Flushed or expired: absent for every reader, there only until it is reclaimed.
+    /// Returns whether a record is flushed or expired. No reader sees it then, and it stays only until it is reclaimed.
     #[inline(always)]
     pub(super) fn is_dead(self, record: Record<'_>) -> bool {
         self.is_flushed(record) || record.is_expired(self.now)
@@ -80,25 +77,25 @@ fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool 
     register.covers(key.partition(), key.as_bytes(), stamp)
 }
 
-/// Why a record was not kept.
+/// Why an entry was not stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteError {
     /// Key and value exceed the item limit.
     TooLarge,
-    /// Nothing can be dropped for it.
+    /// Not enough memory can be freed for it.
     OutOfMemory,
 }
 
-/// Where a sweep goes on: a segment, and an offset in it.
+/// The position at which a sweep resumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SweepCursor {
     pub(super) segment: u32,
-    /// The life of the segment that the offset is of.
+    /// The generation of the segment for which `offset` is valid.
     pub(super) generation: u32,
     pub(super) offset: u32,
 }
 
-/// See the top of the file.
+/// An independently locked part of the store, which holds the entries of some partitions.
 pub(super) struct Shard {
     pub(super) segments: Segments,
     pub(super) logs: Logs,
@@ -110,45 +107,45 @@ pub(super) struct Shard {
     pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
     pub(super) hot: HotKeys,
-    /// After so many reads the next one is sampled.
+    /// The number of reads until the next one is sampled.
     pub(super) reads_until_sample: u64,
     /// When the counts of hot keys are to be halved, in unix seconds.
     pub(super) hot_age_at_s: u32,
     pub(super) stats: StoreStats,
     pub(super) classes: Classes,
-    /// The highest stamp of an item that was evicted: what is younger and not held never was here.
+    /// The highest stamp of an evicted item. An absent entry with a higher stamp was never stored here.
     pub(super) evicted_upto: Stamp,
-    /// Evicted and not told yet.
+    /// Evictions that have not been reported yet.
     pub(super) evictions: Evictions,
-    /// Where the next sweep goes on.
+    /// Where the next sweep resumes.
     pub(super) sweep_from: SweepCursor,
-    /// The segment that the next tidying starts from.
+    /// The segment at which the next maintenance resumes.
     pub(super) maintain_from: u32,
-    /// What all shards share.
+    /// The pool that the budget is taken from.
     pub(super) shared_pool: Arc<SharedPool>,
-    /// Bytes that this shard may use now: so many of the commons are its own.
+    /// The bytes that this shard may use now.
     pub(super) budget: usize,
     /// Its equal share of the limit, to which its budget may always grow.
     pub(super) share: usize,
-    /// Whether it has taken more than there was since others last gave way.
+    /// Whether it has overdrawn the shared pool since it was last unlocked.
     pub(super) has_debt: bool,
-    /// Whether live items are dropped for room.
+    /// Whether live items are evicted when memory is full.
     pub(super) evicts: bool,
     pub(super) item_bytes_max: usize,
-    /// For values that memory has no room for.
+    /// The disks that evicted values go to, if any.
     pub(super) disks: Option<Arc<Disks>>,
-    /// What it holds of each namespace, if there are any.
+    /// Its statistics by namespace, if there are namespaces.
     pub(super) namespaces: Option<Box<ShardNamespaces>>,
     /// See [`Shard::fixed`].
     pub(super) fixed_bytes: usize,
-    /// The largest value that lies in the log.
+    /// The largest value that is stored in the log.
     pub(super) log_value_max: usize,
     /// The bytes of the largest record that was ever in the log.
     pub(super) largest: usize,
 }
 
 impl Shard {
-    /// One of `shards` equal shards of a store whose limit is that of its commons.
+    /// Creates one of `shards` equal shards of a store, without a budget.
     pub(super) fn new(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
         let memory_bytes = shared_pool.limit_bytes();
         let share = memory_bytes / shards;
@@ -193,12 +190,12 @@ impl Shard {
         self.overhead() + self.segments.bytes() + self.larges.bytes()
     }
 
-    /// What is used beside the memory of records.
+    /// Returns the bytes in use apart from records and large values.
     pub(super) fn overhead(&self) -> usize {
         self.fixed() + self.index.tables_bytes() + self.ghost.bytes() + self.terms.bytes() + self.watermarks.bytes()
     }
 
-    /// What is used whatever it holds.
+    /// Returns the bytes in use that do not depend on the contents.
     pub(super) fn fixed(&self) -> usize {
         self.fixed_bytes
     }
@@ -207,12 +204,12 @@ impl Shard {
         &self.logs[queue]
     }
 
-    /// Items held: not tombstones.
+    /// Returns the number of items with a value in memory.
     pub(super) fn items(&self) -> usize {
         self.logs.sum_of_items(Log::len)
     }
 
-    /// Items whose keys are held: with those whose values are on disk.
+    /// Returns the number of items, including those whose values are only on disk.
     pub(super) fn keys(&self) -> usize {
         self.items() + self.log(Queue::STUBS).len()
     }
@@ -235,13 +232,13 @@ impl Shard {
         self.index.find(&self.segments, key)
     }
 
-    /// Whether what is known of a segment's expiries is there, or can be paid for.
+    /// Returns whether a segment has an expiry histogram, or there is memory for one.
     pub(super) fn can_track_expiry(&self, number: u32) -> bool {
         let has_histogram = self.segments.get(number).expiries.is_some();
         has_histogram || self.segments.free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget
     }
 
-    /// Notes when the bytes of a record will end.
+    /// Adds a record to its segment's expiry histogram, if it has an expiry.
     pub(super) fn track_expiry(&mut self, addr: u32, now_s: u32) {
         let record = self.record(addr);
         let Some(at_s) = expiry_second(record) else { return };
@@ -251,7 +248,7 @@ impl Shard {
     }
 }
 
-/// The second within which a record ends; `None`: never.
+/// Returns the second in which a record expires, or `None` if it never does.
 pub(super) fn expiry_second(record: Record<'_>) -> Option<u32> {
     record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
 }

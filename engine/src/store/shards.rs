@@ -14,13 +14,13 @@ use super::shared_pool::SharedPool;
 use super::shares::NamespaceShares;
 use super::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, MutexGuard, Ordering};
 
-/// Memory for which there is one shard: enough that a tenth of it is a useful small queue.
+/// The least memory per shard: enough that a tenth of it is a useful small queue.
 const SHARD_BYTES: usize = 16 << 20;
 
-/// Of the largest items so many fit into a shard, or the store has but one.
+/// A shard fits this many of the largest items, unless the store has only one shard.
 const LARGEST_ITEMS: usize = 2;
 
-/// Shards for each thread: few, so that keys that are looked for together meet in them ([`Store::warm`]).
+/// Shards per thread. There are few, so that the keys of a multi-get share shards ([`Store::prefetch`]).
 const SHARDS_PER_THREAD: usize = 8;
 
 /// More shards than threads could ever wait for.
@@ -38,27 +38,27 @@ impl std::ops::Deref for PaddedShard {
     }
 }
 
-/// See the top of the file. Shared between threads by `Arc`; every call locks at most one shard at a time, and none
-/// returns with a lock held.
+/// A node's entries, in bounded memory and optionally on disks. It is shared between threads by `Arc`. Every call locks
+/// at most one shard at a time, and none returns with a lock held.
 pub struct Store {
     pub(super) shards: Box<[PaddedShard]>,
     pub(super) flush: FlushRegister,
     pub(super) shared_pool: Arc<SharedPool>,
-    /// What each namespace is entitled to, if there are any.
+    /// The memory shares of the namespaces, if there are any.
     pub(super) shares: Option<Arc<NamespaceShares>>,
-    /// Held while shards give way to another.
+    /// Held while shards are shrunk to repay a debt to the shared pool.
     pub(super) repaying: Mutex<()>,
     /// The shard that the next sweep starts from.
     pub(super) sweep_from: AtomicUsize,
-    /// The shard that the next tidying starts from.
+    /// The shard that the next maintenance starts from.
     pub(super) maintain_from: AtomicUsize,
     /// How often sweeps have come past the last shard.
     pub(super) laps: AtomicU64,
-    /// For values that memory has no room for.
+    /// The disks that evicted values go to, if any.
     pub(super) disks: OnceLock<Arc<Disks>>,
-    /// Whether evicted items are noted.
+    /// Whether evicted items are recorded for a watcher.
     pub(super) watches_evictions: AtomicBool,
-    /// Whether a shard has noted one since they were last taken.
+    /// Whether a shard has recorded an eviction since they were last taken.
     pub(super) has_evictions: AtomicBool,
 }
 
@@ -68,7 +68,7 @@ impl Store {
         Self::with_namespaces(config, &[])
     }
 
-    /// An empty store that tells keys with these prefixes apart.
+    /// Creates an empty store with one namespace for each of these key prefixes.
     pub fn with_namespaces(config: StoreConfig, prefixes: &[Vec<u8>]) -> Self {
         let limit_bytes = config.memory_limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let share_min = SHARD_BYTES.max(config.item_bytes_max.saturating_mul(LARGEST_ITEMS));

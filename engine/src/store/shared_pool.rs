@@ -1,27 +1,27 @@
-//! Memory that no shard holds: what shards take as they fill, and give back when they need it no more.
+//! The shared pool: the part of the memory limit that is in no shard's budget.
 //!
-//! Small values come to every shard alike; large ones are few, and chance has some shards hold three times what others do.
-//! So a shard may have more than its equal share for as long as nobody else wants it. To its share it is entitled at any
-//! time: if that is lent already, more is taken than there is, and whoever took it has others give way
-//! ([`super::Store`]'s `settle`). Must not know shards.
+//! Small values spread evenly over the shards. Large values are few, so one shard may hold three times as much as
+//! another. A shard may therefore exceed its equal share while the pool has free memory. It is always entitled to its
+//! share: if that is lent out, it overdraws the pool, and its thread then shrinks other shards until the debt is
+//! repaid.
 
 use super::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 
-/// See the top of the file. Locked last, and for a few additions.
+/// The memory that shards take their budgets from. Its lock is the innermost one, and is held for a few additions.
 pub(super) struct SharedPool {
     limit_bytes: AtomicUsize,
     balance: Mutex<Balance>,
-    /// Whether a large value has found too little since all were last asked for what they do not use.
+    /// Whether a large value found too little memory since the shards last returned their unused budget.
     has_shortage: AtomicBool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Balance {
-    /// Bytes that nobody holds.
+    /// Bytes that are in no shard's budget.
     free: usize,
-    /// Bytes that were taken beyond what there is.
+    /// Bytes by which the pool is overdrawn.
     debt: usize,
-    /// Bytes by which a limit that was lowered is exceeded still.
+    /// Bytes by which the budgets still exceed a lowered limit.
     excess: usize,
 }
 
@@ -39,7 +39,7 @@ impl SharedPool {
         self.limit_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sets another limit. What is held above a lower one is given back first of all, before anybody can take it again.
+    /// Changes the limit. After a reduction, returned memory pays off the excess before it can be taken again.
     pub(super) fn set_limit(&self, limit_bytes: usize) {
         let mut balance = self.balance.lock();
         let before = self.limit_bytes.swap(limit_bytes, Ordering::Relaxed);
@@ -53,7 +53,7 @@ impl SharedPool {
         }
     }
 
-    /// Takes so many bytes. Those beyond what there is are owed: true if there are any.
+    /// Takes `bytes`, and overdraws the pool if necessary. Returns whether it did.
     pub(super) fn take(&self, bytes: usize) -> bool {
         let mut balance = self.balance.lock();
         let available = bytes.min(balance.free);
@@ -62,7 +62,7 @@ impl SharedPool {
         available < bytes
     }
 
-    /// Takes so many bytes, or what there is of them, and says how many.
+    /// Takes up to `bytes` without overdrawing, and returns how many it took.
     pub(super) fn take_free(&self, bytes: usize) -> usize {
         let mut balance = self.balance.lock();
         let available = bytes.min(balance.free);
@@ -70,12 +70,12 @@ impl SharedPool {
         available
     }
 
-    /// Notes that there is too little for a large value; whether that is so for the first time of late.
+    /// Records that a large value found too little memory. Returns whether the flag was clear.
     pub(super) fn flag_shortage(&self) -> bool {
         !self.has_shortage.swap(true, Ordering::Relaxed)
     }
 
-    /// Whether there was too little for a large value since the last call.
+    /// Returns whether a large value found too little memory since the last call.
     pub(super) fn take_shortage(&self) -> bool {
         self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
     }
@@ -84,12 +84,12 @@ impl SharedPool {
         self.balance.lock().give(bytes);
     }
 
-    /// Bytes that were taken beyond what there is.
+    /// Returns the bytes by which the pool is overdrawn.
     pub(super) fn debt(&self) -> usize {
         self.balance.lock().debt
     }
 
-    /// Bytes by which a limit that was lowered is exceeded still.
+    /// Returns the bytes by which the budgets still exceed a lowered limit.
     pub(super) fn excess(&self) -> usize {
         self.balance.lock().excess
     }

@@ -1,38 +1,38 @@
-//! What each namespace holds of the memory, and is entitled to: counted for the process, however its items fall on shards.
+//! The memory use, minimum and maximum of each namespace. They are counted for the process, not per shard.
 //!
-//! What is below its minimum gives way last, what is above its maximum first, and between them whoever is furthest above its
-//! minimum. So memory that a namespace does not use is lent to all others. Must not know queues or records.
+//! Eviction takes first from a namespace above its maximum, then from the one furthest above its minimum, and last from
+//! those below their minimum. So memory that a namespace does not use is available to all others.
 
 use super::sync::{AtomicUsize, Ordering};
 
-/// What a namespace is entitled to, in bytes.
+/// The minimum and maximum memory of a namespace, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemoryShare {
-    /// While it holds less, others give way to it.
+    /// While the namespace uses less, others are evicted first.
     pub min: usize,
-    /// While it holds more, it gives way to others.
+    /// While the namespace uses more, it is evicted first.
     pub max: usize,
 }
 
 impl MemoryShare {
-    /// What a namespace without a share has.
+    /// No minimum and no maximum.
     pub const NONE: Self = Self { min: 0, max: usize::MAX };
 
-    /// The same part of `to` that it is of `from`.
+    /// Scales a share of a total of `from` to a total of `to`.
     pub(super) fn scaled(self, from: usize, to: usize) -> Self {
         let part = |bytes: usize| (bytes.min(from) as u128 * to as u128 / from as u128) as usize;
         Self { min: part(self.min), max: if self.max < from { part(self.max) } else { usize::MAX } }
     }
 }
 
-/// The place of the keys that are in no namespace.
+/// The index of the pseudo-namespace of the keys that match no prefix.
 pub(super) const DEFAULT_NAMESPACE: usize = 0;
 
-/// See the top of the file.
+/// Maps keys to namespaces, and tracks each namespace's use of memory against its share.
 pub(super) struct NamespaceShares {
-    /// Prefixes and the places of their namespaces, the longest first.
+    /// The prefixes with the indexes of their namespaces, the longest first.
     prefixes: Box<[(Box<[u8]>, usize)]>,
-    /// The account of each place.
+    /// By namespace index.
     accounts: Box<[ShareAccount]>,
 }
 
@@ -43,22 +43,22 @@ struct ShareAccount {
 }
 
 impl NamespaceShares {
-    /// One place for each prefix, and the first one for all other keys.
+    /// Creates one namespace for each prefix, from index 1 on. Index 0 is for all other keys.
     pub(super) fn new(prefixes: &[Vec<u8>]) -> Self {
         let mut sorted: Vec<(Box<[u8]>, usize)> =
             prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
-        // Of two that are the same the last one counts.
+        // Of two equal prefixes, the last one wins.
         sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
         let account = || ShareAccount { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
         Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
 
-    /// How many places there are.
+    /// Returns the number of namespaces, including the default one.
     pub(super) fn count(&self) -> usize {
         self.accounts.len()
     }
 
-    /// The place of a key.
+    /// Returns the index of a key's namespace.
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
         self.prefixes
             .iter()
@@ -76,20 +76,20 @@ impl NamespaceShares {
         self.accounts[namespace].max.store(share.max, Ordering::Relaxed);
     }
 
-    /// What a shard holds in a place is another size now.
+    /// Records that a shard's bytes in a namespace have changed from `from` to `to`.
     pub(super) fn update_usage(&self, namespace: usize, from: usize, to: usize) {
-        // Modulo 2^64, so a loss is a gain too.
+        // The addition wraps, so it also subtracts.
         self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
     }
 
-    /// Bytes by which a place would be above its maximum with so many more.
+    /// Returns the bytes by which a namespace would exceed its maximum with `more` bytes added.
     pub(super) fn excess(&self, namespace: usize, more: usize) -> usize {
         let account = &self.accounts[namespace];
         let used = account.used.load(Ordering::Relaxed);
         used.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
     }
 
-    /// Who gives way first: the highest.
+    /// Returns a namespace's eviction priority. The highest is evicted first.
     pub(super) fn rank(&self, namespace: usize) -> (usize, isize) {
         let account = &self.accounts[namespace];
         let above_min = account.used.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;

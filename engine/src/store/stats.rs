@@ -1,14 +1,12 @@
-//! What the store counts.
-//!
-//! Must not know how a client asks for it, nor its name in `stats` or metrics.
+//! The statistics of the store.
 
 use std::ops::AddAssign;
 
-/// Sums over all shards; see each field. Counters start at 0 with the store and at
-/// [`Store::reset_stats`](super::Store::reset_stats); what is held is never reset.
+/// The store's statistics, summed over all shards. [`Store::reset_stats`](super::Store::reset_stats) clears the
+/// counters, but not the gauges of what is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
-    /// Items held, also expired ones that were not reclaimed yet.
+    /// Items stored, including expired ones that were not reclaimed yet.
     pub curr_items: u64,
     /// Bytes of these items as memcached counts them: key, value and the store's header for each.
     pub bytes: u64,
@@ -20,11 +18,11 @@ pub struct StoreStats {
     pub index_bytes: u64,
     /// Items ever stored; one that changes in place does not count.
     pub total_items: u64,
-    /// Tombstones held.
+    /// Tombstones stored.
     pub tombstones: u64,
-    /// Items dropped for room while they were live.
+    /// Live items evicted.
     pub evictions: u64,
-    /// Those of them that were on probation, in the small queue; the others were in the main one.
+    /// Evictions from the small queue.
     pub evictions_small: u64,
     /// Items whose memory was taken back because they had expired or were flushed.
     pub reclaimed: u64,
@@ -32,7 +30,7 @@ pub struct StoreStats {
     pub expired_unfetched: u64,
     /// Live items that were evicted without ever being read by a client.
     pub evicted_unfetched: u64,
-    /// Tombstones dropped before their time: over their cap, or for room.
+    /// Tombstones dropped early: above their cap, or for lack of memory.
     pub tombstones_dropped: u64,
     /// Client reads that found a live item.
     pub get_hits: u64,
@@ -44,21 +42,21 @@ pub struct StoreStats {
     pub get_flushed: u64,
     /// Entries refused because key and value exceed the item limit.
     pub too_large: u64,
-    /// Entries refused for want of room.
+    /// Entries refused for lack of memory.
     pub out_of_memory: u64,
     /// Bytes of records that were removed or replaced, whose memory is not free yet: a part of `used_bytes`.
     pub dead_bytes: u64,
     /// Items moved between or within queues instead of being dropped.
     pub moves: u64,
-    /// Bytes of these items.
+    /// Bytes of the moved items.
     pub moved_bytes: u64,
-    /// Those of them that were proven: from the small queue to the main one.
+    /// Moves that promoted an item from the small queue to the main one.
     pub moves_to_main: u64,
-    /// Expired and flushed items dropped to make room: a part of `reclaimed`.
+    /// Expired and flushed items that eviction removed: a part of `reclaimed`.
     pub reclaimed_by_eviction: u64,
     /// Expired and flushed items that a sweep removed: a part of `reclaimed`.
     pub crawler_reclaimed: u64,
-    /// Items that sweeps have looked at.
+    /// Items that sweeps have examined.
     pub crawler_items_checked: u64,
     /// Items evicted although they had been read since they were last moved.
     pub evicted_active: u64,

@@ -1,7 +1,6 @@
-//! How a value leaves memory for a disk, and the queue of the stubs that stay.
+//! Moves values from memory to disk, and manages the queue of the stubs that remain.
 //!
-//! A stub has all that is known of an item but its value. So versions, digests and times to live never wait for a disk. Must
-//! not know who writes the disk.
+//! A stub is an item's record without its value. So versions, digests and expiry never wait for a disk.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
@@ -15,20 +14,22 @@ use super::queue::Queue;
 use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
 use super::shard::{AccessContext, Shard};
 
-/// The part of a shard's memory that stubs may take.
+/// Stubs may take 1/N of a shard's memory.
 pub(super) const STUBS_DIVISOR: usize = 2;
 
-/// Stubs move up while dead ones are more than this part of the live ones: each read from disk leaves one.
+/// The queue of stubs is compacted while its garbage exceeds 1/N of its live bytes. Each read from disk turns a stub
+/// into garbage.
 const STUB_GARBAGE_DIVISOR: usize = 32;
 
-/// Stubs that move for one that comes or goes: enough to pass two dead ones.
+/// The most stubs that move when one is added or removed: enough to pass two removed ones.
 const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
 
-/// No head of a stub is longer: fixed fields, rare ones, a key.
+/// The longest head of a stub: fixed fields, optional ones, and a key.
 const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
 
 impl Shard {
-    /// Leaves a stub in the place of an item, and its value on disk. False if that is not worth it, or if there is no room.
+    /// Moves an item's value to disk and replaces its record by a stub. Returns false if the disk does not admit it, or
+    /// if there is no memory for the stub.
     #[inline(never)]
     pub(super) fn demote(&mut self, ctx: AccessContext, addr: u32) -> bool {
         if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
@@ -41,7 +42,7 @@ impl Shard {
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
         let layout = RecordLayout::of(&key, &entry, term, false).on_disk(&key, true);
-        // A stub's frequency says whether the value was read since it was written there.
+        // A stub's frequency records whether the value was read since it was written to disk.
         let history = AccessHistory { frequency: (record.disk() == Some(at)).into(), ..record.history() };
         let mut head = [0; STUB_HEAD_BYTES_MAX];
         layout.write_head(
@@ -56,7 +57,8 @@ impl Shard {
         true
     }
 
-    /// Where the value of an item is on disk, held once more. It is written unless it is there.
+    /// Returns the extent of an item's value, with a new reference. Queues the value for writing unless it is on disk
+    /// already.
     pub(super) fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
         let record = self.record(addr);
         if let Some(at) = record.disk() {
@@ -77,8 +79,8 @@ impl Shard {
         tier.append(stream, self.stub(addr, unassigned, self.value(addr)), WriteReason::Evicted, now_s)
     }
 
-    /// Writes the value of an entry that is not stored yet, and returns its place, held once. `None` if no disk takes it, or if
-    /// the entry is not newer than what is stored.
+    /// Queues the value of an entry that is not stored yet, and returns its extent with one reference. Returns `None`
+    /// if no disk admits it, or if the entry is superseded.
     pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
         let (tier, now_s) =
@@ -113,7 +115,7 @@ impl Shard {
         Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(addr), item, at }
     }
 
-    /// Wins back the bytes of dead stubs, if they are many.
+    /// Compacts the queue of stubs, if it has too much garbage.
     pub(super) fn compact_stubs(&mut self, ctx: AccessContext) {
         for _ in 0..STUB_MOVES_MAX {
             let log = self.log(Queue::STUBS);
@@ -133,8 +135,8 @@ impl Shard {
         self.log(Queue::STUBS).segments() * self.segments.size() > self.share / STUBS_DIVISOR
     }
 
-    /// Drops the oldest stub, or passes over dead bytes before it. Those of a namespace below its minimum go round instead.
-    /// False when there is none.
+    /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
+    /// instead. Returns false if the queue is empty.
     #[cold]
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         let mut moves = 0;
@@ -154,7 +156,8 @@ impl Shard {
         }
     }
 
-    /// Whether a key's namespace has a smaller part of the items here than its minimum is of the memory.
+    /// Returns whether a key's namespace has a smaller fraction of this shard's items than its minimum is of the
+    /// memory.
     fn is_below_minimum(&self, key: &[u8]) -> bool {
         let Some(namespaces) = &self.namespaces else { return false };
         let (namespace, all) = (namespaces.shares.namespace_of(key), self.keys());
@@ -173,13 +176,13 @@ impl Shard {
     }
 }
 
-/// Whether a value is large enough, and lives long enough, for a place on disk.
+/// Returns whether a value is large enough, and far enough from its expiry, to be written to disk.
 fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
     let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
     value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
 }
 
-/// All of an item but its value.
+/// Returns a record's item with an empty value.
 pub(super) fn item_of(record: Record<'_>) -> ItemRef<'_> {
     let cas = record.cas().expect("only items go to disk");
     let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());

@@ -1,26 +1,24 @@
-//! Finding what is over without a get: segment by segment, by what is known of when their bytes end.
-//!
-//! Must not know who asked for it.
+//! Reclaims dead entries in the background, segment by segment, guided by the expiry histograms.
 
 use super::queue::Queue;
 use super::record::second_of;
 use super::segments::Segment;
 use super::shard::{AccessContext, Shard, SweepCursor, expiry_second};
 
-/// The part of a segment that must have ended for tidying to look through it.
+/// Maintenance scans a segment once 1/N of it has expired.
 const EXPIRED_DIVISOR: usize = 32;
 
-/// Bytes of live records that one tidying moves, at most, to clean what is dead: well under a millisecond.
+/// The most bytes of live records that one maintenance call moves for compaction: well under a millisecond.
 const COMPACT_BYTES_MAX: usize = 128 << 10;
 
-/// Seconds after which what is known of hot keys counts half.
+/// The counts of hot keys are halved after this many seconds.
 const HOT_DECAY_S: u32 = 60;
 
-/// What one tidying of a shard came to.
+/// The result of one maintenance call on a shard.
 pub(super) struct MaintainProgress {
-    /// Segments gone past.
+    /// Segments visited.
     pub(super) segments: usize,
-    /// Bytes of those looked through.
+    /// Bytes of the segments that were scanned.
     pub(super) bytes: usize,
     /// Records removed.
     pub(super) removed: usize,
@@ -28,10 +26,10 @@ pub(super) struct MaintainProgress {
     pub(super) finished: bool,
 }
 
-/// What one sweep of a shard came to.
+/// The result of one sweep of a shard.
 #[derive(Default)]
 pub(super) struct SweepProgress {
-    /// Places looked at.
+    /// Segments and records examined.
     pub(super) examined: usize,
     /// Records removed.
     pub(super) removed: usize,
@@ -40,7 +38,8 @@ pub(super) struct SweepProgress {
 }
 
 impl Shard {
-    /// Looks at up to `places_max` places, segments and records, from where the last sweep stopped, up to the last one.
+    /// Examines up to `examined_max` segments and records, from where the last sweep stopped to the last segment at
+    /// most.
     pub(super) fn sweep(&mut self, ctx: AccessContext, examined_max: usize) -> SweepProgress {
         let mut swept = SweepProgress::default();
         let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
@@ -72,8 +71,8 @@ impl Shard {
         swept
     }
 
-    /// Goes past up to `segments_max` segments from where the last tidying stopped, up to the last one, and looks through
-    /// those that are worth it, about `bytes_max` bytes of them. Then cleans dead bytes, if there are many.
+    /// Visits up to `segments_max` segments from where the last call stopped, and scans about `bytes_max` bytes of
+    /// those that are worth it. Then drops old tombstones and compacts the queues.
     pub(super) fn maintain(&mut self, ctx: AccessContext, segments_max: usize, bytes_max: usize) -> MaintainProgress {
         let mut swept = SweepProgress::default();
         let (end, size) = (self.segments.end(), self.segments.size());
@@ -106,7 +105,7 @@ impl Shard {
         let segment = self.segments.get(number);
         let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
         let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
-        // While a paced flush goes on or a prefix is pending, any record up to its stamp.
+        // While a paced or prefix flush is in progress, any record up to its stamp may be dead.
         has_expired || segment.floor < ctx.floors.highest || segment.queue == Queue::TOMBSTONES
     }
 
@@ -114,7 +113,7 @@ impl Shard {
         let segment = self.segments.get(number);
         let worth = self.segments.size() / EXPIRED_DIVISOR;
         let now_s = second_of(ctx.now);
-        // What ends within this second may not have ended yet.
+        // A record that expires within this second may still be live.
         let expired_s = now_s.saturating_sub(1);
         let is_due = segment
             .expiries
@@ -127,8 +126,8 @@ impl Shard {
         self.segments.is_mapped(number) && self.segments.get(number).used > 0
     }
 
-    /// Removes what is over among the records of a segment from `offset` on, `left` of them at most. True at its end; if
-    /// not, `offset` says where to go on.
+    /// Reclaims the dead records of a segment from `offset` on, examining at most `left`. Returns true at the segment's
+    /// end. Otherwise `offset` is where to resume.
     fn scan_segment(
         &mut self,
         ctx: AccessContext,
@@ -160,7 +159,7 @@ impl Shard {
         true
     }
 
-    /// A segment holds nothing that is over now: what is known of it is made anew.
+    /// Updates the flush floor and rebuilds the expiry histogram of a segment that was scanned completely.
     fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
         let now_s = second_of(ctx.now);
         let segment = self.segments.get_mut(number);
@@ -174,7 +173,7 @@ impl Shard {
     }
 }
 
-/// When the live records that begin in a segment end, and their bytes.
+/// Returns the expiry second and the length of each live record with an expiry that starts in a segment.
 fn expiries_of(segment: &Segment) -> impl Iterator<Item = (u32, u32)> {
     let mut at = 0;
     std::iter::from_fn(move || {

@@ -1,7 +1,5 @@
-//! The locks and atomics of the store, at one door: under `cfg(shuttle)` its tests get those of a scheduler that tries
-//! orders of threads (scripts/shuttle.sh).
-//!
-//! Must not know what they guard.
+//! The store's locks and atomics. Under `cfg(shuttle)` its tests get those of a scheduler that explores thread
+//! interleavings (scripts/shuttle.sh).
 
 #[cfg(not(all(test, shuttle)))]
 pub(super) use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -14,7 +12,7 @@ pub(super) use shuttle::sync::MutexGuard;
 #[cfg(all(test, shuttle))]
 pub(super) use shuttle::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-/// The scheduler's lock with parking_lot's face: it does not poison.
+/// Shuttle's mutex with parking_lot's interface, which has no poisoning.
 #[cfg(all(test, shuttle))]
 pub(super) struct Mutex<T>(shuttle::sync::Mutex<T>);
 

@@ -1,6 +1,6 @@
-//! Ballots in two bytes: a shard's records name their term by a small number, and this says which ballot that is.
+//! Interns ballots, so that a record stores its ballot in two bytes.
 //!
-//! Must not know records or partitions. A number lives while somebody uses it; then another ballot may get it.
+//! Numbers are reference-counted, and reused when no record refers to them.
 
 use hashbrown::HashTable;
 use memring_protocol::version::Ballot;
@@ -8,37 +8,38 @@ use memring_protocol::version::Ballot;
 use super::accounting::allocation;
 use super::hash::table_hash;
 
-/// Ballots that a shard can name at a time. A partition has one term at a time, and items of earlier terms are overwritten
-/// or evicted: enough for every partition of a store of four shards (64 MiB), and sixteen terms of each at 1 GiB. A
-/// smaller store whose partitions all have terms of their own must do something about [`Terms::enter`] saying no.
+/// The most ballots that a shard can intern. A partition has one term at a time, and items of earlier terms are
+/// overwritten or evicted. This is enough for every partition of a store of four shards (64 MiB), and for sixteen terms
+/// of each at 1 GiB. Beyond it, [`TermTable::acquire`] fails and records store their ballots inline.
 pub(super) const TERMS_MAX: usize = 4096;
 
-/// Terms that the first allocation has room for.
+/// The capacity of the first allocation.
 const TERMS_MIN: usize = 4;
 
 /// Ends the list of free numbers.
 const NO_TERM: u16 = u16::MAX;
 
-/// Ballots are made by nodes, not by clients: no secret is needed to spread them.
+/// Nodes choose ballots, and clients do not, so the hash needs no secret.
 const SEED: u64 = 0;
 
 #[derive(Clone, Copy, Debug)]
 struct TermSlot {
     ballot: Ballot,
-    /// Records, each tens of bytes: fewer than 32 bits can count. 0: the number is free.
+    /// The number of records with this term, or 0 if the number is free. Records have tens of bytes, so 32 bits
+    /// suffice.
     references: u32,
     /// The next free number, if it is free.
     next_free: u16,
 }
 
-/// See the top of the file.
+/// A shard's table of reference-counted ballots.
 #[derive(Debug)]
 pub(super) struct TermTable {
     /// By number.
     terms: Vec<TermSlot>,
     /// Numbers in use, by their ballot.
     numbers: HashTable<u16>,
-    /// The number entered last: the next record is often of the same term.
+    /// The number acquired last. The next record is often of the same term.
     last: u16,
     first_free: u16,
     bytes: usize,
@@ -49,8 +50,8 @@ impl TermTable {
         Self { terms: Vec::new(), numbers: HashTable::new(), last: NO_TERM, first_free: NO_TERM, bytes: 0 }
     }
 
-    /// Counts one more user of a ballot, and says its number; `None`, and nothing is changed, when it would be one more
-    /// than [`TERMS_MAX`].
+    /// Adds a reference to a ballot and returns its number. Returns `None` if the table already has [`TERMS_MAX`] other
+    /// ballots.
     pub(super) fn acquire(&mut self, ballot: Ballot) -> Option<u16> {
         if let Some(term) = self.terms.get_mut(usize::from(self.last))
             && term.ballot == ballot
@@ -62,11 +63,11 @@ impl TermTable {
         self.acquire_other(ballot)
     }
 
-    /// One user less.
+    /// Drops a reference.
     ///
     /// # Panics
     ///
-    /// When the number has no users.
+    /// If the number has no references.
     pub(super) fn release(&mut self, number: u16) {
         let term = &mut self.terms[usize::from(number)];
         assert!(term.references > 0, "who leaves has entered");

@@ -1,6 +1,5 @@
-//! The store as the threads of its disks see it: which values are still wanted there, and which of an earlier run count.
-//!
-//! Must not know files, nor who names a version.
+//! The store's interface for the threads of its disks: which values are still referenced, and which ones of an earlier
+//! run are valid.
 
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ use super::shares::MemoryShare;
 use super::stubs::STUBS_DIVISOR;
 
 impl Store {
-    /// Has values that memory has no room for go to these disks, 1 to 16, once their writers have started.
+    /// Attaches 1 to 16 disks. They receive evicted values once their writers have started.
     pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
         let disks = Arc::new(Disks::new(configs));
         assert!(self.disks.set(Arc::clone(&disks)).is_ok(), "disks are named once");
@@ -27,7 +26,7 @@ impl Store {
         disks.tiers.clone()
     }
 
-    /// What the disks hold and have done; `None` without any.
+    /// Returns the statistics summed over all disks, or `None` without disks.
     pub fn disk_stats(&self) -> Option<DiskStats> {
         let mut sum = DiskStats::default();
         self.disks.get()?.tiers.iter().for_each(|tier| sum += tier.stats());
@@ -35,7 +34,7 @@ impl Store {
         Some(sum)
     }
 
-    /// Leaves on disk what is in memory, as far as the disks take it.
+    /// Moves all values from memory to disk, as far as the disks admit them.
     pub fn demote_all(&self, now: UnixMillis) {
         let ctx = self.context(now);
         for shard in &self.shards {
@@ -50,7 +49,8 @@ impl Store {
         }
     }
 
-    /// For the next run: gives a disk the values in memory of a partition, if it is one of its own.
+    /// Queues a partition's in-memory values for `tier`, if the partition belongs to that disk, so that the next run
+    /// finds them.
     pub(crate) fn write_out(&self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
         let (ctx, shard) = (self.context(now), self.lock(partition));
         if shard.disks().tier_for(partition).number != tier.number {
@@ -63,7 +63,7 @@ impl Store {
         }
     }
 
-    /// The share of each pool, as the same part of a disk that it is of the memory.
+    /// Returns each pool's share of the memory, scaled to the size of a disk.
     pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<MemoryShare> {
         let Some(shares) = &self.shares else { return vec![MemoryShare::NONE] };
         let (from, to) = (self.shared_pool.limit_bytes(), tier.config.file_bytes() as usize);
@@ -75,7 +75,7 @@ impl Store {
         self.shards[0].lock().pool_of(key)
     }
 
-    /// The live item that has the value of a footer's stub, as it is now.
+    /// Returns an up-to-date stub of the live item that has the value of a footer's stub, if there is one.
     pub(crate) fn current_stub(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
         let (ctx, key) = (self.context(now), KeyRef::new(&stub.key).ok()?);
         let shard = self.lock(key.partition());
@@ -86,12 +86,12 @@ impl Store {
         (is_same_value && !ctx.is_dead(record)).then(|| shard.stub(addr, stub.at, Bytes::new()))
     }
 
-    /// Whether a value was read since it was written there; `None` if no item depends on it.
+    /// Returns whether a value was read since it was written to disk, or `None` if no stub refers to it.
     pub(crate) fn was_read(&self, now: UnixMillis, stub: &Stub) -> Option<bool> {
         self.with_stub(now, stub, |shard, _, addr| shard.record(addr).frequency() > 0)
     }
 
-    /// Writes a value anew whose segment goes. Without the value, or without room, its item is evicted.
+    /// Rewrites a value whose segment is being cleaned. Without the value, or without free space, its item is evicted.
     pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
         self.with_stub(now, stub, |shard, ctx, addr| {
             let (tier, stream) = (shard.disks().tier_at(stub.at), shard.stream_of(addr));
@@ -122,7 +122,8 @@ impl Store {
         })
     }
 
-    /// Keeps an item, given without its value, that an earlier run has left on disk; unless there is a newer one.
+    /// Stores a stub for a value that an earlier run wrote to disk, unless the key has a newer entry. `entry` has no
+    /// value.
     pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
         self.with_shard(now, key.partition(), |shard, ctx| {
             if shard.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
@@ -131,14 +132,14 @@ impl Store {
         });
     }
 
-    /// More values of a disk than this could not have stubs.
+    /// Returns the most values of a disk that there would be memory for as stubs.
     pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
         let all = (self.shared_pool.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
         self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
             as usize
     }
 
-    /// Notes values of an earlier run. Call [`Store::sort_leftovers`] after the last.
+    /// Adds values of an earlier run as unverified. Call [`Store::sort_unverified`] after the last.
     pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
@@ -152,7 +153,7 @@ impl Store {
         self.disks.get().inspect(|disks| disks.unverified.lock().sort());
     }
 
-    /// Token and version of the first values of a partition that an earlier run has left, from a token on, in order.
+    /// Returns token and version of up to `count` unverified values of a partition, in order from the token `first` on.
     pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
         let Some(disks) = self.disks.get() else { return Vec::new() };
         let unverified = disks.unverified.lock();
@@ -163,7 +164,8 @@ impl Store {
         kept.take(count).map(|value| (value.token, value.version)).collect()
     }
 
-    /// Another home holds this entry, given without its value: so that value of an earlier run counts. False if it has gone.
+    /// Restores the unverified value of an entry that another replica holds. `entry` has no value. Returns false if the
+    /// value is no longer on disk.
     pub(crate) fn confirm_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let (Some(disks), token) = (self.disks.get(), key.digest().token()) else { return false };
         let unverified = disks.unverified.lock();
@@ -173,7 +175,7 @@ impl Store {
         value.inspect(|value| self.restore_stub(now, &key.into(), entry, value.at)).is_some()
     }
 
-    /// Forgets about so many values of an earlier run, of partitions that are not awaited.
+    /// Discards about `count` unverified values of partitions that are not awaited.
     pub(crate) fn drop_unverified(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
         let Some(disks) = self.disks.get() else { return };
         let (mut unverified, mut from, mut dropped) = (disks.unverified.lock(), Token(0).partition(), 0);

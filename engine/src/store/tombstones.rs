@@ -1,4 +1,4 @@
-//! Tombstones: made for what others may have missed, and dropped when nobody can miss it any more.
+//! Tombstones: created for deletions and expiries that other replicas may have missed, and dropped when none can have.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
@@ -11,22 +11,23 @@ use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef};
 use super::shard::{AccessContext, Shard};
 use super::shards::Store;
 
-/// How long, in milliseconds, a tombstone is kept, by the stamp of its version: 10 minutes, far longer than any message
-/// is under way, so that a late write cannot bring back what was deleted.
+/// How long a tombstone is kept after its stamp, in milliseconds. Ten minutes is far longer than any message is in
+/// flight, so a late write cannot resurrect a deleted item.
 pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
-/// The part of a shard's memory that tombstones may take: 2 %.
+/// Tombstones may take 1/N of a shard's memory: 2 %.
 const TOMBSTONES_DIVISOR: usize = 50;
 
-/// Tombstones that one tidying looks at.
+/// The most tombstones that one maintenance call examines.
 const OLD_TOMBSTONES_MAX: usize = 64;
 
-/// No head of a tombstone is longer: fixed fields, a ballot, a key.
+/// The longest head of a tombstone: fixed fields, a ballot, and a key.
 const TOMBSTONE_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + KEY_BYTES_MAX;
 
 impl Store {
-    /// Every replica of the partition has what was written up to this stamp, or something newer: that may be forgotten once
-    /// it is old enough or has expired. Without other replicas that is [`Stamp::MAX`], as at the start.
+    /// Records that every replica of the partition has all writes up to this stamp, or newer ones. Entries up to it may
+    /// be forgotten once they are old enough or have expired. Without other replicas the stamp is [`Stamp::MAX`], as it
+    /// is initially.
     pub fn set_settled(&self, partition: Partition, settled: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
@@ -43,7 +44,8 @@ impl Store {
         }
     }
 
-    /// The copy was made anew: nothing that replicas agreed upon before this stamp was said of what it holds.
+    /// Discards the settled stamp after the partition was copied anew. Agreements from before `now` do not cover its
+    /// contents.
     pub fn reset_settled(&self, partition: Partition, now: Stamp) {
         let mut shard = self.lock(partition);
         let local = shard.index.local(partition);
@@ -54,8 +56,8 @@ impl Store {
         }
     }
 
-    /// The highest stamp of a tombstone that went for want of room before all replicas were known to have it;
-    /// [`Stamp::ZERO`] if there is none. A replica that was away then may hold what it held back.
+    /// Returns the highest stamp of a tombstone that was dropped for lack of memory before all replicas were known to
+    /// have it, or [`Stamp::ZERO`]. A replica that was down then may still hold the deleted item.
     pub fn dropped(&self, partition: Partition) -> Stamp {
         let shard = self.lock(partition);
         shard.watermarks.get(shard.index.local(partition)).dropped
@@ -68,8 +70,8 @@ impl Shard {
         record.stamp() <= self.watermarks.get(self.index.local(record.partition())).settled
     }
 
-    /// Another node's tombstone, or item that ends, is about to be kept. If all replicas agreed further than its stamp before
-    /// it came here, that says nothing of it: they must agree anew.
+    /// Called before another node's tombstone or expiring item is stored. If it is below the settled stamp, the
+    /// replicas agreed without it and must agree again.
     #[inline]
     pub(super) fn unsettle_if_late(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         let is_temporary = match &entry.body {
@@ -90,8 +92,8 @@ impl Shard {
         }
     }
 
-    /// Drops the oldest tombstones over their share; the last one stays. If most of what is in their queue is dead, they
-    /// move up instead.
+    /// Drops the oldest tombstones while they exceed their share, except for the last one. If their queue is mostly
+    /// garbage, compacts it instead.
     #[inline]
     pub(super) fn cap_tombstones(&mut self, ctx: AccessContext) {
         if self.has_tombstones_above_cap() {
@@ -142,12 +144,12 @@ impl Shard {
         }
     }
 
-    /// Removes a tombstone, or what should become one, for want of room.
+    /// Drops a tombstone early for lack of memory, or an expired item that should have become one.
     pub(super) fn drop_tombstone(&mut self, addr: u32) {
         let record = self.record(addr);
         if !self.is_settled(record) {
             let (local, stamp) = (self.index.local(record.partition()), record.stamp());
-            // Not settled: so there is memory for it.
+            // A record can only be unsettled if the watermarks are allocated.
             let marks = &mut self.watermarks.partitions[local];
             marks.dropped = marks.dropped.max(stamp);
             self.mark_evicted(addr);
@@ -156,11 +158,11 @@ impl Shard {
         self.remove(addr);
     }
 
-    /// Puts a tombstone of the same version in the place of an expired item, and says where it is; or drops it, where
-    /// there is no room.
+    /// Replaces an expired item by a tombstone of the same version and returns its address. Drops the item if there is
+    /// no memory for that.
     pub(super) fn replace_by_tombstone(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
         let version = self.version(addr);
-        // The most that its head can be: its term may have no number.
+        // Assume the longest head, in which the ballot is inline.
         let len_max = TOMBSTONE_HEAD_BYTES_MAX - KEY_BYTES_MAX + self.record(addr).key_len();
         if !self.has_space_in(Queue::TOMBSTONES, len_max) {
             self.drop_tombstone(addr);
@@ -182,7 +184,7 @@ impl Shard {
         Some(self.replace_by_head(ctx, addr, Queue::TOMBSTONES, &head[..layout.head_len]))
     }
 
-    /// Whether a head of so many bytes has room in a queue without anything else making way for it.
+    /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
     pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
         let fits = |shard: &Self| shard.log(queue).segments_for(&shard.segments, len, len) <= shard.segments.free();
         fits(self) || (self.try_reserve(self.segments.cost_of_next()) && self.segments.map() && fits(self))

@@ -1,6 +1,4 @@
-//! What the records of a shard say: versions, values, listings.
-//!
-//! Must not change anything.
+//! Read-only access to a shard's records: versions, values and metadata.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
@@ -42,13 +40,13 @@ impl Shard {
         }
     }
 
-    /// Bytes of the item as its size class is told by: without its rare fields.
+    /// Returns the size that determines an item's class. It excludes the optional fields.
     #[inline]
     pub(super) fn item_size(&self, record: Record<'_>) -> usize {
         super::item_size(record.key_len(), self.value_len(record))
     }
 
-    /// The item; its value is copied unless it is a large one. `None` for a tombstone.
+    /// Returns the item, or `None` for a tombstone. Its value is copied unless it is a large one.
     pub(super) fn item(&self, addr: u32) -> Option<Item> {
         let record = self.record(addr);
         let cas = record.cas()?;
@@ -61,14 +59,14 @@ impl Shard {
         Entry { version: self.version(addr), body: self.item(addr).map_or(Body::Tombstone, Body::Item) }
     }
 
-    /// The entry of an item, with a value that was found elsewhere.
+    /// Returns a record's entry with a value that the caller supplies.
     pub(super) fn entry_with(&self, addr: u32, value: Bytes) -> Entry {
         let record = self.record(addr);
         let item = |cas| Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() };
         Entry { version: self.version(addr), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
     }
 
-    /// All that can be told of an item without its value; `None` for a tombstone.
+    /// Returns an item's metadata, or `None` for a tombstone.
     pub(super) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
         let record = self.record(addr);
         Some(ItemMetadata {
@@ -108,11 +106,11 @@ impl Shard {
         Log::value(&self.segments, addr).for_each(|part| into.put_slice(part));
     }
 
-    /// Copies the value of a record, that is in the log.
+    /// Copies a value that is stored in the log.
     #[inline(always)]
     fn copy_value(&self, addr: u32, record: Record<'_>, into: &mut impl BufMut) {
         let (start, len) = (record.head_len(), record.value_len());
-        // Most lie in one piece.
+        // Most values are within one segment.
         match record.bytes().get(start..start + len) {
             Some(value) => into.put_slice(value),
             None => self.copy_parts(addr, into),
@@ -120,7 +118,7 @@ impl Shard {
     }
 }
 
-/// A live item, seen under its shard's lock: nothing of it is copied until it is asked for.
+/// A live item, borrowed under its shard's lock. Nothing is copied until it is requested.
 pub struct ItemView<'a> {
     shard: &'a Shard,
     addr: u32,
@@ -144,17 +142,17 @@ impl<'a> ItemView<'a> {
         self.record.cas().expect("a view is of an item")
     }
 
-    /// When it ends.
+    /// When it expires.
     pub fn expiry(&self) -> Expiry {
         self.record.expiry()
     }
 
-    /// What meta commands noted on it.
+    /// The marks that meta commands set on it.
     pub fn marks(&self) -> ItemMarks {
         self.record.marks()
     }
 
-    /// How it had been read before.
+    /// Whether and when it was read before this access.
     pub fn seen(&self) -> AccessInfo {
         self.record.seen(self.now)
     }
@@ -168,13 +166,13 @@ impl<'a> ItemView<'a> {
         }
     }
 
-    /// Its bytes as its size class is told by.
+    /// The size that determines its class.
     #[inline]
     pub(super) fn size(&self) -> usize {
         super::item_size(self.record.key_len(), self.value_len())
     }
 
-    /// Copies its value behind what is there: at most [`ItemView::value_len`] bytes that `into` has room for.
+    /// Appends its value to `into`, which must have capacity for [`ItemView::value_len`] bytes.
     #[inline(always)]
     pub fn copy_value(&self, into: &mut impl BufMut) {
         match self.large_value() {

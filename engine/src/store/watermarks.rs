@@ -1,31 +1,33 @@
-//! Which tombstones can be forgotten: the stamp up to which all replicas of a partition agree, and what was dropped earlier.
+//! The stamps that decide, for each partition, which tombstones can be forgotten.
 //!
-//! A tombstone holds back the older entry that a replica may still have if it missed the deletion. The version of an expired
-//! item does the same. Both go when they are old enough and no replica can have missed them. Without room they go earlier, and
-//! that is noted: a replica that was away meanwhile must not count with its old copy. Must not know how replicas agree.
+//! A tombstone suppresses the older entry that a replica may still have if it missed the deletion. The version of an
+//! expired item does the same. Both are removed when they are old enough and no replica can have missed them. Under
+//! memory pressure they are dropped earlier, and that is recorded: the old copy of a replica that was down meanwhile
+//! must not be trusted.
 
 use memring_protocol::version::{EvictionMark, Stamp};
 
 use super::accounting::allocation;
 
-/// What is known of one partition.
+/// The replication watermarks of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Watermarks {
-    /// Every replica has what was written up to here, or something newer.
+    /// Every replica has all writes up to this stamp, or newer ones.
     pub(super) settled: Stamp,
-    /// The highest stamp above that which was forgotten for want of room.
+    /// The highest stamp above `settled` that was dropped for lack of memory.
     pub(super) dropped: Stamp,
-    /// What came late came before this: it may be below `settled` of earlier, and was not known then.
+    /// When an entry last arrived late, below `settled`. Agreements on earlier stamps did not cover it, and are
+    /// ignored.
     pub(super) late: Stamp,
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
     pub(super) eviction_mark: EvictionMark,
 }
 
-/// A partition without another replica.
+/// The watermarks of a partition without another replica.
 const UNREPLICATED: Watermarks =
     Watermarks { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
 
-/// Of the partitions of a shard. Takes no memory until there is another replica.
+/// The watermarks of a shard's partitions. Takes no memory until there is another replica.
 #[derive(Debug, Default)]
 pub(super) struct WatermarkTable {
     pub(super) partitions: Box<[Watermarks]>,
@@ -42,7 +44,7 @@ impl WatermarkTable {
         self.partitions.get(local).copied().unwrap_or(UNREPLICATED)
     }
 
-    /// Starts to track so many partitions, each with this eviction mark.
+    /// Starts to track `partitions` partitions, each with this eviction mark.
     pub(super) fn allocate(&mut self, partitions: usize, eviction_mark: EvictionMark) {
         self.partitions = vec![Watermarks { eviction_mark, ..UNREPLICATED }; partitions].into();
         self.bytes = allocation(size_of_val(&*self.partitions));

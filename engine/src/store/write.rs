@@ -1,7 +1,6 @@
-//! Keeping entries: in place where they fit, at the head of a queue where they do not.
+//! Stores entries: in place if they fit, and otherwise at the head of a queue.
 //!
-//! Appending always would cost 1 % of the memory when items are overwritten. Must not know how room is made, nor who ordered
-//! the entries.
+//! Always appending would cost 1 % of the memory when items are overwritten.
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;
@@ -23,9 +22,9 @@ struct Draft<'a> {
     term: TermRef,
     layout: RecordLayout,
     is_large: bool,
-    /// Whether it is the held item changed in place.
+    /// Whether it modifies the stored item, and so keeps its access history.
     amends: bool,
-    /// Where the value is on disk too.
+    /// The value's extent, if it is on disk.
     disk: Option<&'a Extent>,
     history: AccessHistory,
 }
@@ -36,7 +35,7 @@ impl Draft<'_> {
         self.layout.write_head(into, self.key, self.entry, &fields);
     }
 
-    /// What is counted of the item once it is written.
+    /// Returns what the item will add to the gauges.
     fn footprint(&self, queue: Queue) -> ItemFootprint {
         let value_len = self.entry.value_len();
         ItemFootprint {
@@ -55,9 +54,9 @@ impl Draft<'_> {
 }
 
 impl Shard {
-    /// Keeps an entry in place of `held`, the record of its key and its version, and says where. If it `amends` a live
-    /// item, it is that item changed in place: how it was read goes on, and it does not count as stored. On an error
-    /// nothing is changed but what had to go for room, which may be `held` itself.
+    /// Stores an entry in place of `current`, the address and version of its key's record, and returns the new address.
+    /// If it `amends` a live item, it keeps that item's access history and does not count as a new item. On an error
+    /// nothing has changed except for evictions, which may include `current`.
     pub(super) fn put(
         &mut self,
         ctx: AccessContext,
@@ -80,7 +79,8 @@ impl Shard {
         Ok(addr)
     }
 
-    /// Writes an item over the held one, where that stands: if both are in the log and of one term, and it is not longer.
+    /// Overwrites the stored item in place, if both are in the log, have the same ballot, and the new one is not
+    /// longer.
     fn overwrite(
         &mut self,
         ctx: AccessContext,
@@ -120,7 +120,8 @@ impl Shard {
         Some(addr)
     }
 
-    /// Writes a record at the head of its queue. `disk` says where the value is too, or alone if the entry has none.
+    /// Writes a record at the head of its queue. `disk` is the value's extent if it is on disk. With an empty value,
+    /// the record is then a stub.
     #[inline(never)]
     pub(super) fn append(
         &mut self,
@@ -146,7 +147,7 @@ impl Shard {
         Ok(addr)
     }
 
-    /// [`Shard::append`], all being known. `None` if there is no room.
+    /// Does the work of [`Shard::append`]. Returns `None` if there is no memory.
     fn append_draft(&mut self, ctx: AccessContext, current: Option<u32>, draft: &mut Draft<'_>) -> Option<u32> {
         let queue = self.queue_for(current, draft);
         let mut need = SpaceRequest {
@@ -160,7 +161,7 @@ impl Shard {
         if draft.layout.expires() {
             need.extra += EXPIRIES_BYTES;
         }
-        // What had to go, or moved, may have been the record of this key.
+        // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
         let current = if self.reserve_space(ctx, &need)? { self.find(draft.key) } else { current };
         if was_stored && current.is_none() {
@@ -191,8 +192,8 @@ impl Shard {
         Some(addr)
     }
 
-    /// Where a record starts: an item in the queue that it is in already; a new one on probation, unless the ghost queue
-    /// remembers its key.
+    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the small queue, unless the ghost
+    /// queue remembers its key.
     fn queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Queue {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
@@ -204,14 +205,14 @@ impl Shard {
                 let Some(was_promoted) = self.ghost.take(self.index.hash(draft.key.digest().token())) else {
                     return Queue::small(pool);
                 };
-                // One round of the main queue was too short for it: now it has two.
+                // If one round of the main queue was too short for it, it now gets two.
                 draft.history.frequency = draft.history.frequency.max(was_promoted.into());
                 Queue::main(pool)
             }
         }
     }
 
-    /// Notes of a record that has just been written when it will be over.
+    /// Makes sure that a sweep finds a newly written record once it is dead.
     #[inline(always)]
     fn schedule_reclaim(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {
         if draft.layout.expires() {
@@ -219,7 +220,7 @@ impl Shard {
             self.unmap_excess();
         }
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
-            // It is flushed already: a sweep is to find it.
+            // It is flushed already, so force a scan of its segment.
             let (number, _) = self.segments.split(addr);
             self.segments.get_mut(number).floor = Stamp::ZERO;
         }
@@ -230,7 +231,7 @@ impl Shard {
         if let TermRef::Number(number) = draft.term {
             self.terms.release(number);
         }
-        // What it would have taken is for others.
+        // Return the budget that was claimed for it.
         self.trim_budget();
         self.stats.out_of_memory += 1;
         if matches!(draft.entry.body, BodyRef::Item(_)) {
@@ -241,12 +242,12 @@ impl Shard {
     }
 }
 
-/// How a record that takes the place of an item will have been read.
+/// Returns the access history of a record that replaces `current`.
 #[inline(always)]
 fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> AccessHistory {
     match current.map(Record::history) {
         Some(earlier) if amends => earlier,
-        // How often it is read says more than when it was last written.
+        // A new value inherits the frequency: how often a key is read predicts more than when it was written.
         Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::fresh(ctx.now) },
         None => AccessHistory::fresh(ctx.now),
     }

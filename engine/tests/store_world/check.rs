@@ -1,6 +1,4 @@
-//! Everything that can be asked of the store at once, held against the map.
-//!
-//! Must not know how it came to this.
+//! Compares everything that the store can report with the model.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -32,11 +30,11 @@ const PAGE_ENTRY_BYTES: usize = 32;
 const RARE_BYTES: u64 = 32;
 
 impl World {
-    /// Ends a story: all that the store can be asked.
+    /// Ends a scenario by querying the entire store.
     ///
     /// # Panics
     ///
-    /// When an answer is not the map's.
+    /// If an answer differs from the model's.
     pub(crate) fn check_all(&mut self) {
         self.model.pass_time(self.now);
         let keys: Vec<u16> = self.model.records.keys().copied().collect();

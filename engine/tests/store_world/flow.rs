@@ -1,6 +1,4 @@
-//! What one call changed in the store's counts, and what it evicted.
-//!
-//! Must not know which call it was.
+//! What one call changed in the store's statistics, and what it evicted.
 
 use std::collections::BTreeSet;
 
@@ -111,7 +109,7 @@ impl World {
     }
 }
 
-/// What is told of an item is what the map has of it.
+/// The metadata of an item matches the model's.
 pub(crate) fn assert_same(listing: &ItemMetadata, record: &Record, now: UnixMillis) {
     let Body::Item(item) = &record.entry.body else { panic!("a tombstone is listed: {listing:?}") };
     let key = number_of(&listing.key);

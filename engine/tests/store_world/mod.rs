@@ -26,13 +26,13 @@ use self::op::{HOT_KEYS, ITEM_BYTES_MAX, Op, What};
 /// An evicting store takes an item of so many bytes whatever else it holds, if a shard has [`SHARD_BYTES_MIN`].
 const SURE_BYTES: usize = 65 << 10;
 
-/// The smallest limit of a store: that of a shard in most stories.
+/// The smallest limit of a store: that of a shard in most scenarios.
 const SHARD_BYTES_MIN: usize = 1 << 20;
 
 /// So many items of so many bytes fill a shard.
 const FILLING: (u16, usize) = (16, 45_000);
 
-/// See the top of the file.
+/// A tiny store and its model, which receive the same calls.
 pub(crate) struct World {
     store: Store,
     model: Model,
@@ -103,11 +103,11 @@ impl World {
         }
     }
 
-    /// Makes one call, and checks all that it tells.
+    /// Makes one call and checks its results.
     ///
     /// # Panics
     ///
-    /// When the store says something else than the map, or its counts do not add up.
+    /// If the store differs from the model, or its statistics do not add up.
     pub(crate) fn step(&mut self, op: &Op) {
         if let ControlFlow::Continue(()) = self.step_untimed(op) {
             self.model.pass_time(self.now);
@@ -117,7 +117,7 @@ impl World {
         self.check_counts();
     }
 
-    /// The calls that are not told the time.
+    /// The calls that do not take the time.
     fn step_untimed(&mut self, op: &Op) -> ControlFlow<()> {
         match *op {
             Op::Advance { ms } => self.now.0 += ms,

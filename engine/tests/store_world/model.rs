@@ -1,6 +1,5 @@
-//! The plain store: a map, a clock and the rules in their plainest words. It is told what was evicted.
-//!
-//! Must not know memory: what fits is the store's to say.
+//! The model of a store: a map, a clock and the rules in their simplest form. It has no memory limit, and follows the
+//! store's evictions.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +47,7 @@ impl Record {
     }
 }
 
-/// See the top of the file.
+/// The expected contents of a store.
 #[derive(Default)]
 pub(crate) struct Model {
     /// By key. Live ones are held for certain; dead ones may have been reclaimed.

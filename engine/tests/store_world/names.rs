@@ -1,6 +1,4 @@
-//! The keys of these stories: a few that share four partitions, of all lengths, and many that scans write.
-//!
-//! Must not know what is written under them.
+//! The keys of the scenarios: a few of all lengths that share four partitions, and many that scans write.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -42,7 +40,7 @@ pub(crate) fn partition_of(number: u16) -> Partition {
     name(number).partition()
 }
 
-/// The number of a key that the store told of.
+/// The number of a key that the store returned.
 pub(crate) fn number_of(name: &[u8]) -> u16 {
     *NUMBERS.get(name).expect("the store tells of a key that it was never given")
 }

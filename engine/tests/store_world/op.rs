@@ -1,19 +1,17 @@
-//! Calls of a store as short rows of bytes tell them, so that a fuzzer and a property test tell the same stories.
-//!
-//! Must not know a store: what is right is the world's to say.
+//! Decodes calls of a store from short rows of bytes, so that the fuzzer and the property test run the same scenarios.
 
 use std::fmt;
 
 /// Bytes that one call is read from.
 pub(crate) const OP_BYTES: usize = 8;
 
-/// Calls of one story: longer ones find no more, and are slow.
+/// Calls of one scenario: longer ones find no more, and are slow.
 pub(crate) const OPS_MAX: usize = 400;
 
-/// Key and value of an item in these stories: far above what is always taken, a third of the smallest store.
+/// Key and value of an item in these scenarios: far above what is always taken, a third of the smallest store.
 pub(crate) const ITEM_BYTES_MAX: usize = 300 << 10;
 
-/// Keys that are told of again and again; the numbers above are those of scans.
+/// Keys that are used repeatedly. The numbers above are those of scans.
 pub(crate) const HOT_KEYS: u16 = 32;
 
 /// All keys there are.
@@ -22,7 +20,7 @@ pub(crate) const KEYS: u16 = HOT_KEYS + 96 * 8 + SCAN_MAX;
 /// Items that one scan writes.
 const SCAN_MAX: u16 = 64;
 
-/// What a store may cut its memory into: items about so long are told of often.
+/// Possible segment sizes. Items of about these lengths are generated often.
 const BOUNDARIES: [usize; 4] = [4 << 10, 8 << 10, 16 << 10, 64 << 10];
 
 /// What is written.
@@ -32,7 +30,7 @@ pub(crate) enum What {
     Item { len: usize, flags: u32, seconds: Option<i64> },
 }
 
-/// One call. Keys are numbers; times are told from now.
+/// One call. Keys are numbers, and times are relative to now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Op {
     Get {
@@ -136,7 +134,7 @@ pub(crate) enum Op {
 }
 
 impl Op {
-    /// Any bytes tell a call.
+    /// Decodes a call. All byte patterns are valid.
     pub(crate) fn decode(bytes: [u8; OP_BYTES]) -> Self {
         let [kind, name, a, b, c, d, e, f] = bytes;
         let key = if name < 160 { u16::from(name) % HOT_KEYS } else { HOT_KEYS + u16::from(name - 160) * 8 };
@@ -162,7 +160,7 @@ impl Op {
             46 if e < 64 => Self::Floor { age_ms: wide as u64 % 4000 },
             47 if e < 128 => Self::Pending { identity: u64::from(a % 8), in_ms: wide as u64 % 3000 },
             48 | 49 => Self::Sweep { entries_max: if odd { usize::MAX } else { small } },
-            // Mostly down: a store that has room proves little.
+            // Mostly down: a store with free memory proves little.
             50 => Self::Limit { kib: if e < 128 { 1024 } else { 1024 + wide % 1024 } },
             51 | 52 => Self::Fit { records: if odd { usize::MAX } else { small % 32 } },
             53 => Self::Page { key, limit_bytes: if odd { wide } else { small } },
@@ -216,7 +214,7 @@ fn resize(class: u8, wide: usize) -> i32 {
 /// Calls in order, one a line when printed.
 #[derive(Clone, Default)]
 pub(crate) struct Scenario {
-    /// What kind of store it is told of.
+    /// Selects the kind of store.
     pub setting: u8,
     /// The calls.
     pub ops: Vec<Op>,

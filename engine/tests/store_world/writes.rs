@@ -1,6 +1,4 @@
-//! The calls that write, and what each must do to the counts.
-//!
-//! Must not know the order in which calls come.
+//! The calls that write, and what each must do to the statistics.
 
 use bytes::Bytes;
 use memring_engine::store::{ApplyOutcome, EntryChange, MissReason, UpdateOutcome};
@@ -16,7 +14,7 @@ use super::{SHARD_BYTES_MIN, SURE_BYTES, World, ballot};
 /// Bits of a stamp below its milliseconds.
 const LOW_BITS: u64 = (1 << 22) - 1;
 
-/// A divisor of nothing that a store may cut its memory into: a block in the wrong place shows.
+/// Divides no possible segment size, so that a block at the wrong offset shows.
 const BLOCK_BYTES: usize = 1500;
 
 /// What was held of a key before it was written.
@@ -197,7 +195,7 @@ impl World {
         let may_go: &[i64] = match before {
             Before::Item if end == End::Kept || flow.own_evicted => &[0],
             Before::Item => &[1],
-            // Reclaimed for room, or written over.
+            // Reclaimed by eviction, or overwritten.
             Before::DeadItem(_) if end != End::Kept => &[0, 1],
             _ => &[0],
         };

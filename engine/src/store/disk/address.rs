@@ -1,10 +1,8 @@
-//! Where a value is on disk, and what shows that it is the one that is wanted.
+//! The address of a value on disk, and the trailer that proves that a read returned the right value.
 //!
 //! ```text
-//! value, place u64, crc32 u32 of cas token, key and value      little-endian
+//! value, address u64, crc32 u32 of cas token, key and value      little-endian
 //! ```
-//!
-//! Must not know files.
 
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -17,10 +15,10 @@ pub(super) const OFFSET_BITS: u32 = 26;
 /// Bits of a segment's number: five years of the smallest segments at a gigabyte a second, and forty of the largest.
 const SEGMENT_BITS: u32 = 34;
 
-/// Bytes behind a value.
+/// Bytes of the trailer that follows each value.
 pub(super) const TRAILER_BYTES: usize = 12;
 
-/// A disk, a segment of it, and an offset in that. Numbers of segments only rise, so no place is used twice.
+/// A disk number, a segment number and an offset. Segment numbers only rise, so no address is used twice.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct DiskAddr(pub(crate) u64);
 
@@ -45,7 +43,7 @@ impl DiskAddr {
     }
 }
 
-/// Where a value is on disk.
+/// The address and length of a value on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Extent {
     pub(crate) addr: DiskAddr,
@@ -54,18 +52,18 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// Bytes that it takes there.
+    /// Returns the bytes on disk, including the trailer.
     pub(crate) fn len(self) -> usize {
         self.value_len as usize + TRAILER_BYTES
     }
 }
 
-/// All that is known of an item whose value is on disk.
+/// The key and metadata of an item whose value is on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Stub {
     pub(crate) key: Bytes,
     pub(crate) version: Version,
-    /// Its value is empty, except on the way to the disk.
+    /// Its value is empty, except while it waits to be written.
     pub(crate) item: Item,
     pub(crate) at: Extent,
 }
@@ -76,11 +74,12 @@ impl Stub {
     }
 }
 
-/// A value that is to be read from a disk.
+/// A request to read and verify one value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct DiskRead {
     pub(crate) at: Extent,
-    /// The checksum as far as the value. It has the cas token and not the version, which a touch changes.
+    /// The checksum of cas token and key, which the value's checksum continues. It omits the version, which a touch
+    /// changes.
     key_crc: u32,
 }
 
@@ -102,7 +101,8 @@ impl DiskRead {
         self.at.value_len as usize
     }
 
-    /// What stands behind the value. The disk's number is not in it: the next run may name the files in another order.
+    /// Returns the trailer for a value. It omits the disk's number, because the next run may list the files in another
+    /// order.
     pub(crate) fn trailer(self, value: &[u8]) -> [u8; TRAILER_BYTES] {
         let mut crc = Hasher::new_with_initial(self.key_crc);
         crc.update(value);
@@ -113,20 +113,20 @@ impl DiskRead {
         trailer
     }
 
-    /// Whether these bytes are the value and its trailer.
+    /// Returns whether `bytes` are the requested value followed by its trailer.
     pub(crate) fn verify(self, bytes: &[u8]) -> bool {
         bytes.split_at_checked(self.value_len()).is_some_and(|(value, trailer)| trailer == self.trailer(value))
     }
 }
 
-/// What has come of a [`DiskRead`].
+/// The result of a [`DiskRead`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LoadOutcome {
-    /// The value, checked.
+    /// The verified value.
     Value(Bytes),
-    /// It is not there any more.
+    /// The value is no longer on the disk, or is unreadable.
     Lost,
-    /// The disk is too slow now.
+    /// The disk is too slow at present.
     TimedOut,
 }
 

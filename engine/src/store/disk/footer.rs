@@ -1,17 +1,17 @@
 //! A segment's footer: the stubs of its values.
 //!
-//! It grows from the segment's end towards the values, by one block for each write. So a crash costs the last write and not
-//! the open segment. Each checksum goes on from the one before, and the first from a seed that stands for node, format and
-//! slot: what others have written there fails it.
+//! It grows from the segment's end towards the values, by one block for each write, so a crash loses only the last
+//! write and not the open segment. Each checksum continues the previous one. The first starts from a seed derived from
+//! node, format and slot, so data from any other writer fails the check.
 //!
 //! ```text
 //! footer  [ zeros, as long as a block's end | … | second block | first block ]
-//! block   stubs, then its end: segment u64, closed by u64 (a run, or 0), proven u8, bytes of the stubs u32, crc32 u32
+//! block   stubs, then its end: segment u64, closed by u64 (a run, or 0), promoted u8, bytes of the stubs u32, crc32 u32
 //! stub    key length u8, marks u8, offset u32, value length u32, flags u32, ballot u64, stamp u64, cas token u64,
 //!         expiry u64 (unix milliseconds; 0: never), key
 //! ```
 //!
-//! All numbers are little-endian. Must not know files.
+//! All numbers are little-endian.
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
@@ -20,22 +20,22 @@ use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub};
 
-/// Bytes of a block behind its stubs.
+/// Bytes of a block after its stubs.
 pub(crate) const END_BYTES: usize = 25;
 
 /// Bytes of a stub before its key.
 const STUB_BYTES: usize = 46;
 
-/// What each block says of its segment.
+/// The description of its segment that each block ends with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SegmentLabel {
     pub(crate) segment: u64,
-    /// The run at whose end these were all live items of the segment.
+    /// The run that rewrote the footer at its planned stop with exactly the live items, or 0.
     pub(crate) closed_by: u64,
     pub(crate) promoted: bool,
 }
 
-/// How far a footer is written or read.
+/// A position in a footer's chain of blocks, with the checksum so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FooterChain {
     /// Bytes of its blocks.
@@ -43,11 +43,11 @@ pub(crate) struct FooterChain {
     crc: u32,
 }
 
-/// What stands before the blocks that were read.
+/// The result of reading the next block of a footer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FooterRead {
     Block(SegmentLabel, Vec<Stub>),
-    /// It takes so many of the segment's last bytes to tell.
+    /// This many of the segment's last bytes are needed to continue.
     Needs(usize),
     End,
     Damaged,
@@ -58,7 +58,7 @@ pub(super) fn bytes_per_value(key_len: usize) -> usize {
     STUB_BYTES + key_len + END_BYTES
 }
 
-/// What a block's end says, unchecked.
+/// Decodes the label from a block's end, without verifying it.
 pub(crate) fn decode_label(mut end: &[u8]) -> SegmentLabel {
     SegmentLabel { segment: end.get_u64_le(), closed_by: end.get_u64_le(), promoted: end.get_u8() != 0 }
 }
@@ -68,7 +68,7 @@ impl FooterChain {
         Self { len: 0, crc: seed }
     }
 
-    /// The bytes to put before the blocks so far.
+    /// Encodes the next block. Its bytes are to be written directly before the previous blocks.
     pub(crate) fn write(&mut self, label: SegmentLabel, stubs: &[Stub]) -> Vec<u8> {
         let mut bytes = vec![0; END_BYTES];
         stubs.iter().for_each(|stub| encode_stub(stub, &mut bytes));
@@ -82,7 +82,7 @@ impl FooterChain {
         bytes
     }
 
-    /// The next block in `last`, the last bytes of a segment of this disk.
+    /// Decodes the next block from `last`, the last bytes of a segment on disk number `disk`.
     pub(crate) fn read(&mut self, disk: u8, last: &[u8]) -> FooterRead {
         let rest = &last[..last.len() - self.len];
         let Some(end) = rest.last_chunk::<END_BYTES>() else { return FooterRead::Needs(self.len + END_BYTES) };
@@ -105,7 +105,7 @@ impl FooterChain {
         FooterRead::Block(label, stubs)
     }
 
-    /// With one more block, given without its checksum.
+    /// Returns the chain after one more block, which is passed without its checksum.
     fn extended(self, block: &[u8]) -> Self {
         let mut crc = Hasher::new_with_initial(self.crc);
         crc.update(block);

@@ -1,11 +1,12 @@
-//! Disks as the store sees them: where values lie, what waits to be written, and what an earlier run has left.
+//! The store's bookkeeping for disks: where values are, which ones wait to be written, and which are from an earlier
+//! run.
 //!
 //! ```text
 //! file     [ segment | segment | … ]                       equal slots, used in any order
-//! segment  [ head | value value … →      ← … footer ]      only the first slot uses its head
+//! segment  [ header | value value … →    ← … footer ]      only the first slot uses its header
 //! ```
 //!
-//! Must not know shards, which keep the places, nor files: `crate::disk` writes them.
+//! Shards keep the addresses of the values, and `crate::disk` does the I/O.
 
 mod address;
 pub(crate) mod footer;

@@ -1,8 +1,8 @@
-//! The segments of one disk: where the next value goes, and which segment makes room.
+//! Space management of one disk: where the next value is written, and which segment is freed next.
 //!
-//! Each pool writes two streams: values that were read (*proven*), and the others. So a segment holds one kind, and a share
-//! is kept by the choice of the segment that goes, without writing anything again. Segments of unread values go first. When
-//! only proven ones are left, unread values stay out. Must not know what a value is.
+//! Each pool writes two streams: values that were read (*promoted*), and the others. A segment holds one stream, so the
+//! choice of the victim segment enforces the pools' shares without rewriting anything. Segments of unread values are
+//! freed first. When only promoted ones are left, unread values are not admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,10 @@ pub(crate) const HEADER_BYTES: usize = 4096;
 /// Segments that are kept free: for new values, and for those that cleaning moves.
 const FREE_MIN: usize = 2;
 
-/// Proven values give way to unread ones when nothing in their segment was read for so many seconds.
+/// A segment of promoted values loses its priority after this many seconds without a read.
 const IDLE_S: u32 = 600;
 
-/// Values that share segments.
+/// The class of values that share segments: one pool, and either promoted or not.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct WriteStream {
     pub(crate) pool: usize,
@@ -30,13 +30,13 @@ pub(crate) struct WriteStream {
 pub(crate) struct DiskSegment {
     pub(crate) slot: u32,
     pub(crate) stream: WriteStream,
-    /// Bytes of the values that somebody knows the place of.
+    /// Bytes of the values that are still referenced.
     pub(super) live: usize,
     /// When it was last read or written, in unix seconds.
     pub(super) used_at_s: u32,
 }
 
-/// A segment that takes values.
+/// A segment that values are appended to.
 #[derive(Clone, Copy)]
 struct OpenSegment {
     number: u64,
@@ -44,49 +44,49 @@ struct OpenSegment {
     remaining: usize,
 }
 
-/// A segment that goes.
+/// A segment that was chosen to be freed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Victim {
     pub(crate) number: u64,
     pub(crate) slot: u32,
-    /// Whether it goes because most of it is dead.
+    /// Whether it was chosen because it is mostly garbage.
     pub(crate) is_sparse: bool,
 }
 
-/// See the top of the file.
+/// The segments and free slots of one disk.
 pub(crate) struct DiskSpace {
     segment_bytes: usize,
-    /// By their numbers: the oldest first.
+    /// By segment number, so the oldest comes first.
     pub(super) segments: BTreeMap<u64, DiskSegment>,
     open: BTreeMap<WriteStream, OpenSegment>,
     free: BTreeSet<u32>,
-    /// The file system has no room for the slots from this one on.
+    /// The file system has no space for the slots from this one on.
     pub(crate) slots_end: u32,
     next: u64,
     cleaning: Option<u64>,
-    /// Pools that take only proven values.
+    /// Pools that admit only promoted values.
     promoted_only: BTreeSet<usize>,
 }
 
 impl DiskSpace {
-    /// Without a slot yet.
+    /// Creates a space without slots. [`DiskSpace::use_slots`] adds them.
     pub(super) fn new(segment_bytes: usize) -> Self {
         let (segments, open, free, promoted_only) = Default::default();
         Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next: 0, cleaning: None, promoted_only }
     }
 
-    /// Bytes of a segment for values and their part of the footer.
+    /// Returns the bytes of a segment that are available for values and their stubs.
     pub(super) fn capacity(&self) -> usize {
         self.segment_bytes - HEADER_BYTES - END_BYTES
     }
 
-    /// Takes a segment of an earlier run. False if its number is taken.
+    /// Registers a segment, such as one of an earlier run. Returns false if its number is in use in another slot.
     pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: WriteStream, now_s: u32) -> bool {
         self.next = self.next.max(number + 1);
         self.segments.entry(number).or_insert(DiskSegment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
     }
 
-    /// Has all of so many slots written to that hold no segment.
+    /// Makes those of the first `slots` slots available that hold no segment.
     pub(crate) fn use_slots(&mut self, slots: u32) {
         self.free = (0..slots).collect();
         for segment in self.segments.values() {
@@ -106,7 +106,8 @@ impl DiskSpace {
         stream.promoted || !self.promoted_only.contains(&stream.pool)
     }
 
-    /// Segment and offset for `len` bytes, with `footer` bytes more in the footer. `None` if no slot is free.
+    /// Allocates `len` bytes for a value and `footer` bytes in the footer. Returns segment and offset, or `None` if no
+    /// slot is free.
     pub(super) fn allocate(
         &mut self,
         stream: WriteStream,
@@ -128,34 +129,37 @@ impl DiskSpace {
         Some((open.number, (open.offset - len) as u32))
     }
 
-    /// Whether a value is there, and not about to go.
+    /// Returns whether a value's segment exists and is not being cleaned.
     pub(crate) fn contains(&self, at: Extent) -> bool {
         self.cleaning != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
-    /// One more knows the place of a value.
+    /// Adds a reference to a value.
     pub(crate) fn retain(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
 
-    /// One fewer does.
+    /// Drops a reference to a value.
     pub(crate) fn release(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live -= at.len());
     }
 
-    /// A segment takes no more values.
+    /// Closes a segment for further values.
     pub(crate) fn seal(&mut self, number: u64) {
         self.open.retain(|_, open| open.number != number);
     }
 
-    /// The segment that has to go now, if any; and decides where unread values stay out. `shares` are those of the pools, in
-    /// bytes of this disk. A segment with fewer live bytes than `sparse_below` goes before all others.
+    /// Returns the segment that must be freed now, if any, and decides which pools stop admitting unread values.
+    /// `shares` are the pools' shares in bytes of this disk. Unless a pool is above its maximum, a segment with fewer
+    /// live bytes than `sparse_below` is chosen first.
     pub(crate) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
         let (pools, sparse) = self.usage(shares.len(), sparse_below, now_s);
         let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
         let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
+        // The victim pool is the one furthest above its maximum, or else furthest above its minimum.
         let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
         let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
+        // A pool that would have to free a hot segment for them admits no unread values.
         let is_promoted_only = |pool: &usize| {
             let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
                 || excess(*pool, self.segment_bytes) > 0;
@@ -174,14 +178,14 @@ impl DiskSpace {
         Some(Victim { number, slot: self.segments[&number].slot, is_sparse: sparse == Some(number) })
     }
 
-    /// The victim's slot is free.
+    /// Frees the victim's slot.
     pub(crate) fn remove(&mut self, victim: Victim) {
         self.segments.remove(&victim.number);
         self.free.insert(victim.slot);
         self.cleaning = None;
     }
 
-    /// What each pool has, and the emptiest of the sparse segments.
+    /// Returns the usage of each pool, and the emptiest of the sparse segments.
     fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<PoolUsage>, Option<u64>) {
         let mut pools = vec![PoolUsage::default(); pools];
         let mut sparse = (sparse_below.max(1), None);
@@ -201,6 +205,6 @@ impl DiskSpace {
 #[derive(Clone, Copy, Default)]
 struct PoolUsage {
     bytes: usize,
-    /// The segment that it would give: whether it is proven and in use, and its number.
+    /// The segment that the pool would free next: whether it is promoted and recently used, and its number.
     next: Option<(bool, u64)>,
 }

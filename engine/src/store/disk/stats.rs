@@ -1,69 +1,67 @@
-//! What a disk holds and has done.
-//!
-//! Must not know the names under which that is shown.
+//! The statistics of disks.
 
 use std::ops::AddAssign;
 
-/// Of one disk, or of all.
+/// The statistics of one disk, or their sum over all disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskStats {
-    /// Bytes that the file may have.
+    /// The largest size of the file, in bytes.
     pub capacity_bytes: u64,
-    /// Segments that it has room for.
+    /// The number of segments that fit into the file.
     pub segments: u64,
-    /// Those that hold values.
+    /// Segments that hold values.
     pub used_segments: u64,
-    /// Their bytes.
+    /// Bytes of the used segments.
     pub used_bytes: u64,
-    /// Bytes of the values in them that can be asked for.
+    /// Bytes of the values that are still referenced.
     pub live_bytes: u64,
     /// Values that wait in memory to be written.
     pub waiting: u64,
-    /// Their bytes.
+    /// Bytes of the waiting values.
     pub waiting_bytes: u64,
-    /// 1 while it takes no writes.
+    /// 1 while writes are failing.
     pub failing: u64,
-    /// 1 while its file system has no room for the file to grow.
+    /// 1 while the file system has no space for the file to grow.
     pub full: u64,
-    /// Items whose values are on disk alone.
+    /// Items whose values are only on disk.
     pub items: u64,
-    /// Values that memory has left to it.
+    /// Values admitted on eviction from memory.
     pub admitted: u64,
-    /// Their bytes, with those of their keys.
+    /// Bytes of the admitted values and their keys.
     pub admitted_bytes: u64,
-    /// Values that stayed out because nobody had read them.
+    /// Values not admitted because they had never been read.
     pub declined: u64,
-    /// Values that came faster than it took them.
+    /// Values not admitted because the disk could not keep up.
     pub refused: u64,
-    /// All bytes written: with footers, and with what cleaning has moved.
+    /// All bytes written, including footers and the values that cleaning moved.
     pub written_bytes: u64,
-    /// Segments that were begun.
+    /// Segments opened for writing.
     pub opened_segments: u64,
-    /// Segments that went because most of them was dead.
+    /// Segments freed because they were mostly garbage.
     pub cleaned_segments: u64,
-    /// Segments that went because it was their turn.
+    /// Segments freed in eviction order.
     pub evicted_segments: u64,
-    /// Values that were moved out of a segment that went.
+    /// Values moved out of a segment that was freed.
     pub moved: u64,
-    /// Their bytes.
+    /// Bytes of the moved values and their keys.
     pub moved_bytes: u64,
-    /// Values that went with their segment.
+    /// Values evicted with their segment.
     pub evicted: u64,
-    /// Their bytes.
+    /// Bytes of the evicted values.
     pub evicted_bytes: u64,
     /// Values read.
     pub reads: u64,
-    /// Their bytes.
+    /// Bytes read.
     pub read_bytes: u64,
-    /// Reads that were given up because it was slow.
+    /// Reads abandoned because the disk was too slow.
     pub late_reads: u64,
-    /// Reads that it has failed.
+    /// Reads that failed.
     pub failed_reads: u64,
-    /// Writes that it has failed.
+    /// Writes that failed.
     pub failed_writes: u64,
-    /// Values and footers that were not what was written.
+    /// Values and footers that failed verification.
     pub damaged: u64,
-    /// Bytes of an earlier run's values that count again.
+    /// Bytes of the values restored from an earlier run.
     pub restored_bytes: u64,
 }
 

@@ -1,7 +1,7 @@
-//! One disk between the shards and its own threads: what is worth going there, and what waits to be written.
+//! The state of one disk that the shards and the disk's threads share: admission, and the queue of pending writes.
 //!
-//! Its lock is taken under a shard's, never the other way round, and nobody holds it while the disk works. A value that waits
-//! is read from memory. If the disk is slower than what comes, values are refused. Must not know files or threads.
+//! Its lock is taken under a shard's, never the other way round, and is not held during I/O. A pending value is read
+//! from memory. If the disk cannot keep up, values are refused.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -16,32 +16,32 @@ use super::stats::DiskStats;
 use super::unverified::UnverifiedValues;
 use crate::store::sync::{Mutex, MutexGuard};
 
-/// The part of what may wait that is worth a write: 1 MiB.
+/// The writer is woken when 1/N of the limit of pending bytes is reached: 1 MiB.
 const WRITE_BATCH_DIVISOR: usize = 32;
 
-/// A file has so many segments, unless they would be smaller or larger than allowed: about four are free or not full.
+/// The number of segments in a file, unless they would be too small or too large. About four are free or not full.
 const SEGMENTS: u64 = 128;
 
-/// The smallest segment has room for the values of Loki's chart (5 MiB).
+/// The smallest segment fits the values of Loki's chart (5 MiB).
 const SEGMENT_BYTES_MIN: u64 = 8 << 20;
 
-/// What a disk is made with.
+/// The parameters of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskConfig {
-    /// Bytes of a segment, up to 64 MiB. No larger value goes there.
+    /// Bytes of a segment, up to 64 MiB. Larger values are not admitted.
     pub segment_bytes: usize,
     /// Segments of the file.
     pub segments: u32,
-    /// The smallest value that goes there; at least 1.
+    /// The smallest value that is admitted; at least 1.
     pub value_bytes_min: usize,
-    /// Items that end within so many seconds do not go there.
+    /// Items that expire within this many seconds are not admitted.
     pub ttl_min_s: u32,
-    /// While so many bytes wait to be written, values are refused.
+    /// While this many bytes wait to be written, values are refused.
     pub waiting_bytes_max: usize,
 }
 
 impl DiskConfig {
-    /// For a file of up to so many bytes.
+    /// Returns the configuration for a file of up to `file_bytes`.
     pub fn new(file_bytes: u64, value_bytes_min: usize) -> Self {
         let segment_bytes = 1 << (file_bytes / SEGMENTS).clamp(SEGMENT_BYTES_MIN, 1 << OFFSET_BITS).ilog2();
         let segments = (file_bytes / segment_bytes as u64) as u32;
@@ -58,26 +58,26 @@ impl DiskConfig {
     }
 }
 
-/// Where a value is.
+/// Where the value of a stub currently is.
 pub(crate) enum ValueLocation {
-    /// In memory still.
+    /// In memory, waiting to be written.
     Pending(Bytes),
     /// On the disk.
     Written,
-    /// Its segment has gone.
+    /// Its segment was freed.
     Lost,
 }
 
 /// Why a value is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteReason {
-    /// It leaves memory.
+    /// It is evicted from memory.
     Evicted,
-    /// Its segment goes.
+    /// Its segment is being cleaned.
     Moved,
 }
 
-/// See the top of the file.
+/// One disk of the store: its space, its pending writes and its statistics.
 pub struct DiskTier {
     pub(crate) number: u8,
     pub(crate) config: DiskConfig,
@@ -93,17 +93,17 @@ pub(crate) struct TierState {
 }
 
 impl DiskTier {
-    /// Has `call` called whenever enough waits to be written. It must not block.
+    /// Registers a callback that runs whenever enough values wait to be written. It must not block.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
         assert!(self.wake.set(Box::new(wake)).is_ok(), "a disk has one writer");
     }
 
-    /// Counts a read that was answered as late.
+    /// Counts a read that was abandoned because the disk was too slow.
     pub fn count_late(&self) {
         self.lock().stats.late_reads += 1;
     }
 
-    /// How many reads and writes were left out so far because it was too slow.
+    /// Returns how many reads and writes were skipped so far because the disk was too slow.
     pub fn missed_for_slowness(&self) -> u64 {
         let stats = &self.lock().stats;
         stats.late_reads + stats.refused
@@ -113,7 +113,7 @@ impl DiskTier {
         self.state.lock()
     }
 
-    /// Whether it would take a value now: asked before the value is copied.
+    /// Returns whether the disk would accept a value now. Called before the value is copied.
     pub(crate) fn admits(&self, stream: WriteStream, key_len: usize, value_len: usize) -> bool {
         let TierState { space, stats, .. } = &mut *self.lock();
         if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
@@ -126,7 +126,8 @@ impl DiskTier {
         is_admitted && !is_behind
     }
 
-    /// Takes a stub with its value, and gives it a place, which counts as held once. `None` if no segment is free.
+    /// Queues a stub's value for writing and returns its extent, which has one reference. Returns `None` if no segment
+    /// is free.
     pub(crate) fn append(
         &self,
         stream: WriteStream,
@@ -162,7 +163,7 @@ impl DiskTier {
         Some(at)
     }
 
-    /// Finds a value; `read_at_s`: for a client.
+    /// Locates a value. For a client's read, `read_at_s` marks its segment as recently used.
     pub(crate) fn find(&self, at: Extent, read_at_s: Option<u32>) -> ValueLocation {
         let mut state = self.lock();
         let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
@@ -173,7 +174,7 @@ impl DiskTier {
             .map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
     }
 
-    /// What it holds and has done, but for [`DiskStats::items`].
+    /// Returns the statistics, except for [`DiskStats::items`].
     pub(crate) fn stats(&self) -> DiskStats {
         let state = self.lock();
         let used = state.space.segments.len();
@@ -191,17 +192,17 @@ impl DiskTier {
 }
 
 impl TierState {
-    /// Whether enough waits for a write.
+    /// Returns whether enough bytes are pending for a write.
     pub(crate) fn has_work(&self) -> bool {
         self.stats.waiting_bytes >= self.batch_bytes
     }
 
-    /// All that waits, in the order of its places.
+    /// Returns all pending values, in address order.
     pub(crate) fn pending(&self) -> Vec<Stub> {
         self.pending.values().cloned().collect()
     }
 
-    /// These values are written, or never will be.
+    /// Removes values from the queue after they were written or their write failed.
     pub(crate) fn complete(&mut self, stubs: &[Stub]) {
         for stub in stubs {
             self.pending.remove(&stub.at.addr);
@@ -231,12 +232,12 @@ impl Disks {
         Self { tiers: (0..).zip(configs).map(tier).collect(), unverified: Mutex::new(UnverifiedValues::default()) }
     }
 
-    /// The disk that a value is on.
+    /// Returns the disk that a value is on.
     pub(crate) fn tier_at(&self, at: Extent) -> &DiskTier {
         &self.tiers[at.addr.disk()]
     }
 
-    /// The disk that takes a partition's values: each has partitions in proportion to its size.
+    /// Returns the disk for a partition's values. Each disk gets partitions in proportion to its size.
     pub(crate) fn tier_for(&self, partition: Partition) -> &DiskTier {
         let point = self.file_bytes() / u64::from(PARTITIONS) * partition.index() as u64;
         let mut end = 0;

@@ -1,7 +1,7 @@
-//! Values that an earlier run has left on disk, until recovery says which of them count.
+//! Values found on disk at startup, until recovery confirms or discards them.
 //!
-//! They are in no index and no digest, so nobody can read one that was overwritten or deleted meanwhile. Must not know keys:
-//! the home that names a version sends the key with it.
+//! They are in no index and no digest, so a value that was overwritten or deleted meanwhile cannot be read. Keys are
+//! not kept: the replica that confirms a version sends the key with it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use memring_protocol::version::Version;
 
 use super::address::Extent;
 
-/// One of them.
+/// A value found on disk at startup that no replica has confirmed yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct UnverifiedValue {
     pub(crate) token: Token,
@@ -18,10 +18,10 @@ pub(crate) struct UnverifiedValue {
     pub(crate) at: Extent,
 }
 
-/// All of them.
+/// The unverified values of a store, by partition.
 #[derive(Default)]
 pub(crate) struct UnverifiedValues {
-    /// Each list in order, once [`Leftovers::sort`] was called.
+    /// Each list is sorted once [`UnverifiedValues::sort`] has been called.
     partitions: BTreeMap<Partition, Vec<UnverifiedValue>>,
 }
 
@@ -37,12 +37,12 @@ impl UnverifiedValues {
         }
     }
 
-    /// Those of a partition from a token on.
+    /// Returns a partition's values from the token `first` on.
     pub(crate) fn starting_at(&self, partition: Partition, first: Token) -> &[UnverifiedValue] {
         self.partitions.get(&partition).map_or(&[], |list| &list[list.partition_point(|value| value.token < first)..])
     }
 
-    /// Takes out those of one partition that is not awaited.
+    /// Removes and returns the values of the first partition at or after `from` that is not awaited.
     pub(crate) fn take(
         &mut self,
         from: Partition,

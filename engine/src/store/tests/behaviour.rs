@@ -1,4 +1,4 @@
-//! What each call of the store does, one sentence a test. Must not know eviction: these stores are roomy.
+//! What each call of the store does, in stores that are large enough not to evict.
 
 use std::cell::RefCell;
 
@@ -254,7 +254,7 @@ fn a_node_that_missed_a_replacement_does_not_bring_the_flush_it_replaced_back() 
     informed.merge_flush(delayed);
     missed.merge_flush(delayed);
     informed.merge_flush(FlushState { floor, pending: Some((floor, UnixMillis(0))), paced: None });
-    // The replacement happens where it was heard of, and is told on only afterwards.
+    // The replacement takes effect on the node that received it, and reaches the other only afterwards.
     informed.apply(at(3), &key("a"), None, &item(at(3), b"v"));
     missed.merge_flush(informed.flush());
     missed.apply(at(3), &key("a"), None, &item(at(3), b"v"));

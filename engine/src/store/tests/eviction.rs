@@ -1,4 +1,4 @@
-//! What a store does when it is full, and what it costs to hold things. Must not know time beyond "expired or not".
+//! What a store does when it is full, and its memory overhead.
 
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Partition;
@@ -157,7 +157,7 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory(
     assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == UpdateOutcome::OutOfMemory));
     assert_eq!(put(at(1), "new"), UpdateOutcome::OutOfMemory);
     assert_eq!(put(at(1), "0"), UpdateOutcome::Put, "an overwrite of the same size needs no room");
-    // What is deleted among others makes room segment by segment.
+    // Deleting some items among others frees memory segment by segment.
     for name in ["1", "2", "4"] {
         assert_eq!(store.apply(at(2), &key(name), None, &tombstone(at(2))), ApplyOutcome::Stored);
     }
@@ -223,8 +223,8 @@ fn counters_add_up_through_churn() {
     assert!(stats.bytes > stats.curr_items * 100 && stats.bytes < stats.used_bytes);
 }
 
-/// The accounting of what an item costs beside key and value, all told, in a full store. The rival (memcached 1.6) has 72 at
-/// 100-byte values, 146 at 1 KB, 942 at 10 KB. Bounds a little above what is measured: raise them only with a reason.
+/// The total overhead of an item beyond key and value, in a full store. memcached 1.6 has 72 bytes at 100-byte values,
+/// 146 at 1 KB, and 942 at 10 KB. The bounds are a little above what is measured: raise them only with a reason.
 #[test]
 fn an_item_costs_few_bytes_beside_key_and_value() {
     for (value_len, overhead_max) in [(100, 46), (1000, 62), (10_000, 280)] {

@@ -1,4 +1,4 @@
-//! A tiny store under any load: whatever it holds is right, and it stays within its limit. Must not know what it drops.
+//! A tiny store under any load: whatever it holds is right, and it stays within its limit.
 
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ fn a_lower_limit_is_reached_step_by_step_and_kept_to() {
     assert!(store.stats().used_bytes > 12 << 20);
     assert!(store.set_limit(4 << 20));
     assert!(!store.shrink_to_limit(now, 10), "ten items are not enough");
-    // A write meanwhile finds room by itself.
+    // A write meanwhile frees its own memory.
     fill(&store, 20_000, 10);
     let steps = std::iter::repeat_with(|| store.shrink_to_limit(now, 100)).take_while(|done| !done).count();
     assert!(steps > 50, "{steps}");

@@ -1,4 +1,4 @@
-//! Listings: what is told of items, in pages, and of what was evicted.
+//! Listings of the stored items and of the evicted ones.
 
 use std::collections::BTreeSet;
 

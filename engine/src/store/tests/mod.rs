@@ -1,4 +1,4 @@
-//! Tests of the store as others see it, and the words they are told in. Must not know how records lie in memory.
+//! Tests of the store through its interface, and their shared fixtures.
 
 mod behaviour;
 mod budget;

@@ -1,4 +1,4 @@
-//! A roomy store against a plain map: any story of calls ends with the same answers. Must not know eviction: see `full`.
+//! A store that never evicts against a plain map: any sequence of calls gives the same answers. `full` covers eviction.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -17,7 +17,7 @@ use proptest::{prop_assert_eq, prop_oneof, proptest};
 use super::{at, ballot, check_sound, config_of, key};
 use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
 
-/// Key and value of an item in these stories.
+/// Key and value of an item in these scenarios.
 const ITEM_BYTES_MAX: usize = 64;
 
 /// Twelve keys in three partitions, so that partitions have several.
@@ -270,7 +270,7 @@ fn step(store: &Store, model: &mut Model, now: &mut UnixMillis, call: &Call) -> 
     Ok(())
 }
 
-/// The calls that are told the time.
+/// The calls that take the time.
 fn step_at(store: &Store, model: &mut Model, now: UnixMillis, call: &Call) -> Result<(), TestCaseError> {
     let key_of = |at: &usize| &KEYS[*at];
     match call {

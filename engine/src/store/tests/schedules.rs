@@ -1,7 +1,8 @@
-//! The store under a scheduler that chooses which thread goes on at every lock and atomic, thousands of times a story.
+//! The store under a scheduler that chooses the next thread at every lock and atomic, in thousands of schedules per
+//! test.
 //!
-//! Compiled under `cfg(shuttle)` alone: scripts/shuttle.sh. The scheduler knows orders, not weak memory: that a load sees
-//! what a store before it released is taken as given. Must not know which primitive is where.
+//! Compiled only under `cfg(shuttle)`: see scripts/shuttle.sh. The scheduler explores interleavings, not weak memory:
+//! it assumes that a load sees what an earlier store released.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry, Expiry, UnixMillis};
@@ -15,7 +16,7 @@ use shuttle::{Config, Runner, thread};
 use super::{at, config_of, item, item_of, key, version_at};
 use crate::store::{Applied, Change, Store, StoreConfig, Updated};
 
-/// Schedules of each kind for a story. A story that fails prints its schedule; the seed is always the same.
+/// Schedules of each kind for a scenario. A scenario that fails prints its schedule; the seed is always the same.
 const SCHEDULES: usize = 1000;
 
 const SEED: u64 = 0x5eed;
@@ -38,7 +39,7 @@ fn small_store() -> Arc<Store> {
     Arc::new(Store::new(StoreConfig { item_bytes_max: 64 << 10, ..config_of(1 << 20) }))
 }
 
-/// An item whose value tells its version.
+/// An item whose value encodes its version.
 fn numbered(now: UnixMillis, number: u64) -> Entry {
     let stamp = Stamp(version_at(now).stamp.0 + number);
     item_of(Version { stamp, ..version_at(now) }, &stamp.0.to_le_bytes().repeat(9), Expiry::NEVER)

@@ -1,4 +1,4 @@
-//! Several threads on one store. Must not know its locks.
+//! Several threads on one store.
 
 use std::thread;
 

@@ -1,4 +1,4 @@
-//! Tests of what is remembered because another home may have missed it.
+//! Tests of what is remembered because another replica may have missed it.
 
 use memring_protocol::entry::{Body, Expiry, UnixMillis, WallOffset};
 use memring_protocol::version::Stamp;
