@@ -1,6 +1,4 @@
-//! What the ring can do with the members that are up, and which of them may stop.
-//!
-//! Must not know how members are found to be up.
+//! Computes what the ring can serve with the members that are up, and which of them may stop safely.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +10,7 @@ use serde::Serialize;
 
 use super::departure::needed_to_stop;
 
-/// A sentence names so many members, and counts the rest.
+/// The most members that a summary lists by name. It only counts the rest.
 const NAMES_MAX: usize = 5;
 
 /// What a member contributes to the ring.
@@ -31,7 +29,7 @@ pub enum Presence {
 }
 
 impl Presence {
-    /// Whether it answers.
+    /// Whether the member is running and reachable.
     pub fn is_up(self) -> bool {
         !matches!(self, Self::Stopped | Self::Down)
     }
@@ -43,7 +41,7 @@ impl Presence {
 pub enum Severity {
     /// All members are up.
     Ok,
-    /// Members are away, but all keys can be written.
+    /// Some members are down or stopped, but all keys can be written.
     Degraded,
     /// Writes of some keys or of all fail.
     Down,
@@ -54,7 +52,7 @@ pub enum Severity {
 pub struct Availability {
     /// How well the cluster works.
     pub level: Severity,
-    /// The same in one sentence.
+    /// A one-sentence description of the cluster's health.
     pub summary: String,
     /// Whether enough members are up to change the ring.
     pub has_majority: bool,
@@ -62,12 +60,12 @@ pub struct Availability {
     pub partitions_without_quorum: usize,
     /// The members of which any one may stop now.
     pub safe_to_stop: Vec<NodeName>,
-    /// Why the other members may not; `None` if all may.
+    /// Why the other members may not stop; `None` if all may.
     pub stop_blocker: Option<String>,
 }
 
 impl Default for Availability {
-    /// Before there is a ring.
+    /// The health before there is a ring.
     fn default() -> Self {
         Self {
             level: Severity::Down,
@@ -82,7 +80,7 @@ impl Default for Availability {
 
 /// A ring and the state of its members.
 pub struct RingSnapshot<'a> {
-    /// The ring.
+    /// The ring config.
     pub config: &'a RingConfig,
     /// The replicas of a partition.
     pub replicas: &'a dyn Fn(Partition) -> &'a [Slot],
@@ -92,7 +90,7 @@ pub struct RingSnapshot<'a> {
     pub level: Level,
 }
 
-/// What the partitions and the votes add up to.
+/// Totals over all partitions and the ring's voters.
 #[derive(Default)]
 struct QuorumTotals {
     without_quorum: usize,
@@ -103,7 +101,7 @@ struct QuorumTotals {
 }
 
 impl RingSnapshot<'_> {
-    /// The cluster's health.
+    /// Computes the cluster's health.
     pub fn availability(&self) -> Availability {
         let QuorumTotals { without_quorum, at_risk, indispensable } = self.totals();
         let members = &self.config.members;
@@ -177,7 +175,7 @@ impl RingSnapshot<'_> {
         totals
     }
 
-    /// Notes the members of a group without which too few of it would count.
+    /// Adds the members of `group` that cannot stop without leaving too few for which `counts` is true.
     fn note_indispensable(&self, group: &[Slot], counts: fn(Presence) -> bool, totals: &mut QuorumTotals) {
         let counting = group.iter().filter(|slot| counts(self.presence_of(**slot))).count();
         let needed = needed_to_stop(group.len());
@@ -188,7 +186,7 @@ impl RingSnapshot<'_> {
         }
     }
 
-    /// "n1 and n2 are down", if any members are in that state.
+    /// Formats a clause such as "n1 and n2 are down", if any members are in that state.
     fn clause(&self, presence: Presence, one: &str, many: &str) -> Option<String> {
         let members = self.config.members.iter().filter(|member| self.presence_of(member.slot) == presence);
         let mut names: Vec<String> = members.map(|member| member.name.to_string()).collect();
@@ -205,7 +203,7 @@ fn sentence(clauses: impl Iterator<Item = Option<String>>) -> String {
     clauses.flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// " of 12 % of the keys", or nothing for all of them.
+/// Formats " of 12 % of the keys", or nothing if all keys are affected.
 fn of_keys(partitions: usize) -> String {
     match usize::from(PARTITIONS) {
         all if partitions == all => String::new(),

@@ -1,16 +1,16 @@
-//! Cluster time: the time that all nodes agree on, from the clock of each.
+//! Cluster time: a time that all nodes agree on, derived from their clocks.
 //!
-//! A node's time is told as a *base*: what it would have shown when this process's monotonic clock began. So answers of
-//! different moments can be compared. A reading is taken as the time half way between question and answer (Cristian,
-//! "Probabilistic Clock Synchronization", 1989), so its error is at most half of the round trip. Of several readings
-//! the fastest counts.
+//! A clock is represented by its *base*: what it would have shown when this process's monotonic clock was zero. This
+//! makes samples from different moments comparable. A sample is taken to be from half way between request and reply
+//! (Cristian, "Probabilistic Clock Synchronization", 1989), so its error is at most half the round-trip time. Of
+//! several samples, the one with the shortest round trip is kept.
 //!
-//! Each node follows the median of all members' clocks, its own included. Of two in the middle it takes the later,
-//! because what goes wrong with clocks, such as a suspended machine, makes them late. Must not move a clock: see
-//! [`ClusterTime`](crate::now::ClusterTime).
+//! Each node follows the median of all members' clocks, including its own. With two in the middle it takes the later
+//! one, because clock faults such as a suspended machine make clocks late. This module only computes the target;
+//! [`ClusterTime`](crate::now::ClusterTime) moves towards it.
 //!
-//! Cluster time does not jump when somebody corrects a wall clock, but the seconds that clients name change their
-//! meaning. So nodes also tell their wall clocks, and all use the median of these for such seconds.
+//! Cluster time does not jump when a wall clock is corrected, but the Unix times that clients send change their
+//! meaning. So nodes also report their wall clocks, and all interpret such times by the median of these.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,24 +21,24 @@ use memring_protocol::ring::NodeName;
 
 use crate::now::Mono;
 
-/// How far apart clocks may be, in milliseconds. Above it a node warns of its own clock, and founds no ring.
+/// The largest tolerated clock skew, in milliseconds. Above it a node warns about its own clock and founds no ring.
 pub const SKEW_MAX_MS: u64 = 2000;
 
-/// How far a node's time may be from the median before it follows, in milliseconds: more than delays can pretend, and
-/// much less than an expiry may be wrong.
+/// How far a node's time may be from the median before it is adjusted, in milliseconds: more than network delays can
+/// explain, and much less than the tolerated error of an expiry.
 pub const FOLLOW_ABOVE_MS: u64 = 100;
 
-/// How long a reading counts. Idle nodes ping two peers a second in turn, so in a cluster of two hundred most are heard
-/// in time.
+/// How long a sample is valid. Idle nodes ping two peers a second round-robin, so in a cluster of two hundred most
+/// samples are renewed in time.
 const SAMPLE_TTL: Duration = Duration::from_secs(60);
 
-/// How long a starting node listens for more clocks after the first.
+/// How long a starting node collects more samples after the first one of a ring's time.
 const SAMPLING_TIME: Duration = Duration::from_millis(300);
 
 /// How long a starting node waits for the clock of a visible node that does not answer.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The last reading of one node's clocks.
+/// The latest sample of one node's clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ClockSample {
     base_ms: u64,
@@ -51,8 +51,7 @@ struct ClockSample {
 }
 
 impl ClockSample {
-    /// Whether the other node's clocks must have changed since the last reading, because delays cannot explain the
-    /// difference.
+    /// Whether the other node's clocks must have changed since `before`, because delays cannot explain the difference.
     fn differs_from(&self, before: &Self) -> bool {
         let by_delays_ms = (self.rtt_ms + before.rtt_ms) / 2 + 1;
         self.is_synchronized != before.is_synchronized
@@ -61,40 +60,40 @@ impl ClockSample {
     }
 }
 
-/// The clocks that a node has told.
+/// The clocks that a node reports in its reply to a ping.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReportedClocks {
     /// The time that it uses.
     pub time: UnixMillis,
-    /// Its wall clock, or the same time if it does not tell one.
+    /// Its wall clock, or `time` if it reports none.
     pub wall: UnixMillis,
     /// Whether `time` is the cluster's time.
     pub is_synchronized: bool,
 }
 
-/// What a starting node may do.
+/// What a starting node should do about its time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StartupDecision {
-    /// Wait: too few clocks have been heard.
+    /// Wait for more samples.
     Wait,
-    /// Use this base.
+    /// Use the time with this base.
     Synchronize(u64),
-    /// Found no ring with these clocks, for this reason.
+    /// Found no ring, because the clocks differ too much. Holds the message for the log.
     Skewed(String),
 }
 
-/// The clocks of other nodes.
+/// Samples of the other nodes' clocks.
 #[derive(Clone, Debug, Default)]
 pub struct PeerClocks {
     samples: BTreeMap<NodeName, ClockSample>,
-    /// When the first clock of a ring was heard.
+    /// When the first sample of a ring's time arrived.
     ring_time_seen_at: Option<Mono>,
     /// Since when each node is visible.
     seen_since: BTreeMap<NodeName, Mono>,
 }
 
 impl PeerClocks {
-    /// A node was asked at `sent`, has answered at `now`, and shows this time.
+    /// Records the clocks in the reply to a ping that was sent at `sent`.
     pub fn record(&mut self, name: &NodeName, reported: &ReportedClocks, sent: Mono, now: Mono) {
         let rtt_ms = now.since(sent).as_millis() as u64;
         let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
@@ -109,26 +108,27 @@ impl PeerClocks {
         }
     }
 
-    /// Notes which other nodes are visible now.
+    /// Sets which other nodes are visible, and drops the samples of all others.
     pub fn set_visible<'a>(&mut self, now: Mono, names: impl Iterator<Item = &'a NodeName>) {
         let before = std::mem::take(&mut self.seen_since);
         self.seen_since = names.map(|name| (name.clone(), before.get(name).copied().unwrap_or(now))).collect();
         self.samples.retain(|name, _| self.seen_since.contains_key(name));
     }
 
-    /// Whether the time of a ring has been heard.
+    /// Whether any node has reported a ring's time.
     pub fn has_ring_time(&self) -> bool {
         self.ring_time_seen_at.is_some()
     }
 
-    /// Whether no other clock has been heard recently.
+    /// Whether there is no valid sample of any other clock.
     pub fn has_no_samples(&self, now: Mono) -> bool {
         self.fresh(now).next().is_none()
     }
 
-    /// What a starting node may do; `own` is its own clock's base. If a ring is visible, the node uses the ring's time,
-    /// whatever its own clock shows. Otherwise more than half of all clocks must be near their median: nobody can tell
-    /// which of two clocks is right.
+    /// Decides which time a starting node uses; `own` is the base of its own clock.
+    ///
+    /// If a ring is visible, the node uses the ring's time, whatever its own clock shows. Otherwise more than half of
+    /// all clocks must be near their median, because nobody can know which of two clocks is right.
     pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
         if let Some(ring_time_seen_at) = self.ring_time_seen_at {
             let synchronized: Vec<u64> =
@@ -156,17 +156,17 @@ impl PeerClocks {
         }
     }
 
-    /// The base that a node with a settled time should move to; `None`: stay.
+    /// The base that a synchronized node should move to, or `None` if it is close enough to the median.
     pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
         let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms);
         median(synchronized.chain([own]).collect()).filter(|base| base.abs_diff(own) > FOLLOW_ABOVE_MS)
     }
 
-    /// How far the clients' wall clock is ahead of a time with this base. `own` is the base of this node's wall clock,
-    /// and `members` is the size of the ring. All nodes come to the same result. `None`: too few clocks are heard.
+    /// How far the clients' wall clock is ahead of a time with this base, or `None` if there are too few samples. `own`
+    /// is the base of this node's wall clock, and `members` is the size of the ring. All nodes compute the same result.
     ///
-    /// It is the median of the clocks. If two are in the middle, it is the value between them that is nearest to
-    /// cluster time, so that one of two nodes alone cannot move it.
+    /// The clients' wall clock is the median of the nodes' wall clocks. With two in the middle it is the value between
+    /// them that is nearest to cluster time, so that one of two nodes cannot move it alone.
     pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
         let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_ms).chain([own]).collect();
         walls.sort_unstable();
@@ -175,7 +175,8 @@ impl PeerClocks {
         (count >= majority(members)).then_some((agreed as i64).saturating_sub(base as i64))
     }
 
-    /// This machine and its monotonic clock were suspended. The clocks of the others have gone on.
+    /// Shifts all samples after this machine, and its monotonic clock, was suspended while the other clocks kept
+    /// running.
     pub fn note_suspended(&mut self, millis: u64) {
         for sample in self.samples.values_mut() {
             sample.base_ms = sample.base_ms.saturating_add(millis);
@@ -207,7 +208,7 @@ fn is_fresh(sample: &ClockSample, now: Mono) -> bool {
     now.since(sample.at) < SAMPLE_TTL
 }
 
-/// Of two in the middle the later one.
+/// The median, or the later of the two values in the middle.
 fn median(mut bases: Vec<u64>) -> Option<u64> {
     bases.sort_unstable();
     bases.get(bases.len() / 2).copied()

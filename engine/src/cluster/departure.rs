@@ -1,9 +1,8 @@
-//! Departure: when a node that must stop, or that leaves the ring, may go.
+//! Decides when a node that is stopping, or leaving the ring, may exit.
 //!
-//! A node that will be back may go once every partition that it holds has a quorum of other complete copies. If it is
-//! the only home of a partition, waiting does not help: it leaves the ring, and so lends its share to the others until
-//! it is back. Each home says, for one ring config, which partitions it has completely. Must not know how homes are
-//! asked.
+//! A node that will be back may exit once every partition that it holds has a quorum of other complete copies. If it is
+//! the only replica of a partition, waiting does not help: it leaves the ring, so that the others hold its share until
+//! it is back. Each replica reports, for one ring config, which of its copies are complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,54 +16,55 @@ use memring_protocol::version::Slot;
 use super::quorum::Slots;
 use crate::now::Mono;
 
-/// How long to wait before asking a home again about missing copies.
+/// How long to wait before querying a replica again about missing copies.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// How long to wait for an answer.
+/// How long to wait for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How many of so many replicas or voters must remain when one of them stops: a majority, or all others if those are fewer.
+/// How many of `count` replicas or voters must remain when one stops: a majority, or all others if those are fewer.
 pub fn needed_to_stop(count: usize) -> usize {
     majority(count).min(count.saturating_sub(1))
 }
 
-/// A partition that this node holds, and the homes that must hold it when the node goes.
+/// The complete copies that other replicas must have of a partition before this node may exit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyRequirement {
-    /// Which.
+    /// A partition that this node holds.
     pub partition: Partition,
-    /// Its homes without this node, as far as they can be relied on.
+    /// Its other replicas that can be relied on.
     pub others: Slots,
     /// How many of them need a complete copy.
     pub needed: usize,
 }
 
 impl CopyRequirement {
-    /// For a node that will be back. If `others` are too few, the claim is unmet until a replica returns or is replaced.
+    /// The requirement of a node that will be back. If `others` are too few, it is unmet until a replica returns or is
+    /// replaced.
     pub fn for_stop(partition: Partition, replica_count: usize, others: Slots) -> Self {
         let needed = needed_to_stop(replica_count);
         Self { partition, others, needed }
     }
 
-    /// For a node that leaves the ring: all its successors must have a complete copy.
+    /// The requirement of a node that leaves the ring: all its successors must have a complete copy.
     pub fn for_leave(partition: Partition, successors: Slots) -> Self {
         let needed = successors.len();
         Self { partition, others: successors, needed }
     }
 }
 
-/// What one home has said of its copies.
+/// The copies that one replica has reported as complete.
 #[derive(Clone, Debug, Default)]
 struct ReportedCopies {
     partitions: BTreeSet<Partition>,
     /// Its copies are all complete.
     all: bool,
-    /// Where to continue asking.
+    /// The partition at which the next query starts.
     next: Option<Partition>,
     request_at: Mono,
 }
 
-/// The copies of other homes, as they have reported them for one ring config.
+/// The copies of other replicas, as they have reported them for one ring config.
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,
@@ -72,19 +72,19 @@ pub struct OtherCopies {
 }
 
 impl OtherCopies {
-    /// Forgets what was said for another ring config.
+    /// Sets the ring config's epoch, and forgets the reports for any other.
     pub fn set_epoch(&mut self, epoch: Epoch) {
         if self.epoch != epoch {
             *self = Self { epoch, held: BTreeMap::new() };
         }
     }
 
-    /// Forgets what absent members have said. One that returns may have lost its copies.
+    /// Forgets the reports of absent members, which may have lost their copies when they return.
     pub fn retain(&mut self, is_up: impl Fn(Slot) -> bool) {
         self.held.retain(|slot, _| is_up(*slot));
     }
 
-    /// A home says for this ring config whether all its copies are complete.
+    /// Records whether all copies of a replica are complete in this ring config.
     pub fn set_all_complete(&mut self, slot: Slot, all: bool) {
         self.held.entry(slot).or_default().all = all;
     }
@@ -93,7 +93,7 @@ impl OtherCopies {
         self.held.get(&slot).is_some_and(|held| held.all || held.partitions.contains(&partition))
     }
 
-    /// How many claims are not met yet.
+    /// How many requirements are not met yet.
     pub fn unmet(&self, requirements: &[CopyRequirement]) -> usize {
         requirements.iter().filter(|requirement| !self.is_met(requirement)).count()
     }
@@ -102,7 +102,7 @@ impl OtherCopies {
         requirement.others.iter().filter(|slot| self.holds(**slot, requirement.partition)).count() >= requirement.needed
     }
 
-    /// What to ask now: at most one question at a time for each home.
+    /// The partitions to query each replica about now. A replica has at most one query in flight.
     pub fn next_queries(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
         let mut open: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
         for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
@@ -129,7 +129,7 @@ impl OtherCopies {
         queries
     }
 
-    /// A home's answer for each of these partitions.
+    /// Records for each queried partition whether the replica's copy is complete.
     pub fn on_reply(&mut self, now: Mono, epoch: Epoch, slot: Slot, answers: &[(Partition, bool)]) {
         let Some(held) = self.held.get_mut(&slot).filter(|_| epoch == self.epoch) else { return };
         held.partitions.extend(answers.iter().filter(|(_, holds)| *holds).map(|(partition, _)| *partition));
@@ -137,7 +137,7 @@ impl OtherCopies {
         held.request_at = if held.next.is_some() { now } else { now.after(RETRY_AFTER) };
     }
 
-    /// A question was lost or not understood.
+    /// Schedules a retry after a query was lost or not understood.
     pub fn on_lost(&mut self, now: Mono, slot: Slot) {
         if let Some(held) = self.held.get_mut(&slot) {
             held.request_at = now.after(RETRY_AFTER);

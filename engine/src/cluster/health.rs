@@ -1,47 +1,47 @@
-//! In-band health of one peer: this node's own traffic shows sooner than gossip that a peer must be avoided.
+//! A circuit breaker for one peer: this node's own traffic shows sooner than gossip that a peer should be avoided.
 //!
-//! It is a circuit breaker (Nygard, "Release It!", 2007). It opens when a connection is lost, or when any question
-//! stays without an answer for [`SILENCE_MAX`]. While it is open, only pings go to the peer. An answer in time to a
-//! ping sent after the loss puts the peer on trial. [`GOOD_ANSWERS`] such answers in a row close the breaker, over a
-//! time that doubles with each relapse up to [`TRIAL_MAX`]: so an unstable peer comes back ever later. Gossip's verdict
-//! is the cluster's. This one belongs to this node alone, and moves no data.
+//! The breaker (Nygard, "Release It!", 2007) opens when a connection is lost, or when a request stays unanswered for
+//! [`SILENCE_MAX`]. While it is open, only pings go to the peer. A timely reply to a ping that was sent after it opened
+//! puts the peer on trial. [`TRIAL_PONGS`] such replies in a row close the breaker, but not before a trial time that
+//! doubles with each relapse up to [`TRIAL_MAX`], so an unstable peer comes back ever later. Unlike gossip's verdict,
+//! this one is local to the node and moves no data.
 
 use std::time::Duration;
 
 use crate::now::Mono;
 
-/// How long a peer may be silent about a question that it could answer at once. With [`PING_EVERY`] and the caller's
-/// tick, a peer is avoided within half a second of its last word.
+/// How long a peer may leave a request unanswered that needs no waiting. With [`PING_EVERY`] and the caller's tick, a
+/// peer is avoided within half a second of its last reply.
 pub const SILENCE_MAX: Duration = Duration::from_millis(350);
 
 /// How often to ping a peer in use. It is also the shortest interval for any other peer.
 pub const PING_EVERY: Duration = Duration::from_millis(100);
 
-/// How many pings in a row an avoided peer must answer in time before it is asked again.
+/// How many pings in a row an avoided peer must answer in time before it gets requests again.
 pub const TRIAL_PONGS: u32 = 3;
 
-/// How long these must take at least, …
+/// The shortest trial: the time over which an avoided peer must answer its pings.
 pub const TRIAL_MIN: Duration = Duration::from_millis(200);
 
-/// … doubled after each relapse, up to this.
+/// The longest trial. The time doubles with each relapse up to this.
 pub const TRIAL_MAX: Duration = Duration::from_secs(3);
 
-/// After this time without a fault, the next one counts as the first.
+/// A fault within this time after the breaker closed counts as a relapse.
 pub const RELAPSE_WINDOW: Duration = Duration::from_secs(10);
 
 /// How far this node trusts a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// It is asked: the breaker is closed.
+    /// The breaker is closed: the peer gets requests.
     Trusted,
-    /// It is on trial, or its connection has just been lost: ask it only if no other is left. It refuses at once what
-    /// it will not answer.
+    /// The peer is on trial, or its connection has just been lost: use it only if no other is left. A request that it
+    /// will not answer fails at once.
     Doubted,
-    /// It is silent: nobody must wait for it.
+    /// The peer does not answer: no request may wait for it.
     Silent,
 }
 
-/// Since the breaker opened.
+/// The state of an open breaker.
 #[derive(Clone, Copy, Debug)]
 struct OpenBreaker {
     since: Mono,
@@ -51,7 +51,7 @@ struct OpenBreaker {
     good_since: Mono,
 }
 
-/// What this node has seen of one peer.
+/// The circuit breaker of one peer.
 #[derive(Clone, Debug, Default)]
 pub struct PeerHealth {
     /// When the oldest ping in flight was sent.
@@ -65,35 +65,35 @@ pub struct PeerHealth {
 }
 
 impl PeerHealth {
-    /// When it was pinged last.
+    /// When the peer was last pinged.
     pub fn last_ping(&self) -> Option<Mono> {
         self.last_ping
     }
 
-    /// Whether a ping to it has no answer yet.
+    /// Whether a ping to the peer is unanswered.
     pub fn is_awaited(&self) -> bool {
         self.waiting_since.is_some()
     }
 
-    /// Whether it answers, as far as this node knows. An avoided peer must have answered since.
+    /// Whether the breaker is closed, or the peer has answered a ping in time since it opened.
     pub fn is_responsive(&self) -> bool {
         self.open.is_none_or(|open| open.good > 0)
     }
 
-    /// A ping was sent.
+    /// Records that a ping was sent.
     pub fn on_ping(&mut self, now: Mono) {
         self.last_ping = Some(now);
         self.waiting_since.get_or_insert(now);
     }
 
-    /// The ping sent at `sent` was answered.
+    /// Records the reply to the ping that was sent at `sent`.
     pub fn on_pong(&mut self, now: Mono, sent: Mono) {
         self.waiting_since = None;
         let trial = self.trial();
         let Some(open) = self.open.as_mut().filter(|open| sent >= open.since) else { return };
         open.is_silent = false;
         if now.since(sent) >= SILENCE_MAX {
-            // The peer is alive. The questions that waited through its absence say nothing about it now.
+            // The peer is alive but late, so its trial starts again.
             open.good = 0;
             return;
         }
@@ -107,16 +107,17 @@ impl PeerHealth {
         }
     }
 
-    /// A connection to it was refused, reset or ended.
+    /// Records that a connection to the peer was refused, reset or closed.
     pub fn on_lost(&mut self, now: Mono) {
         self.trip(now, false);
     }
 
-    /// Judges the peer. `asked_since`: since when a question that it could answer at once has had no answer, with no
-    /// other answer after it. `awake_since`: since when this node itself was never late, because a node that sleeps
-    /// hears no answers.
+    /// Opens the breaker if the peer has been silent for too long, and returns how far it is trusted.
+    ///
+    /// `unanswered_since` is when the oldest request was sent that needs no waiting and has no reply, nor a later
+    /// reply. Time before `awake_since` does not count, because this node was paused then and could receive no replies.
     pub fn evaluate(&mut self, now: Mono, unanswered_since: Option<Mono>, awake_since: Mono) -> Trust {
-        // A question from before the breaker opened says nothing new.
+        // A request from before the breaker opened is no new evidence.
         let is_recent = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
         let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_recent);
         if waits.any(|since| now.since(since.max(awake_since)) >= SILENCE_MAX) {
@@ -127,7 +128,7 @@ impl PeerHealth {
         self.trust()
     }
 
-    /// The verdict of the last judgement or event.
+    /// How far the peer is trusted, as of the last evaluation or event.
     pub fn trust(&self) -> Trust {
         match self.open {
             None => Trust::Trusted,

@@ -1,10 +1,9 @@
-//! What a leader finds of one key on the other replicas, and what that proves.
+//! A leader's quorum lookup of one key: collects what the other replicas hold, and decides what that proves.
 //!
-//! A replica is a *witness* for a version if it cannot have stored a newer one: it holds that version or an older one, or it lacks
-//! the key and its eviction mark does not cover the version. Every acknowledged write was stored on a majority. So no newer write
-//! was acknowledged if the witnesses overlap every majority.
-//!
-//! Must not know messages or the store.
+//! Replicas evict, so a missing key does not prove that it was never written. A replica is a *witness* for a version if
+//! it cannot have stored a newer one: it holds that version or an older one, or it lacks the key and its eviction mark
+//! does not cover the version. Every acknowledged write was stored on a majority. So if the witnesses overlap every
+//! majority, no newer write was acknowledged.
 
 use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};
@@ -13,19 +12,19 @@ use smallvec::SmallVec;
 use super::quorum::{Quorum, QuorumState, Slots};
 use super::witness::witnesses_needed;
 
-/// What the leader itself has of the key.
+/// The leader's own state for the key.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderCopy {
     /// The version that it holds.
     pub version: Option<Version>,
     /// Its eviction mark for the key's partition.
     pub eviction_mark: EvictionMark,
-    /// Whether it had no write of the partition in flight during the look. It could have evicted such a write before any other
-    /// replica had it.
+    /// Whether it had no write of the partition in flight during the lookup. It could have evicted such a write before
+    /// any other replica had it.
     pub was_idle: bool,
 }
 
-/// The answers of a key's replicas to its leader.
+/// The replies of a key's replicas to its leader's lookup.
 #[derive(Debug)]
 pub struct QuorumLookup {
     quorum: Quorum,
@@ -34,13 +33,13 @@ pub struct QuorumLookup {
     witnesses_needed: usize,
     /// For each other replica that has answered: its eviction mark if it lacks the key, and none if it holds a version.
     marks: SmallVec<[EvictionMark; 4]>,
-    /// Those that have refused, or will not answer.
+    /// The replicas that have refused, or will not answer.
     failed: Slots,
     newest: Option<Entry>,
 }
 
 impl QuorumLookup {
-    /// Starts before any other replica has answered.
+    /// Starts a lookup in which only the leader has answered.
     pub fn new(replicas: &[Slot], leader: Slot) -> Self {
         let mut quorum = Quorum::for_promises(replicas, None);
         quorum.yes(leader, true);
@@ -54,7 +53,7 @@ impl QuorumLookup {
         }
     }
 
-    /// A replica holds this entry.
+    /// Records that a replica holds this entry.
     pub fn on_found(&mut self, from: Slot, entry: Entry) {
         if self.count_answer(from, EvictionMark::NONE)
             && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version)
@@ -63,12 +62,12 @@ impl QuorumLookup {
         }
     }
 
-    /// A replica with this eviction mark lacks the key.
+    /// Records that a replica lacks the key, and its eviction mark.
     pub fn on_absent(&mut self, from: Slot, eviction_mark: EvictionMark) {
         self.count_answer(from, eviction_mark);
     }
 
-    /// A replica refused, or will not answer.
+    /// Records that a replica refused, or will not answer.
     pub fn on_failure(&mut self, from: Slot) {
         if self.take_pending(from) {
             self.quorum.no(from);
@@ -91,7 +90,7 @@ impl QuorumLookup {
         self.unanswered().next().is_none()
     }
 
-    /// The replicas that have not said what they hold.
+    /// The replicas that have not reported what they hold.
     pub fn unanswered(&self) -> impl Iterator<Item = Slot> {
         self.pending.iter().chain(&self.failed).copied()
     }

@@ -1,7 +1,8 @@
-//! What a cluster decides: quorums, reads, mutations, membership, the ring, recovery, repair, hints.
+//! The cluster's decisions: quorums, reads, mutations, membership, the ring, recovery, repair and hints.
 //!
-//! Pure machines and values: each takes `now` and an event, and returns what follows. This room must not know the
-//! store, the wire, or the node that carries its decisions out.
+//! Everything here is a pure state machine or value: it takes the time and an event, and returns a decision. This layer
+//! must not know the store, the wire format, or the code that carries its decisions out. `docs/design.md` explains how
+//! the parts fit together.
 
 pub mod availability;
 pub mod clocks;

@@ -1,6 +1,6 @@
 //! What each command does to a key's value: memcached's rules as one pure function.
 //!
-//! Must not know replication: the leader passes in the newest live item, and carries out the result.
+//! The leader passes in the newest live item, and applies and replicates the result.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
@@ -9,14 +9,14 @@ use memring_protocol::message::{
     MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
 
-/// The change of a key.
+/// What a mutation does to its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyChange {
-    /// None.
+    /// Nothing changes.
     Keep,
-    /// None, but the item counts as read.
+    /// The item stays, but counts as read.
     MarkRead,
-    /// It gets this item.
+    /// The key gets this item.
     Put(NewItem),
     /// The item is deleted.
     Delete,
@@ -39,7 +39,7 @@ pub struct NewItem {
 /// chunks.
 const COUNTER_BYTES_MAX: usize = 512 * 1024;
 
-/// Whether the effect does not depend on the old item. Such a write needs no look at other homes.
+/// Whether the effect does not depend on the old item. Such a write needs no quorum lookup.
 pub fn is_blind(mutation: &Mutation) -> bool {
     matches!(mutation, Mutation::Store(StoreMutation { mode: StoreMode::Set, compare: None, .. }))
 }
@@ -49,9 +49,10 @@ pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
     is_blind(mutation) || *mutation == Mutation::Remove(RemoveMutation::default())
 }
 
-/// Whether doing it twice is as good as doing it once, so that a write with an unknown fate may be repeated. A fetch
-/// is: if the first attempt took the lease, the second one finds it taken, and the client hears that the outcome is in
-/// doubt.
+/// Whether applying the mutation twice is as good as once, so that it may be retried if its outcome is unknown.
+///
+/// A fetch qualifies: if the first attempt took the lease, the second one finds it taken, and the client learns that
+/// the outcome is in doubt.
 pub fn is_idempotent(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Store(_) => is_blind(mutation),
@@ -61,7 +62,7 @@ pub fn is_idempotent(mutation: &Mutation) -> bool {
     }
 }
 
-/// Whether it counts as a cas.
+/// Whether the mutation counts as a `cas` command.
 pub fn counts_as_cas(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Store(store) => store.compare.is_some() && matches!(store.mode, StoreMode::Set | StoreMode::Replace),
@@ -69,7 +70,7 @@ pub fn counts_as_cas(mutation: &Mutation) -> bool {
     }
 }
 
-/// Adds the cas token that a stamped item has got.
+/// Sets the cas token in an outcome, once the item has its stamp.
 pub fn with_token(outcome: MutationOutcome, token: u64) -> MutationOutcome {
     match outcome {
         MutationOutcome::Stored { bytes, .. } => MutationOutcome::Stored { token, bytes },
@@ -81,8 +82,8 @@ pub fn with_token(outcome: MutationOutcome, token: u64) -> MutationOutcome {
     }
 }
 
-/// Applies `mutation` to the newest live item. `seen` says how that was read. `value_bytes_max` is the item limit minus
-/// the key.
+/// Applies `mutation` to `held`, the newest live item. `seen` is that item's read history. `value_bytes_max` is the
+/// item size limit minus the key's length.
 pub fn mutate(
     mutation: &Mutation,
     held: Option<&Item>,
@@ -168,7 +169,7 @@ fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) ->
     put(Item { value, flags, expiry, marks, cas: 0 }, new.token)
 }
 
-/// A new item in place of the old one. `token` is its cas token; `None`: the new version's stamp.
+/// Replaces the old item. `token` is the new cas token; with `None` it is the new version's stamp.
 fn put(item: Item, token: Option<u64>) -> (MutationOutcome, KeyChange) {
     let bytes = u32::try_from(item.value.len()).unwrap_or(u32::MAX);
     (MutationOutcome::Stored { token: token.unwrap_or(0), bytes }, KeyChange::Put(replacing(item, token)))
@@ -248,7 +249,7 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// mg. The first client wins the lease, and a mark tells all later ones.
+/// Applies an `mg`. The first client wins the lease, and a mark on the item shows later ones that it is taken.
 fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (MutationOutcome, KeyChange) {
     let counts_as_read = !options.is_peek;
     let Some(item) = held else {
@@ -260,7 +261,7 @@ fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Mutat
     };
     let expiry = options.expiry.unwrap_or(item.expiry);
     let compared = if options.recache_after_touch { expiry } else { item.expiry };
-    // memcached compares whole seconds. After setting 30 s, a client that asks for less than 30 s left gets a no.
+    // memcached compares whole seconds: right after a TTL of 30 s is set, a threshold of 30 s is not met.
     let expires_soon = options.recache.is_some_and(|recache| compared.is_seconds_before(recache));
     let won = !item.marks.has(ItemMarks::WON) && (expires_soon || item.marks.has(ItemMarks::STALE));
     let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };

@@ -1,9 +1,9 @@
-//! Which peers a node pings, and when. Peers in use are pinged often enough to notice their silence. The others take
-//! turns, at a rate that does not grow with their number, so an idle node costs the same in any ring.
+//! Decides which peers a node pings, and when.
 //!
-//! The turns come faster while a peer does not answer, because this node itself may be cut off, and while the node has
-//! news that not everybody knows. They never reach the rate of all peers at once: nodes that are too busy to answer in
-//! time must not make it worse. Must not judge answers: `health` does.
+//! Peers in use are pinged often enough to notice their silence. The others are pinged round-robin, at a rate that does
+//! not grow with their number, so an idle node costs the same in any ring. The rate rises while a peer does not answer,
+//! because this node itself may be cut off, and while the node has a status change that not all peers know. It never
+//! pings all peers at once, which would add load when nodes are too busy to answer in time.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::now::Mono;
 /// How often another idle peer is pinged. In a small cluster this reaches each one once a second.
 pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
 
-/// The same while a peer does not answer, or while news must spread soon.
+/// How often another idle peer is pinged while a peer does not answer, or while a status change must spread soon.
 pub const FAST_PING_EVERY: Duration = Duration::from_millis(50);
 
 /// How many peers without an answer are pinged at a time.
@@ -26,15 +26,15 @@ pub struct PingCandidate<T> {
     pub peer: T,
     /// When it was last pinged.
     pub last_ping: Option<Mono>,
-    /// Whether it was asked anything recently.
+    /// Whether it got a request recently.
     pub is_used: bool,
     /// Whether it is avoided, or has a ping without an answer, which may be lost.
     pub is_doubted: bool,
-    /// Whether it must hear of this node, or be heard, soon.
+    /// Whether this node must exchange its status with the peer soon.
     pub is_urgent: bool,
 }
 
-/// The state of the turns.
+/// The state of the round-robin over idle peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PingSchedule {
     rotated_at: Option<Mono>,

@@ -1,15 +1,15 @@
-//! Decides when prefix flushes may leave the table.
+//! Decides when prefix flushes may be removed from the table.
 //!
-//! A node that has a flush neither sends nor accepts an entry that it covers, and removes its own copies before it forgets the
-//! flush. So the flush may end once every member has it, and no message from before that time can still arrive. This takes
-//! three rounds in which this node compares its table with every member's:
+//! A node that has a flush neither sends nor accepts an entry that it covers, and removes its own copies before it
+//! forgets the flush. So the flush may be removed once every member has it, and no message from before that time can
+//! still arrive. This takes three rounds in which this node compares its table with every member's:
 //!
-//! 1. After the first, every member has seen the stamp of the newest flush. No flush with a lower stamp can be made any more,
-//!    and this node has all that exist.
+//! 1. After the first, every member has seen the stamp of the newest flush. No flush with a lower stamp can be made any
+//!    more, and this node has all that exist.
 //! 2. After the second, every member has them too.
 //! 3. The third begins after the retention time. It covers members that have joined or restarted meanwhile.
 //!
-//! A member that is away holds all of this up, until it returns or is removed. Must not know how tables are compared.
+//! An absent member blocks all of this until it returns or is removed.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::now::Mono;
 /// How long a flush is kept after every member has it. As for a tombstone, this is far longer than any message is under way.
 pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
 
-/// The flushes that are on their way out of the table.
+/// Tracks the prefix flushes that are about to be removed from the table.
 #[derive(Debug, Default)]
 pub struct PrefixRetention(Option<RetiringBatch>);
 

@@ -1,29 +1,29 @@
-//! Counts the answers of homes: is a level reached, and can it still be?
+//! Counts the votes of replicas, to decide whether a consistency level is reached or can still be.
 //!
-//! Above level one a write needs a majority of the homes, even if its level is a lower number. Otherwise a new leader,
-//! which asks only a majority, could overwrite an acknowledged write without seeing it. While the ring changes, a level
-//! must be reached in the current *and* in the next home set (joint consensus: Ongaro, "Consensus: Bridging Theory and
-//! Practice", 2014, section 4.3). Must not know what was asked.
+//! Above level one a write needs a majority of the replicas, even if its level is a lower number. Otherwise a new
+//! leader, which queries only a majority, could overwrite an acknowledged write without seeing it. While the ring
+//! changes, a level must be reached in the current *and* in the next replica set (joint consensus: Ongaro, "Consensus:
+//! Bridging Theory and Practice", 2014, section 4.3).
 
 use memring_protocol::level::majority;
 use memring_protocol::message::COPIES_ALL;
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-/// A few slots: usually the three homes of a partition.
+/// A few slots: usually the three replicas of a partition.
 pub type Slots = SmallVec<[Slot; 4]>;
 
-/// The most homes of a partition: as many as the masks below hold, and far more than anybody uses.
+/// The most replicas of a partition: as many as the masks below hold, and far more than anybody uses.
 pub const REPLICAS_MAX: usize = 64;
 
-/// The state of a count.
+/// Whether a quorum is reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuorumState {
     /// More answers can still decide it.
     Pending,
-    /// Enough said yes.
+    /// Enough replicas voted yes.
     Reached,
-    /// Too many said no.
+    /// Too many replicas voted no.
     Impossible,
 }
 
@@ -33,7 +33,7 @@ struct ReplicaSet {
     needed: usize,
     yes: u64,
     no: u64,
-    /// The homes that said yes, counted or not.
+    /// The replicas that voted yes, whether or not the vote counts.
     held: u64,
 }
 
@@ -58,11 +58,11 @@ impl ReplicaSet {
     }
 }
 
-/// A count over the homes of one partition.
+/// The votes of one partition's replicas on a write or a promise.
 #[derive(Clone, Debug)]
 pub struct Quorum {
     current: ReplicaSet,
-    /// Only while the ring changes.
+    /// The replica set after the move, while the ring changes.
     next: Option<Box<ReplicaSet>>,
 }
 
@@ -84,8 +84,8 @@ impl Quorum {
         Self::for_writes(current, next, 0)
     }
 
-    /// A home holds it, or agrees. If the home's copy is not `synced`, it counts only in the next set: it may have lost
-    /// a promise or a copy that others have counted in the current one.
+    /// Records a yes vote. If the replica's copy is not `synced`, it counts only in the next set: the replica may have
+    /// lost a promise or an entry that others have counted in the current one.
     pub fn yes(&mut self, slot: Slot, synced: bool) {
         let bit = self.current.bit(slot);
         self.current.held |= bit;
@@ -101,7 +101,7 @@ impl Quorum {
         }
     }
 
-    /// A home refused or was lost. A later yes still counts.
+    /// Records that a replica refused or was lost. A later yes still counts.
     pub fn no(&mut self, slot: Slot) {
         self.current.no |= self.current.bit(slot);
         if let Some(next) = &mut self.next {
@@ -109,7 +109,7 @@ impl Quorum {
         }
     }
 
-    /// Where the count stands.
+    /// Whether the quorum is reached in all replica sets, or can still be.
     pub fn state(&self) -> QuorumState {
         match (self.current.state(), self.next.as_deref().map(ReplicaSet::state)) {
             (QuorumState::Impossible, _) | (_, Some(QuorumState::Impossible)) => QuorumState::Impossible,
@@ -118,27 +118,27 @@ impl Quorum {
         }
     }
 
-    /// How many homes of the current set count as yes.
+    /// How many replicas of the current set count as yes.
     pub fn acknowledged(&self) -> usize {
         self.current.yes.count_ones() as usize
     }
 
-    /// How many homes the current set needs.
+    /// How many replicas the current set needs.
     pub fn needed(&self) -> usize {
         self.current.needed
     }
 
-    /// Whether this home said yes, counted or not.
+    /// Whether this replica voted yes, whether or not the vote counts.
     pub fn is_held_by(&self, slot: Slot) -> bool {
         self.sets().any(|set| set.held & set.bit(slot) != 0)
     }
 
-    /// Whether this home refused, was lost, or did not count.
+    /// Whether this replica refused, was lost, or did not count.
     pub fn is_refused_by(&self, slot: Slot) -> bool {
         self.sets().any(|set| set.no & set.bit(slot) != 0)
     }
 
-    /// Whether every home said yes, counted or not.
+    /// Whether every replica voted yes, whether or not the votes count.
     pub fn is_held_by_all(&self) -> bool {
         self.sets().all(|set| set.held.trailing_ones() as usize == set.replicas.len())
     }
@@ -147,7 +147,7 @@ impl Quorum {
         std::iter::once(&self.current).chain(self.next.as_deref())
     }
 
-    /// All homes of both sets, each once.
+    /// All replicas of both sets, each once.
     pub fn replicas(&self) -> Slots {
         let mut all = Slots::from_slice(&self.current.replicas);
         for replica in self.next.iter().flat_map(|next| &next.replicas) {

@@ -1,11 +1,14 @@
-//! One key's read: it asks as many homes as the level needs, one for the value and the others only for the version, and
-//! answers when they agree. (Digest reads as in Cassandra; write-back before the answer as in Attiya, Bar-Noy and
-//! Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995.)
+//! The state machine of one key's read.
+//!
+//! It queries as many replicas as the level needs, one for the value and the others only for the version, and answers
+//! when they agree. If they differ, the leader first writes the newest version to a majority, so that no later read
+//! returns an older one. (Digest reads as in Cassandra; write-back before the answer as in Attiya, Bar-Noy and Dolev,
+//! "Sharing Memory Robustly in Message-Passing Systems", 1995.)
 //!
 //! If one copy is enough, its item is the answer. A miss is not: another copy may have a write that has not arrived
-//! here, or an item that this copy has evicted. So one more home is asked, and the newer answer counts.
+//! here, or an item that this copy has evicted. So one more replica is queried, and the newer reply counts.
 //!
-//! Must not know messages or time: the node sends the questions and brings the answers.
+//! The worker sends the queries, passes in the replies, and handles timeouts.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::level::majority;
@@ -17,19 +20,18 @@ use super::quorum::{REPLICAS_MAX, Slots};
 /// The next step of a read.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ReadStep {
-    /// Ask this home.
+    /// Query this replica.
     Query(Slot, ReadMode),
-    /// The level is reached. This is the newest entry, and how its copy had been read; a tombstone or no entry is a
-    /// miss.
+    /// The level is reached. Holds the newest entry with its read history; a tombstone or no entry is a miss.
     Answer(Option<(Entry, AccessInfo)>),
-    /// The homes differ, or may not know the newest version. The leader must bring the newest one to a majority: that
-    /// is the answer.
+    /// The replicas differ, or may not know the newest version. The leader must write the newest one to a majority, and
+    /// return it as the answer.
     Confirm,
-    /// Too few homes can answer.
+    /// Too few replicas can answer.
     Unmet,
 }
 
-/// What the homes that were asked for the value have said.
+/// The newest reply of the replicas that were queried for the value.
 #[derive(Clone, Debug)]
 enum NewestValue {
     Unknown,
@@ -46,28 +48,28 @@ impl NewestValue {
     }
 }
 
-/// Whether to ask one more home if the first has no item.
+/// Whether to query one more replica if the first has no item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum MissRetry {
-    /// No: the level asks several homes anyway.
+    /// No retry: the level queries several replicas anyway.
     Never,
-    /// Yes, if that happens.
+    /// Retry if the first replica has no item.
     IfMissing,
-    /// Done, or no home was left. The newest answer so far counts, and the read waits for nothing else.
+    /// The retry was made, or no replica was left. The newest reply so far counts, and the read waits for nothing else.
     Taken,
 }
 
-/// The read of one key at one level. Each home is a bit, by its place among the candidates.
+/// The read of one key at one level. In the bit masks, each replica has the bit of its index among the candidates.
 #[derive(Clone, Debug)]
 pub struct ReadOp {
     candidates: Slots,
     queried: usize,
     needed: u32,
-    /// The homes that have not answered, and those of them that were asked for the value.
+    /// The replicas that have not answered, and those of them that were queried for the value.
     waiting: u64,
     waiting_for_value: u64,
     answered: u64,
-    /// How many of them have answered, and how many still may.
+    /// How many replicas have answered, and how many still may.
     answers: u32,
     pending: u32,
     /// The first answer's version, and whether another answer differs.
@@ -76,17 +78,17 @@ pub struct ReadOp {
     newest: NewestValue,
     miss_retry: MissRetry,
     finished: bool,
-    /// While a member moves: the candidates that stay homes, and how many of them must answer.
+    /// While a member moves: the candidates that stay replicas, and how many of them must answer.
     staying: u64,
     staying_needed: u32,
-    /// A home places the key differently: it or this node has an old ring config.
+    /// Whether a replica has another placement for the key: it or this node has an old ring config.
     is_disputed: bool,
-    /// The homes that get the key from its only home. They may be asked if that one cannot answer.
+    /// The nodes that take the key over from its only replica. They may be queried if that one cannot answer.
     successors: Slots,
 }
 
 impl ReadOp {
-    /// Reads from `candidates` (homes, best first) until `needed` of them have answered.
+    /// Reads from `candidates` (replicas, best first) until `needed` of them have answered.
     ///
     /// # Panics
     ///
@@ -114,8 +116,8 @@ impl ReadOp {
         }
     }
 
-    /// The read of a key whose only home gives it to these. Until the move ends, that home orders no write that they do
-    /// not take. So a complete copy of theirs is as good as its own.
+    /// Allows a fallback to the nodes that take the key over from its only replica. Until the move ends, that replica
+    /// orders no write that they do not store, so a complete copy of theirs is as good as its own.
     pub fn with_successors(mut self, successors: &[Slot]) -> Self {
         if self.candidates.len() == 1 {
             self.successors =
@@ -124,10 +126,11 @@ impl ReadOp {
         self
     }
 
-    /// The read of a key while a member moves; `next` are the homes after the move. This node and the homes that it
-    /// asks may not know that the move has ended, and later writes need not reach the homes that go. So enough of the
-    /// staying homes must answer that one of them has every write. With fewer the leader decides, which needs both
-    /// sets.
+    /// Adapts the read to a move in progress; `next` are the replicas after the move.
+    ///
+    /// This node and the replicas that it queries may not know that the move has ended, and later writes need not reach
+    /// the outgoing replicas. So enough of the staying replicas must answer that one of them has every write. With
+    /// fewer the leader decides, which needs both sets.
     pub fn during_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);
@@ -135,7 +138,7 @@ impl ReadOp {
         self
     }
 
-    /// Asks this home next, if it has not been asked, the level needs several answers, and no member moves.
+    /// Queries this replica next, if it has not been queried, the level needs several replies, and no member moves.
     pub fn prefer(&mut self, slot: Slot) {
         let unqueried = &mut self.candidates[self.queried..];
         if self.miss_retry == MissRetry::Never
@@ -161,7 +164,7 @@ impl ReadOp {
             if self.has_missed() && !self.is_disputed {
                 return self.conclude();
             }
-            // The homes will have the newest config in a moment. By then the leader can be asked.
+            // The replicas will have the newest config in a moment, and then the leader can decide.
             let step = if self.is_disputed { ReadStep::Confirm } else { ReadStep::Unmet };
             return Some(self.finish(step));
         };
@@ -170,7 +173,7 @@ impl ReadOp {
         Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
     }
 
-    /// A home answered, or refused.
+    /// Records a replica's reply or refusal.
     pub fn on_result(&mut self, from: Slot, result: ReadResult) {
         let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
         let bit = 1 << index;
@@ -186,7 +189,7 @@ impl ReadOp {
                 self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
                 return;
             }
-            // The node asks again for the missing part.
+            // The worker requests the missing part again.
             ReadResult::Later => return,
             ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
             ReadResult::Digest(version) => Some(version),
@@ -210,17 +213,17 @@ impl ReadOp {
         self.answers += 1;
     }
 
-    /// A home could not be asked, or will not answer.
+    /// Records that a replica could not be queried, or will not answer.
     pub fn on_lost(&mut self, from: Slot) {
         self.on_result(from, ReadResult::Refused(Refusal::Busy));
     }
 
-    /// The home that [`ReadOp::on_slow`] would ask.
+    /// The replica that [`ReadOp::on_slow`] would query.
     pub fn spare(&self) -> Option<Slot> {
         self.candidates.get(self.queried).copied().filter(|_| !self.finished)
     }
 
-    /// The homes that were asked are slow: asks one more (a hedged read), if one is left.
+    /// Hedges the read because the queried replicas are slow: queries one more, if one is left.
     pub fn on_slow(&mut self) -> Option<ReadStep> {
         if self.finished {
             return None;
@@ -234,12 +237,12 @@ impl ReadOp {
         self.miss_retry == MissRetry::Taken && self.answers > 0
     }
 
-    /// Stops waiting for an item that may not exist: if any home has answered, the next step is the answer.
+    /// Stops waiting for an item that may not exist: if any replica has answered, the next step is the answer.
     pub fn stop_waiting(&mut self) {
         self.needed = self.needed.min(self.answers.max(1));
     }
 
-    /// The cas token of the newest value, and how its copy had been read before this read.
+    /// The cas token of the newest value, and its read history before this read.
     pub fn seen_before(&self) -> Option<(u64, AccessInfo)> {
         match &self.newest {
             NewestValue::Found(Entry { body: Body::Item(item), .. }, seen) => Some((item.cas, *seen)),
@@ -247,7 +250,7 @@ impl ReadOp {
         }
     }
 
-    /// Whether the only home that has answered has no item, so that one more must be asked.
+    /// Starts the retry if the only replica that has answered has no item. Returns whether it did.
     fn retries_miss(&mut self) -> bool {
         if self.miss_retry != MissRetry::IfMissing || (self.answered & self.staying).count_ones() < self.staying_needed
         {
@@ -306,7 +309,7 @@ impl ReadOp {
         if self.waiting_for_value != 0 {
             return None;
         }
-        // All homes agree on a version whose value was lost on the way. One of them has it.
+        // All replicas agree on a version whose value was lost on the way. One of them has it.
         let index = self.answered.trailing_zeros() as usize;
         self.answered &= !(1 << index);
         self.answers -= 1;
@@ -485,7 +488,7 @@ mod tests {
         let (mut op, _) = read(2);
         assert_eq!(answer(&mut op, 0, ReadResult::Refused(Refusal::Busy)), [ReadStep::Query(slot(2), ReadMode::Value)]);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
-        // A home that answers the question for its value with the version alone does not know better.
+        // A replica that answers the question for its value with the version alone does not know better.
         assert_eq!(
             answer(&mut op, 2, ReadResult::Digest(entry(5).version)),
             [ReadStep::Query(slot(1), ReadMode::Value)],

@@ -1,17 +1,20 @@
-//! Recovery: how the copies of a restarted or joining home become complete, partition by partition.
+//! Recovery: makes the copies of a restarted or joining replica complete, partition by partition.
 //!
-//! A copy is complete (*synced*) once the home has copied the partition from N − majority + 1 homes with complete
-//! copies. Any acknowledged write, and any promised ballot, is on one of them. If all homes have answered and too few
-//! have complete copies, or if the missing ones are gone for good, the complete copies that are left count as the
-//! truth, even if there are none. That is a re-founding. A home that is only about to become one never re-founds: it
-//! waits for the present homes.
+//! A copy is complete (*synced*) once the replica has fetched the partition from N − majority + 1 replicas with
+//! complete copies. So many overlap every majority, so each acknowledged write and each promised ballot is on one of
+//! them. Until then the copy counts in no quorum.
 //!
-//! Sources that have evicted may give an outdated entry, so a complete copy comes with its [`Witnesses`].
+//! If all replicas have answered and too few have complete copies, or if the missing ones have been down for too long,
+//! the complete copies that are left become the truth, even if there are none. That is a *re-founding*. A node that
+//! only becomes a replica after the current move never re-founds: it waits for the present replicas.
 //!
-//! Only one source is asked for a partition at a time, so the next one need not send what the first has given. A copy that was saved at
-//! a planned stop counts among the complete ones, and needs only its [`Cover`].
+//! A source that has evicted a key's newest version cannot correct an outdated one from another source. So a complete
+//! copy comes with its [`Witnesses`], which decide what entries it may keep.
 //!
-//! Must not know entries or messages: the node fetches and stores.
+//! A partition is fetched from only one source at a time, so that the next one need not send what the first has. A copy
+//! that was saved at a planned stop counts among the complete ones, and needs only its [`SavedCopyQuorum`].
+//!
+//! This module only schedules: the control thread sends the fetches and stores the entries.
 
 mod partition_map;
 mod progress;
@@ -31,57 +34,60 @@ use super::saved_copies::SavedCopyQuorum;
 use super::witness::Witnesses;
 use crate::now::Mono;
 
-/// How long to wait before asking a home again that could not answer.
+/// How long to wait before retrying a replica that could not answer.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// How long to wait before looking again for something to ask a home.
+/// How long to wait before searching again for partitions to fetch from a replica.
 const SEARCH_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// How long a fetch may take, or stand still, before its home may be asked again.
+/// How long a fetch may make no progress before its replica gets another.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Tokens of incomplete copies (8 MiB) above which no further partition is begun: one source may be far ahead of another.
+/// The number of collected tokens (8 MiB) above which no further partition is begun: one source may be far ahead of
+/// another.
 const TOKENS_MAX: usize = 1 << 20;
 
 /// A partition whose copy is complete from now on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredPartition {
-    /// Which.
+    /// The partition.
     pub partition: Partition,
-    /// Whether fewer homes than needed had a complete copy.
+    /// Whether fewer replicas than needed had a complete copy.
     pub refounded: bool,
-    /// How many homes gave it.
+    /// How many replicas sent a complete copy.
     pub sources: usize,
-    /// What they prove.
+    /// The sources' copies, which prove the recovered entries to be the newest.
     pub witnesses: Witnesses,
 }
 
-/// The partitions of a node with incomplete copies.
+/// Schedules the fetches for this node's incomplete copies, and decides when each is complete.
 #[derive(Debug, Default)]
 pub struct Recovery {
     pending: PartitionMap<PartitionRecovery>,
-    /// How much clients want each partition, by its number. Empty at first.
+    /// The clients' demand for each partition, by its number. Empty at first.
     demand: Vec<u32>,
-    /// The order in which partitions are fetched: those that clients want most come first.
+    /// The order in which partitions are fetched: by descending demand.
     order: Vec<Partition>,
     /// Partitions were added since the order was made.
     is_order_stale: bool,
     busy_until: BTreeMap<Slot, Mono>,
-    /// For each home, where in that order the last search began.
+    /// For each replica, where in that order the last search began.
     search_from: BTreeMap<Slot, usize>,
-    /// The tokens that were collected, as of the last [`Recovery::settle`] and the pages since.
+    /// The number of collected tokens, as of the last [`Recovery::take_recovered`] and the pages since.
     tokens: usize,
-    /// The partitions of the open request to each home.
+    /// The partitions of the open request to each replica.
     claims: BTreeMap<Slot, Vec<Partition>>,
-    /// Homes whose last page gave nothing. They claim nothing: two that are asked again and again could keep each other from the
-    /// same partitions in every round.
+    /// Replicas that refused their whole last fetch. They claim no partitions: two that are retried continually could
+    /// otherwise keep each other from the same partitions in every round.
     refusing: BTreeSet<Slot>,
     attempts: u64,
 }
 
 impl Recovery {
-    /// Begins with a partition, or continues with other sources. `sources` are the current homes without this node.
-    /// Parts from homes that stay are kept. `is_to_come`: this node becomes a home only after the move under way.
+    /// Starts to recover a partition, or continues with other sources, keeping the progress of those that stay.
+    ///
+    /// `sources` are the current replicas without this node, and `needed` of them must send their copies. `is_incoming`
+    /// means that this node becomes a replica only after the current move.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_incoming: bool) {
         let before = self.pending.get(partition);
         let is_stale = before.is_some_and(|progress| progress.is_stale);
@@ -105,34 +111,35 @@ impl Recovery {
         self.pending.insert(partition, progress);
     }
 
-    /// This node's copy of a pending partition is a saved one. Call it after each [`Recovery::begin`].
+    /// Marks this node's copy of a pending partition as a saved one. Call it after each [`Recovery::begin`].
     pub fn require_cover(&mut self, partition: Partition, cover: SavedCopyQuorum) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.cover = Some(cover);
         }
     }
 
-    /// So many sources must be witnesses of each entry of a pending partition.
+    /// Sets how many sources must be witnesses of each entry of a pending partition.
     pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.witnesses = witnesses;
         }
     }
 
-    /// This node's copy of a pending partition is from before its absence. The others may have dropped tombstones
-    /// since.
+    /// Marks this node's copy of a pending partition as dating from before an absence. The others may have dropped
+    /// tombstones since.
     pub fn mark_stale(&mut self, partition: Partition) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.is_stale = true;
         }
     }
 
-    /// A home has dropped tombstones early. Returns whether this node must empty its copy.
+    /// Whether this node must empty its copy if a source has dropped tombstones early.
     pub fn must_empty(&self, partition: Partition) -> bool {
         self.pending.get(partition).is_some_and(|progress| progress.is_stale)
     }
 
-    /// This node has emptied its copy, and fetches all of it again. So many sources must be witnesses of each entry.
+    /// Starts a partition again after this node has emptied its copy. `witnesses` sources must be witnesses of each
+    /// entry.
     pub fn restart(&mut self, partition: Partition, witnesses: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
@@ -146,23 +153,23 @@ impl Recovery {
         self.pending.get(partition).map(|progress| progress.attempt)
     }
 
-    /// The buckets in which a source has said that it differs.
+    /// The buckets in which a source has reported that it differs from this node's copy.
     pub fn differing(&self, partition: Partition, slot: Slot) -> Option<u64> {
         self.pending.get(partition)?.sources.iter().find(|source| source.slot == slot)?.differing
     }
 
-    /// A source differs in these buckets.
+    /// Records the buckets in which a source differs.
     pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
         let sources = self.pending.get_mut(partition).into_iter().flat_map(|progress| &mut progress.sources);
         sources.filter(|source| source.slot == from).for_each(|source| source.differing = Some(buckets));
     }
 
-    /// This node is no longer a home of the partition.
+    /// Stops recovering a partition.
     pub fn forget(&mut self, partition: Partition) {
         self.pending.remove(partition);
     }
 
-    /// Whether the copy of a partition is being made.
+    /// Whether a partition is being recovered.
     pub fn is_pending(&self, partition: Partition) -> bool {
         self.pending.get(partition).is_some()
     }
@@ -192,7 +199,8 @@ impl Recovery {
         self.search_from.clear();
     }
 
-    /// What to fetch now from these homes, which can be asked: at most one request at a time for each home.
+    /// The partitions, with their cursors, to fetch now from each reachable replica. A replica has at most one fetch in
+    /// flight.
     pub fn next_fetches(
         &mut self,
         now: Mono,
@@ -207,7 +215,7 @@ impl Recovery {
                 continue;
             }
             self.release(slot);
-            // This does not search all partitions again for every page.
+            // Resume where the last search began, so as not to scan all partitions for every page.
             if self.is_empty() {
                 break;
             }
@@ -253,11 +261,11 @@ impl Recovery {
         self.claims.insert(slot, partitions);
     }
 
-    /// A page came. `tokens` are those of the entries that the source has shown to hold, in order.
+    /// Records a fetched page. `tokens` are those of the entries that the source has shown to hold, sorted.
     pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
         self.release(from);
-        // A source that lacks the newest ring config gives its copies in a moment.
+        // A source that only lacks the newest ring config will send its copies in a moment.
         if partitions.iter().all(|fetched| fetched.state.is_err_and(|refusal| !matches!(refusal, Refusal::Epoch(_)))) {
             self.refusing.insert(from);
         } else {
@@ -268,6 +276,7 @@ impl Recovery {
             let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
             if let Ok(state) = fetched.state {
                 source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
+                // Tokens matter only if the source has evicted: otherwise it is a witness of every entry.
                 if (progress.witnesses > 0 || progress.cover.is_some()) && state.eviction_mark != EvictionMark::NONE {
                     let first = tokens.partition_point(|token| token.partition() < fetched.partition);
                     let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
@@ -288,14 +297,14 @@ impl Recovery {
         }
     }
 
-    /// A part of a page with a large value has come.
+    /// Extends the timeout of a fetch, because a part of a page with a large value has arrived.
     pub fn on_progress(&mut self, now: Mono, from: Slot) {
         if let Some(until) = self.busy_until.get_mut(&from) {
             *until = now.after(FETCH_TIMEOUT).max(*until);
         }
     }
 
-    /// A fetch failed.
+    /// Schedules a retry after a fetch failed.
     pub fn on_lost(&mut self, now: Mono, from: Slot) {
         self.busy_until.insert(from, now.after(RETRY_AFTER));
         self.release(from);
@@ -309,7 +318,7 @@ impl Recovery {
         }
     }
 
-    /// The saved copies that will not get their cover. `single_copies` is as for [`Cover::needed`].
+    /// The saved copies that will not get their cover. `single_copies` is as for [`SavedCopyQuorum::needed`].
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
         let is_uncovered = |progress: &PartitionRecovery| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
@@ -319,7 +328,7 @@ impl Recovery {
         self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| partition).collect()
     }
 
-    /// Takes out the partitions whose copies are complete now.
+    /// Removes and returns the partitions whose copies are complete now.
     pub fn take_recovered(
         &mut self,
         single_copies: bool,

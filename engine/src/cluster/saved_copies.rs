@@ -1,12 +1,12 @@
-//! Which saved copies together contain every acknowledged write of a partition.
+//! Decides which saved copies together contain every acknowledged write of a partition.
 //!
-//! A copy that was saved at a planned stop is like that of a replica that was cut off: it holds what it acknowledged, and has
-//! missed the rest. So it needs as many other copies as overlap every majority, or all of them if a write could be acknowledged
-//! by one replica.
+//! A copy that was saved at a planned stop is like that of a replica that was cut off: it holds what it acknowledged,
+//! and has missed the rest. So it needs as many other copies as overlap every majority, or all of them if a write could
+//! be acknowledged by one replica.
 //!
-//! After a stop of the whole cluster the nodes found a new ring. They must then also know the last config of the old one, because
-//! that names the replicas. No config is decided without a majority of the voters of the one before. So if a majority stopped in
-//! config `e` or earlier, the ring got no further than `e + 1`.
+//! After a stop of the whole cluster the nodes found a new ring. They must then also know the last config of the old
+//! one, because that names the replicas. No config is decided without a majority of the voters of the one before. So if
+//! a majority stopped in config `e` or earlier, the ring got no further than `e + 1`.
 
 use std::collections::BTreeMap;
 
@@ -39,17 +39,18 @@ pub enum SavedCopyError {
     ClockSetBack,
 }
 
-/// The other replicas that a saved copy needs.
+/// The other replicas that a saved copy must be compared with before it counts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SavedCopyQuorum {
-    /// Those that can count, by their slots in the running ring.
+    /// The replicas that can count, by their slots in the running ring.
     pub replicas: Slots,
     for_quorum: usize,
     for_single_copies: usize,
 }
 
 impl SavedCopyQuorum {
-    /// How many of them must give their copies. `single_copies`: writes may have been acknowledged by one replica.
+    /// How many replicas must send their copies. `single_copies` means that one replica alone may have acknowledged
+    /// writes.
     pub fn needed(&self, single_copies: bool) -> usize {
         if single_copies { self.for_single_copies } else { self.for_quorum }
     }
@@ -65,12 +66,12 @@ pub struct SavedPlacement {
 }
 
 impl SavedPlacement {
-    /// For a node that stopped in the config `saved`, and finds its ring still running.
+    /// The placement for a node that stopped in the config `saved`, and finds its ring still running.
     pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
         Self::new(saved, running, running, false)
     }
 
-    /// For a founder of a new ring. `stops` says how each of its members last stopped, this node included.
+    /// The placement for a founder of a new ring. `stops` has how each of its members last stopped, this node included.
     pub fn in_new_ring(
         saved: &RingConfig,
         running: &RingConfig,
@@ -110,7 +111,8 @@ impl SavedPlacement {
         Ok(Self { current: Placement::current(last), next, slots: slots.collect() })
     }
 
-    /// What the saved copy of the member `me` needs. `None` if that member was no replica of the partition.
+    /// The replicas that the saved copy of the member `me` needs. `None` if that member was no replica of the
+    /// partition.
     pub fn quorum_for(&self, partition: Partition, me: Slot) -> Option<SavedCopyQuorum> {
         let current = self.current.replicas_of(partition);
         let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));

@@ -1,20 +1,19 @@
-//! Slow peers: those that answer much later than the others. They are asked last, and do not count as failed.
+//! Detects slow peers: those that answer much later than the others. They are queried last, and do not count as failed.
 //!
-//! Each peer's times are averaged over windows and compared with the median of the others (as in "Gray failure", Huang
-//! et al., HotOS 2017: the users' view of a peer counts). A peer is slow if it takes `SLOW_FACTOR` times as long, and
-//! at least `SLOW_MIN`, which clients notice. It must become much faster to count as normal again. Must not know who
-//! measures, nor what follows.
+//! Each peer's latency is averaged over windows and compared with the median of the others (as in "Gray failure", Huang
+//! et al., HotOS 2017: what counts is how its users see a peer). A peer is slow if it takes `SLOW_FACTOR` times as
+//! long, and at least `SLOW_MIN`. It must become much faster to count as normal again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long to collect replies before a judgement.
+/// How long latencies are collected before each evaluation.
 pub const WINDOW: Duration = Duration::from_millis(500);
 
-/// A slow peer takes this many times as long as the median of the others …
+/// A slow peer takes at least this many times as long as the median of the others.
 const SLOW_FACTOR: u64 = 5;
 
-/// … and at least this long: clients do not notice less.
+/// A slow peer takes at least this long, because clients do not notice less.
 const SLOW_MIN: Duration = Duration::from_millis(5);
 
 /// A slow peer becomes normal below both limits divided by this.
@@ -23,16 +22,16 @@ const HYSTERESIS_DIVISOR: u64 = 2;
 /// How many windows in a row must agree before a change.
 const WINDOWS: u8 = 2;
 
-/// One peer's pace.
+/// One peer's smoothed latency and classification.
 #[derive(Clone, Copy, Debug)]
 struct PeerLatency {
     smoothed_us: u64,
     is_slow: bool,
-    /// How many windows in a row have shown the opposite.
+    /// How many windows in a row have contradicted `is_slow`.
     against: u8,
 }
 
-/// All peers' paces.
+/// Classifies peers as slow or normal by their latencies.
 #[derive(Clone, Debug)]
 pub struct SlowPeerDetector<K> {
     peers: BTreeMap<K, PeerLatency>,
@@ -45,7 +44,7 @@ impl<K: Ord + Copy> Default for SlowPeerDetector<K> {
 }
 
 impl<K: Ord + Copy> SlowPeerDetector<K> {
-    /// A peer's average time in the window that ends. Call it before [`Pace::judge`].
+    /// Records a peer's average latency in the window that ends. Call it before [`SlowPeerDetector::evaluate`].
     pub fn record(&mut self, peer: K, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX / 2);
         let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, against: 0 };
@@ -53,12 +52,12 @@ impl<K: Ord + Copy> SlowPeerDetector<K> {
         latency.smoothed_us = latency.smoothed_us / 2 + took_us / 2;
     }
 
-    /// Keeps only what is known of these peers.
+    /// Forgets the peers for which `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(&K) -> bool) {
         self.peers.retain(|peer, _| keep(peer));
     }
 
-    /// Compares all peers, once a window. [`Pace::slow`] gives the result.
+    /// Compares all peers, once a window. [`SlowPeerDetector::slow`] gives the result.
     pub fn evaluate(&mut self) {
         let mut sorted: Vec<u64> = self.peers.values().map(|latency| latency.smoothed_us).collect();
         sorted.sort_unstable();
@@ -87,7 +86,7 @@ impl<K: Ord + Copy> SlowPeerDetector<K> {
     }
 }
 
-/// The median of sorted numbers without one that equals `own`. Of two in the middle the lower one.
+/// The median of `sorted` without one occurrence of `own`, or the lower of the two values in the middle.
 fn median_without(sorted: &[u64], own: u64) -> Option<u64> {
     let others = sorted.len().checked_sub(1).filter(|others| *others > 0)?;
     let at = (others - 1) / 2;

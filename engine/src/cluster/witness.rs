@@ -1,23 +1,24 @@
-//! Which replicas prove that a version is the newest acknowledged one, although replicas evict.
+//! Decides whether enough replicas prove that a version is the newest acknowledged one, although replicas evict.
 //!
-//! `look` applies this rule to one key. Recovery applies it to a partition: a new copy counts as a witness from then on, so it must
-//! not keep an entry that only a replica with an outdated copy has given.
+//! A replica is a *witness* for a version if it cannot have stored a newer one. A leader's quorum lookup applies this
+//! rule to one key. Recovery applies it to a partition: the new copy counts as a witness from then on, so it must not
+//! keep an entry that only a replica with an outdated copy has sent.
 
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
 use memring_protocol::version::{EvictionMark, Version};
 
-/// How many of so many replicas overlap every majority.
+/// The smallest number of `replicas` that overlaps every majority.
 pub fn witnesses_needed(replicas: usize) -> usize {
     replicas - majority(replicas) + 1
 }
 
-/// How many witnesses an empty replica must find for each entry that it copies. The source of an entry is one, so one needs no check.
+/// How many witnesses an empty replica must find for each entry that it copies, or 0 if the entry's source is enough.
 pub fn witnesses_to_copy(replicas: usize) -> usize {
     Some(witnesses_needed(replicas)).filter(|needed| *needed > 1).unwrap_or(0)
 }
 
-/// What one replica has given of a partition.
+/// What one source has sent of a partition during recovery.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SourceCopy {
     /// Its eviction mark.
@@ -34,7 +35,7 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// So many of these copies must be witnesses of an entry; all of them, if they are fewer.
+    /// Requires `needed` of these copies to be witnesses of an entry, or all of them if they are fewer.
     pub fn new(needed: usize, mut copies: Vec<SourceCopy>) -> Self {
         copies.iter_mut().for_each(|copy| copy.tokens.sort_unstable());
         Self { needed: needed.min(copies.len()), copies }
@@ -45,7 +46,7 @@ impl Witnesses {
         self.copies.iter().map(|copy| copy.eviction_mark).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether the newest entry that was given for a token, with this version, is proven.
+    /// Whether enough copies are witnesses of `version`, the newest that any source sent for this token.
     pub fn proves(&self, token: Token, version: Version) -> bool {
         let is_witness =
             |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();

@@ -13,13 +13,13 @@ use crate::cluster::membership::{MemberView, Membership};
 use crate::now::Mono;
 use crate::state::{Layout, Shared};
 
-/// How often it looks whether members have completed their copies.
+/// How often to check whether members have completed their copies.
 const UPDATE_EVERY: Duration = Duration::from_millis(500);
 
-/// How long gossip may take to bring news of a member that the ring lists. Until then the member does not count as down.
+/// How long gossip may take to discover a member that the ring lists. Until then the member does not count as down.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 
-/// The inputs of the last [`Availability`].
+/// Recomputes the cluster's [`Availability`] when its inputs change, and logs members that go down or return.
 #[derive(Debug, Default)]
 pub(super) struct AvailabilityTracker {
     due_at: Mono,
@@ -27,7 +27,7 @@ pub(super) struct AvailabilityTracker {
     presence: BTreeMap<Slot, Presence>,
     /// When this node first saw each member in the ring.
     listed_at: BTreeMap<NodeName, Mono>,
-    /// What the log last said of each other member: `Ready`, `Stopped` or `Down`, and of which process.
+    /// The last logged state of each other member (`Ready`, `Stopped` or `Down`), with its generation.
     logged: BTreeMap<NodeName, (Presence, u64)>,
 }
 
@@ -41,7 +41,7 @@ impl AvailabilityTracker {
         }
     }
 
-    /// Call it when the members or the ring config have changed.
+    /// Recomputes the cluster's health. Call it when the members or the ring config have changed.
     pub(super) fn update(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
         let topology = Arc::clone(&shared.topology());
         let Some(layout) = topology.layout() else {

@@ -1,9 +1,9 @@
-//! This node's part in cluster time: it listens to other clocks first, and then follows them.
+//! This node's part in cluster time: it samples other clocks first, and then follows them.
 //!
-//! A node that joins others adopts no ring config until it has heard their clocks, or none for ten seconds. So until
-//! then it gives no stamps, takes no flush, and counts in no quorum. Then it follows the ring's time, whatever its own
-//! clock shows. A wall clock that is corrected later does not move cluster time, only the meaning of its seconds
-//! (`wall`). Must not read or set a clock: the server runs the time that it gets.
+//! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
+//! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it follows the ring's time,
+//! whatever its own clock shows. A wall clock that is corrected later does not move cluster time, only the meaning of
+//! clients' Unix times.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +35,7 @@ impl Timekeeping {
 }
 
 impl Control {
-    /// Runs at each tick, and first of all at the first turn.
+    /// Synchronizes or adjusts cluster time. Runs at each tick, and before anything else at the start.
     pub(super) fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let shown = now.cluster.0.saturating_sub(now.mono.0 / 1000);
         let (own, time) = *self.time.own.get_or_insert((shown, ClusterTime::of_base(shown)));
@@ -50,7 +50,7 @@ impl Control {
             return self.synchronize(now, own, effects);
         }
         match self.decide_startup(now, own) {
-            // The node that told of the ring has a clock: wait for it.
+            // The node that sent the ring config has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
             StartupDecision::Synchronize(base) if self.time.clocks.has_ring_time() || self.time.held.is_some() => {
                 self.synchronize(now, base, effects);

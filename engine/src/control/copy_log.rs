@@ -2,7 +2,7 @@
 
 use crate::now::Mono;
 
-/// The figures of the copying that is under way.
+/// Statistics of the recovery in progress, for the log.
 #[derive(Debug, Default)]
 pub(super) struct CopyLog {
     began: Option<Mono>,
@@ -13,7 +13,7 @@ pub(super) struct CopyLog {
 }
 
 impl CopyLog {
-    /// So many partitions are incomplete. Logs the first such call, and the first with none.
+    /// Logs the start of a recovery when `pending` becomes positive, and its statistics when it is zero again.
     pub(super) fn on_pending(&mut self, now: Mono, pending: usize) {
         match self.began {
             None if pending > 0 => {
@@ -41,12 +41,12 @@ impl CopyLog {
         self.bytes += bytes;
     }
 
-    /// A saved copy counts.
+    /// Counts a saved copy that was kept.
     pub(super) fn on_kept(&mut self) {
         self.kept += 1;
     }
 
-    /// A saved copy had no cover.
+    /// Counts a saved copy that was dropped.
     pub(super) fn on_dropped(&mut self) {
         self.dropped += 1;
     }

@@ -1,15 +1,17 @@
 //! This node's own departure: the process must stop, or the node leaves the ring for good.
 //!
-//! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's votes. If a
-//! member is away, that takes its return or its removal, which this node proposes. Nodes that stop at the same time go in the order
-//! of their names, each as if the earlier ones were gone. If all stop, none waits.
+//! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's
+//! votes. If a member is absent, that takes its return or its removal, which this node proposes. Nodes that stop at the
+//! same time exit in the order of their names, each as if the earlier ones had exited. If all stop, none waits.
 //!
-//! If it has the only copy (N is 1), or the other member of a ring of two would be left without a majority, it leaves the ring and
-//! joins again at its next start: the others copy its share while it serves. That costs four ring configs for a restart, but moves are
-//! needed anyway. If `--stop-wait` ends first, the move goes on without this node, and what was not copied is lost.
+//! If it has the only copy (N is 1), or the other member of a ring of two would be left without a majority, it leaves
+//! the ring and joins again at its next start: the others copy its share while it serves. That costs four ring configs
+//! for a restart, but needs no mechanism besides moves. If `--stop-wait` ends first, the move continues without this
+//! node, and what was not copied is lost.
 //!
-//! Other homes are asked by a survey without entries: a home answers it only if its copy is complete, and every release
-//! knows the question. `cluster::departure` decides what is needed. Must not end anything: the server does.
+//! Other replicas are checked with an anti-entropy query without entries: a replica answers it only if its copy is
+//! complete, and every release supports it. `cluster::departure` decides which copies are needed, and the server ends
+//! the process.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::{DrainState, Layout, Topology};
 
-/// How often the others hear that this node is stopping, because packets get lost.
+/// How often this node announces that it is stopping, because packets get lost.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a stopping node listens for others that stop at the same time. Meanwhile it announces its own stop at each tick.
@@ -223,7 +225,7 @@ impl Control {
         OtherMembers { staying, outlasting, is_shutdown }
     }
 
-    /// The partitions that this node holds, and the homes that must hold them when it goes.
+    /// The partitions that this node holds, and the replicas that must hold them when it goes.
     fn requirements(
         &self,
         layout: &Layout,
@@ -275,7 +277,7 @@ impl Control {
         }
     }
 
-    /// The answer of a home; `None` if it is lost or of the wrong kind.
+    /// The answer of a replica; `None` if it is lost or of the wrong kind.
     pub(super) fn on_copies(
         &mut self,
         now: Now,
@@ -289,7 +291,7 @@ impl Control {
             return departing.copies.on_lost(now.mono, from);
         };
         self.shared.clock.observe(latest);
-        // Only a home with a complete copy can be busy.
+        // Only a replica with a complete copy can be busy.
         let holds = |result: &Result<_, Refusal>| matches!(result, Ok(_) | Err(Refusal::Busy));
         let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
         departing.copies.on_reply(now.mono, epoch, from, &answers);
@@ -303,7 +305,7 @@ fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> boo
     remaining.count() >= needed_to_stop(layout.config.voters().count())
 }
 
-/// A list without entries that asks for none.
+/// A list that has no entries and requests none.
 fn empty_list(partition: Partition) -> VersionList {
     let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
     VersionList { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }

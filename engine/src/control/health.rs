@@ -1,6 +1,4 @@
-//! Which peers this node avoids, and which it asks last. Once a tick it judges pings and what workers have seen.
-//!
-//! Must not know gossip's verdicts, nor what workers do with these.
+//! Decides which peers this node avoids, and which it queries last, from pings and from what the workers have seen.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,7 +41,7 @@ impl Watch {
         self.peers.get(&peer).is_some_and(|watched| watched.acked_version >= status_version && watched.heard)
     }
 
-    /// A peer has told its state and has received this news.
+    /// Records that a peer has sent its status, and has received this version of this node's.
     pub(super) fn note_exchange(&mut self, peer: SocketAddr, status_version: u64) {
         let watched = self.peers.entry(peer).or_default();
         (watched.acked_version, watched.heard) = (status_version.max(watched.acked_version), true);
@@ -122,7 +120,7 @@ impl Control {
         members.iter().filter_map(|member| address(member.slot)).collect()
     }
 
-    /// Updates what is known of a peer, and tells the workers if they must treat it differently.
+    /// Updates the state of a peer, and notifies the workers if they must treat it differently.
     fn change<T>(&mut self, peer: SocketAddr, what: impl FnOnce(&mut Watched) -> T) {
         let watched = self.watch.peers.entry(peer).or_default();
         let before = (watched.health.trips(), watched.health.trust());

@@ -1,7 +1,7 @@
-//! Hints on disk: what to write and read next, and the disk's answers.
+//! Drives the disk operations of the hint log.
 //!
-//! Only the control thread asks the disk, at each tick and after each answer, and nobody waits for it. `replay` sends
-//! the hints that were read: it finds them among those in memory. Must not touch files.
+//! Only the control thread starts them, at each tick and after each result, and nobody waits for them. The worker that
+//! replays hints finds those that were read among the hints in memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

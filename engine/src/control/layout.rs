@@ -47,7 +47,7 @@ impl Control {
         }
         self.shared.keep_or_drop_restored(me.is_some() && layout.config.members.len() == 1);
         self.publish_flush_sync();
-        // Slots have moved: find the peers' new slots before anyone asks them.
+        // Slots may have changed: find the peers' new slots before anyone sends to them.
         let _ = self.refresh_members(now);
         if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
             // The survivors' copies are the truth now, however long they had no majority.
@@ -68,7 +68,7 @@ impl Control {
         self.members_changed = true;
     }
 
-    /// Runs at each tick: asks the founders of a new ring how they last stopped.
+    /// Queries the founders of a new ring for how they last stopped. Runs at each tick.
     pub(super) fn query_last_stops(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if !self.returning.is_querying() {
             return;
@@ -105,8 +105,8 @@ impl Control {
             return;
         }
         let replicas = layout.replicas(partition);
-        // If a member leaves and nobody takes its place, its copy may be one of the majority that holds a write, and
-        // from then on one copy fewer exists. So the remaining homes compare theirs first. They count meanwhile.
+        // If a member leaves without a successor, its copy may be one of the majority that holds a write, and from then
+        // on one copy fewer exists. So the remaining replicas compare theirs first. They count meanwhile.
         let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
         let is_complete = statuses.is_synced(partition);
         if shrinks || !is_complete {

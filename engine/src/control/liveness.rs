@@ -1,4 +1,4 @@
-//! Which members can be asked, by gossip's verdicts and this node's own pings.
+//! Tracks which members are reachable, by gossip's verdicts and this node's own pings.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -131,8 +131,8 @@ impl Control {
         (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
     }
 
-    /// A home that was cut off for as long as others wait for a missing home is recovering: the others may have gone on
-    /// without it. It compares all its copies before they count again.
+    /// A replica that was cut off for as long as others wait for a missing replica is recovering: the others may have
+    /// gone on without it. It compares all its copies before they count again.
     pub(super) fn note_isolation(&mut self, now: Now) {
         if !self.sees_majority() {
             return;
@@ -146,13 +146,13 @@ impl Control {
         }
     }
 
-    /// Whether a member has been away for as long as the others wait for a missing home.
+    /// Whether a member has been away for as long as the others wait for a missing replica.
     pub(super) fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
         let refound_after = self.shared.settings().refound_after;
         self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
     }
 
-    /// Whether a home can serve as a source of copies.
+    /// Whether a replica can serve as a source of copies.
     pub(super) fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
         let topology = self.shared.topology();
         if self.shared.is_usable(&topology, slot) {

@@ -1,6 +1,4 @@
-//! The control thread's state, and how it asks its peers.
-//!
-//! Must not decide anything.
+//! The control thread's state, and its requests to peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -39,7 +37,7 @@ use crate::state::{Settings, Shared};
 #[derive(Debug, Default)]
 pub(super) struct Timekeeping {
     pub(super) clocks: PeerClocks,
-    /// The base of this node's own wall clock, and the time that the node uses; `None` before the first turn.
+    /// The base of this node's own wall clock, and the time that the node uses; `None` before the first timer.
     pub(super) own: Option<(u64, ClusterTime)>,
     /// The machine's suspensions that the node's time has already made up for.
     pub(super) suspended: Duration,
@@ -51,7 +49,7 @@ pub(super) struct Timekeeping {
     pub(super) warned: bool,
 }
 
-/// What membership has asked for in this turn, and what a merge must know.
+/// What membership has requested while handling the current input, and what a merge must know.
 #[derive(Debug, Default)]
 pub(super) struct RingChanges {
     pub(super) merge: Option<RingMerge>,
@@ -67,7 +65,7 @@ pub(super) struct Departing {
     pub(super) give_up_at: Option<Mono>,
     pub(super) copies: OtherCopies,
     pub(super) announce_at: Mono,
-    /// When it was asked to stop.
+    /// When the stop was requested.
     pub(super) requested_at: Mono,
     /// The members that have been up at some time since the departure began.
     pub(super) seen_up: BTreeSet<Slot>,
@@ -75,7 +73,7 @@ pub(super) struct Departing {
     pub(super) check_at: Mono,
     /// Whether the log has said what the stop waits for.
     pub(super) has_logged_wait: bool,
-    /// It has asked to leave the ring.
+    /// Whether it has requested to leave the ring.
     pub(super) is_leaving: bool,
     /// Since when it is no member.
     pub(super) out_since: Option<Mono>,
@@ -84,7 +82,7 @@ pub(super) struct Departing {
     pub(super) may_stop: bool,
 }
 
-/// What each home was asked about its copies, and in which ring config.
+/// The partitions of the open query to each replica, with the epoch of the query.
 pub(super) type CopyQueries = BTreeMap<Slot, (Epoch, Vec<Partition>)>;
 
 /// What the control thread has seen of one peer.
@@ -99,7 +97,7 @@ pub(super) struct Watched {
     pub(super) answered_at: Option<Mono>,
     /// The number of this node's news that the peer has received.
     pub(super) acked_version: u64,
-    /// Whether the peer has told its state since this node knows it.
+    /// Whether the peer has sent its status since this node knows it.
     pub(super) heard: bool,
 }
 
@@ -128,14 +126,14 @@ pub(super) struct Fetching {
     pub(super) budget: i64,
     pub(super) paced_at: Mono,
     pub(super) prefer_at: Mono,
-    /// Homes that have refused a refetch, and until when they get fetches.
+    /// Replicas that have refused a refetch, and until when they get fetches.
     pub(super) plain_until: BTreeMap<Slot, Mono>,
     /// The same for those that have refused a delta request.
     pub(super) no_deltas_until: BTreeMap<Slot, Mono>,
     pub(super) log: CopyLog,
 }
 
-/// A question to a home that has no answer yet.
+/// A question to a replica that has no answer yet.
 #[derive(Debug)]
 pub(super) enum PendingQuery {
     Digests(Vec<Partition>),
@@ -146,12 +144,12 @@ pub(super) enum PendingQuery {
 /// The state of comparing copies between ticks.
 #[derive(Debug, Default)]
 pub(super) struct Comparing {
-    /// The open question to each home.
+    /// The open question to each replica.
     pub(super) queries: BTreeMap<Slot, PendingQuery>,
-    /// The homes that could be compared with at the last tick.
+    /// The replicas that could be compared with at the last tick.
     pub(super) comparable: BTreeSet<Slot>,
-    /// Homes that ask in their pair with this node, and that missed a write while they were away. They must compare
-    /// everything when they are back.
+    /// Replicas that send the queries in their pair with this node, and that missed a write while they were down. They
+    /// must compare everything when they are back.
     pub(super) suspected_absent: BTreeSet<Slot>,
 }
 
@@ -169,10 +167,10 @@ const CALLS_FROM: u64 = 0xffff << 48;
 /// The most open calls; further ones are not sent.
 const CALLS_MAX: usize = 4096;
 
-/// What a fetch has told its source.
+/// What a fetch in flight has stated to its source.
 #[derive(Debug, Default)]
 pub(super) struct PendingFetch {
-    /// The attempt that each partition was asked for.
+    /// The recovery attempt for which each partition was requested.
     pub(super) attempts: Vec<(Partition, Option<u64>)>,
     /// Of a delta request: the tokens that each want stands for.
     pub(super) listed: Vec<Vec<Token>>,
@@ -242,7 +240,7 @@ pub struct Control {
     pub(super) absent_since: BTreeMap<Slot, Mono>,
     /// When a majority of the ring last answered, as far as this node knows.
     pub(super) majority_seen_at: Mono,
-    /// Whether this node must count who is up: some homes have been away for long, and copies wait for them.
+    /// Whether this node must count who is up: some replicas have been away for long, and copies wait for them.
     pub(super) counts_majority: bool,
     pub(super) rounds: PingSchedule,
     pub(super) status_version: StatusVersion,
@@ -250,7 +248,7 @@ pub struct Control {
     /// The config for which the keeper knows that everything is copied.
     pub(super) reported_epoch: Epoch,
     pub(super) members_changed: bool,
-    /// This node's own departure, if it was told to go.
+    /// This node's own departure, once it is requested.
     pub(super) departing: Option<Departing>,
     pub(super) copy_queries: CopyQueries,
     pub(super) availability: AvailabilityTracker,
@@ -260,7 +258,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// The machine of a starting node. Without `--join` its first turn founds a ring.
+    /// Creates the state of a starting node. Without `--join` it founds a ring at its first timer.
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
         let saved = shared.saved.lock().take();

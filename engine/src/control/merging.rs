@@ -37,7 +37,7 @@ impl Control {
         self.membership.sees_another_ring()
     }
 
-    /// Runs at the end of every turn, before the turn's messages are sent.
+    /// Runs after every input, before the resulting messages are sent.
     pub(super) fn align_rings(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(merge) = self.rings.merge.take().filter(|_| self.departing.is_none()) {
             self.carry_out_merge(now, merge, effects);

@@ -264,7 +264,7 @@ impl Control {
         others.into_iter().flatten().chain([self.ticks.next()]).min().filter(|_| !self.is_sealed)
     }
 
-    /// The process ends: tells the others that this node is back soon.
+    /// Notifies the others that this process is exiting and will be back soon.
     pub fn stop(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.shared.stopping.store(true, Ordering::Relaxed);
         let mut out = Vec::new();
@@ -272,7 +272,7 @@ impl Control {
         self.apply_membership(out, effects);
     }
 
-    /// What this node tells others of itself.
+    /// The status that this node advertises in pings and pongs.
     fn status(&self, now: Now) -> NodeStatus {
         NodeStatus {
             name: self.shared.settings().name.clone(),
@@ -288,7 +288,7 @@ impl Control {
         }
     }
 
-    /// Applies a change of members, at the end of every turn.
+    /// Applies pending changes of the ring and the members. Runs after every input.
     fn finish_input(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.align_rings(now, effects);
         if std::mem::take(&mut self.members_changed) {

@@ -1,6 +1,4 @@
 //! An operator's changes of the ring: removing members that are down, and cancelling this node's drain.
-//!
-//! Must not know how the request arrived, nor how members agree.
 
 use std::sync::atomic::Ordering;
 
@@ -107,7 +105,7 @@ impl Control {
         Ok(plan)
     }
 
-    /// Ends a drain: the node stays in the ring, or joins it again. The error says why not.
+    /// Cancels a drain: the node stays in the ring, or joins it again. The error explains why it cannot.
     pub fn cancel_drain(&mut self, now: Now, effects: &mut Vec<Effect>) -> Result<(), &'static str> {
         if self.departing.as_ref().is_some_and(|departing| departing.give_up_at.is_some()) {
             return Err("the node is stopping: start it again, and it joins the ring");

@@ -1,8 +1,8 @@
-//! Which peers this node pings: peers in use often, the others in turn (`cluster::rounds`). Before there is a ring, it
-//! pings a few nodes for their clocks.
+//! Pings peers: those in use often, the others round-robin. Before there is a ring, it pings a few nodes for their
+//! clocks.
 //!
-//! A ping and its answer carry clocks, flushes, and how complete copies are. A node with news pings everybody once, so
-//! that nobody must ask everybody all the time. Must not judge who answers: see `health`.
+//! A ping and its reply carry clocks, flushes, and how complete the copies are. A node whose status has changed pings
+//! every peer once, so that no node must poll all others.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,15 +22,15 @@ use crate::state::peers::CALL_TIMEOUT;
 /// How long a peer counts as in use after a question: until no operation can wait for the answer any more.
 const USED_FOR: Duration = CALL_TIMEOUT;
 
-/// How many clocks a node listens to before it knows the time. If most nodes agree, most of these do, and a hundred
-/// nodes that start together do not all ask each other.
+/// How many clocks a node samples before it knows the time. If most nodes agree, most of these do, and a hundred nodes
+/// that start together do not all ping each other.
 const LISTENED_MAX: usize = 16;
 
-/// How often it asks them again. A reading stays valid for longer.
+/// How often those clocks are sampled again. A sample stays valid for longer.
 const LISTEN_EVERY: Duration = Duration::from_secs(1);
 
 impl Control {
-    /// Runs at each tick. Returns whether more peers than the usual turn need watching.
+    /// Sends the pings that are due, at each tick. Returns whether any peer needs more than the idle rate.
     pub(super) fn ping_peers(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let topology = Arc::clone(&self.shared.topology());
         let (due, watches) = match topology.layout() {
@@ -52,7 +52,7 @@ impl Control {
     fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
         self.update_status_version();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
-        // Each node begins its list after itself: see `Rounds::due`.
+        // Each node begins its list after itself: see `PingSchedule::due`.
         let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
         let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));

@@ -1,7 +1,8 @@
-//! Keeps the table of prefix flushes equal to the other members', ends flushes, and reclaims their memory.
+//! Keeps the table of prefix flushes equal to the other members', retires flushes, and reclaims their memory.
 //!
-//! A pong carries only the digest of its sender's table. If that differs from this node's, the two exchange their tables. The
-//! pong renews the contact (`state::contact`) only when that is done, so that a leader orders no write on top of flushed data.
+//! A pong carries only the digest of its sender's table. If that differs from this node's, the two exchange their
+//! tables. The pong renews the flush sync with that peer only when that is done, so that a leader orders no write on
+//! top of flushed data.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -77,7 +78,7 @@ impl Control {
                 let request = self.shared.prefix_request((**own.table()).clone());
                 self.call(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
-            // A node of an earlier release has no prefix flushes to tell.
+            // A node of an earlier release has no prefix flushes to send.
             None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.flush_sync.note(slot, sent)),
         }
     }

@@ -1,7 +1,7 @@
-//! Copies the partitions that this node lacks from the other homes.
+//! Copies the partitions that this node lacks from the other replicas.
 //!
-//! If tombstones had to go early for want of room, the other homes say so. A home that was away meanwhile might bring
-//! deleted items back: it empties such a copy and fetches all of it.
+//! The other replicas report if they had to drop tombstones early for lack of memory. A replica that was absent
+//! meanwhile might bring deleted items back, so it empties such a copy and fetches all of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Control {
         }
     }
 
-    /// Asks the homes for missing partitions.
+    /// Sends fetches for the missing partitions.
     pub(super) fn fetch(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.recovery.is_empty() || self.returning.is_querying() {
             return;
@@ -62,7 +62,7 @@ impl Control {
         }
     }
 
-    /// Stores a page, by versions alone because this copy does not count yet. Asks for the next page.
+    /// Stores a page, by versions alone because this copy does not count yet, and requests the next page.
     pub(super) fn on_page(
         &mut self,
         now: Now,
@@ -124,8 +124,8 @@ impl Control {
         tokens
     }
 
-    /// Makes a page count as refused for the partitions that have started again since it was asked for. It leaves out what this node
-    /// held then, and may come from a saved copy that nothing proves any more.
+    /// Marks a page as refused for the partitions that have started again since it was requested. It leaves out what
+    /// this node held then, and may come from a saved copy that nothing proves any more.
     fn void_outdated(&self, page: &mut FetchReply, fetch: &PendingFetch) {
         for (index, fetched) in page.partitions.iter_mut().enumerate() {
             if fetch.attempts.get(index) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
@@ -135,8 +135,8 @@ impl Control {
         }
     }
 
-    /// Empties a copy if a home had no room for the tombstones of items that were deleted while this node was away. A saved copy is
-    /// also emptied if the source has not said whether it was made anew meanwhile.
+    /// Empties a copy if a replica had to drop the tombstones of items that were deleted while this node was absent. A
+    /// saved copy is also emptied if the source has not reported whether its own was rebuilt meanwhile.
     fn empty_outdated(&mut self, partitions: &[FetchedPartition], is_delta: bool) {
         for fetched in partitions {
             let partition = fetched.partition;
@@ -151,7 +151,7 @@ impl Control {
         }
     }
 
-    /// Marks complete copies, and tells the keeper when all are complete. Runs at each tick, not after each page.
+    /// Marks complete copies, and notifies the keeper when all are complete. Runs at each tick, not after each page.
     pub(super) fn settle_recovery(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let epoch = self.shared.topology().epoch();
         // This looks through thousands of partitions, so it runs only if something may have changed.
@@ -192,7 +192,7 @@ impl Control {
         if !self.shared.roles.is_synced(partition) && self.returning.on_complete(now.cluster, partition) {
             self.fetching.log.on_kept();
         }
-        // Before the copy gets its new number: a home that sees the number compares with what is known of the copy.
+        // Before the copy gets its new number: a replica that sees the number compares with what is known of the copy.
         self.repair.on_copy_rebuilt(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
@@ -221,7 +221,7 @@ impl Control {
     }
 }
 
-/// A home that has left the ring gives nothing. The next config names other sources.
+/// A replica that has left the ring gives nothing. The next config names other sources.
 fn status_in(statuses: &BTreeMap<Slot, SourceStatus>, slot: Slot) -> SourceStatus {
     statuses.get(&slot).copied().unwrap_or(SourceStatus::Down)
 }

@@ -20,7 +20,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::delta::{self, DeltaPosition};
 
-/// How long a replica that has refused a kind of request is asked in the older way: it is of an earlier release.
+/// How long a replica that has refused a kind of request gets the older kind, because it runs an earlier release.
 const PLAIN_FOR: Duration = Duration::from_secs(10);
 
 /// Values of an earlier run that one tick forgets: some milliseconds.
@@ -114,7 +114,7 @@ impl Control {
         }
     }
 
-    /// The request for a fetch, and the versions that it names. It may ask for fewer partitions.
+    /// The request for a fetch, and the versions that it names. It may cover fewer partitions.
     fn naming_known(&self, now: Now, to: Slot, mut fetch: FetchRequest) -> (Request, Vec<(u64, Version)>) {
         let store = &self.shared.store;
         if !store.has_disks() || self.fetching.plain_until.get(&to).is_some_and(|until| *until > now.mono) {
@@ -163,7 +163,7 @@ impl Control {
         }
     }
 
-    /// A home has answered with something else than a page.
+    /// A replica has answered with something else than a page.
     pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, fetch: &PendingFetch) {
         if !fetch.listed.is_empty() {
             self.fetching.no_deltas_until.insert(from, now.mono.after(PLAIN_FOR));

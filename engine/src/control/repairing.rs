@@ -1,8 +1,9 @@
-//! Compares this node's copies with those of the other homes, in the background and when there is a reason.
+//! Compares this node's copies with those of the other replicas, in the background and when a write may have been
+//! missed.
 //!
-//! `cluster::repair` decides what to compare next. This file asks the questions and passes the answers on. A worker
-//! sends the missing entries as it sends hints (`replay`). A node that does not know surveys refuses them and is asked
-//! again later, so they need no feature bit. Must not touch entries.
+//! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. A worker
+//! sends the missing entries as it replays hints. A node without anti-entropy refuses the queries and is retried later,
+//! so they need no feature bit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_rep
 use crate::state::Layout;
 
 impl Control {
-    /// Runs at each tick: finds who is back and what is suspected, and asks each home its next question.
+    /// Marks the partitions of replicas that are back or suspected, and sends each replica its next query. Runs at each
+    /// tick.
     pub(super) fn repair(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.pass_on_suspects(now, effects);
         let topology = Arc::clone(&self.shared.topology());
@@ -49,7 +51,7 @@ impl Control {
             self.shared.store.set_settled(partition, agreements.set_replicas(partition, others));
             let replicas = layout.replicas(partition);
             let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
-            // Of each pair the home with the lower slot asks.
+            // In each pair the replica with the lower slot sends the queries.
             for other in replicas.iter().filter(|other| **other > me) {
                 shared.entry(*other).or_default().insert(partition);
             }
@@ -59,7 +61,7 @@ impl Control {
         self.repair.set_shared(now.mono, shared);
     }
 
-    /// Asks a home the next question, if it is time.
+    /// Sends a replica the next query, if it is time.
     fn send_repair_query(&mut self, now: Now, slot: Slot, effects: &mut Vec<Effect>) {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
@@ -87,7 +89,7 @@ impl Control {
         self.call(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
     }
 
-    /// The answer of a home; `None` if the home does not know the question.
+    /// The answer of a replica; `None` if the replica does not know the question.
     pub(super) fn on_repair_reply(
         &mut self,
         now: Now,
@@ -145,7 +147,7 @@ impl Control {
         }
     }
 
-    /// Marks suspected partitions for comparison, here or at the other home if that one asks in the pair.
+    /// Marks suspected partitions for comparison, here or at the other replica if that one sends the pair's queries.
     fn pass_on_suspects(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let suspects = std::mem::take(&mut *self.shared.hint_gaps.lock());
         let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
@@ -164,7 +166,7 @@ impl Control {
         }
         for (slot, partitions) in others {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
-                // The home may not know that it was away: a stopped process does not.
+                // The replica may not know that it was away: a stopped process does not.
                 if layout.config.member(slot).is_some() {
                     self.comparing.suspected_absent.insert(slot);
                 }

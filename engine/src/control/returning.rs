@@ -1,11 +1,13 @@
-//! The copies that a member saved at a planned stop, from its next start until each of them counts or is dropped.
+//! Tracks the copies that a member saved at a planned stop, from its next start until each of them counts or is
+//! dropped.
 //!
-//! Saved items are in the store from the start, but their partitions are not synced, so no client sees them. The first ring config
-//! decides which of them are *candidates*. Recovery then compares a candidate with the other replicas, saved or running, and it counts
-//! once it has its [`Cover`]. Otherwise it is emptied, and recovered like any other copy.
+//! Saved items are in the store from the start, but their partitions are not synced, so no client sees them. The first
+//! ring config decides which of them are *candidates*. Recovery then compares a candidate with the other replicas,
+//! saved or running, and it counts once it has its [`SavedCopyQuorum`]. Otherwise it is emptied, and recovered like any
+//! other copy.
 //!
-//! While a replica has a candidate, it answers ordinary fetches with "busy" instead of "recovering". So no other replica starts the
-//! partition empty, and no item returns after a client was told that it is absent.
+//! While a replica has a candidate, it answers ordinary fetches with "busy" instead of "recovering". So no other
+//! replica starts the partition empty, and no item returns after a client has seen a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,16 +23,16 @@ use crate::replica::delta::Denial;
 use crate::state::Layout;
 use crate::state::saved::SavedCopies;
 
-/// How long the founders of a ring have to say how they last stopped.
+/// How long the founders of a ring have to report how they last stopped.
 const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How soon a founder that has not answered is asked again.
+/// How soon a founder that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
-/// The question to the founders of a new ring.
+/// The query to the founders of a new ring for how they last stopped.
 struct LastStopQuery {
     founders: Vec<NodeName>,
     stops: BTreeMap<NodeName, LastStop>,
@@ -49,7 +51,7 @@ pub(super) enum SavedCopyVerdict {
 /// The state of a node's saved copies.
 pub(super) struct SavedCopyTracker {
     last_stop: LastStop,
-    /// Until there is a verdict.
+    /// The saved copies, until there is a verdict.
     undecided: Option<Box<SavedCopies>>,
     query: Option<LastStopQuery>,
     /// The first config that this run has adopted.
@@ -88,7 +90,7 @@ impl SavedCopyTracker {
         &self.last_stop
     }
 
-    /// Takes in a ring config before the node uses it.
+    /// Checks a ring config against the saved copies. Call it before the node uses the config.
     pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first {
@@ -126,7 +128,7 @@ impl SavedCopyTracker {
         self.query.is_some()
     }
 
-    /// The founders to ask now how they last stopped.
+    /// The founders to query now for how they last stopped.
     pub(super) fn founders_to_query(&mut self, now: Mono) -> Vec<NodeName> {
         let Some(query) = self.query.as_mut().filter(|query| query.request_at <= now) else { return Vec::new() };
         query.request_at = now.after(RETRY_AFTER);
@@ -173,7 +175,7 @@ impl SavedCopyTracker {
         (!dropped.is_empty()).then(|| SavedCopyVerdict::Drop(dropped.into_iter().collect(), reason))
     }
 
-    /// What a saved copy needs before it counts; `None` if the partition is no candidate.
+    /// The replicas that a saved copy needs before it counts; `None` if the partition is no candidate.
     pub(super) fn quorum(&self, partition: Partition) -> Option<&SavedCopyQuorum> {
         self.candidates.get(&partition)
     }
@@ -188,17 +190,17 @@ impl SavedCopyTracker {
         self.is_querying() || self.candidates.contains_key(&partition)
     }
 
-    /// Whether any saved copy is still waiting for its cover.
+    /// Whether any saved copy is still waiting for its quorum.
     pub(super) fn has_candidates(&self) -> bool {
         !self.candidates.is_empty()
     }
 
-    /// The saved copy of a partition was cleared. Returns whether it was a candidate.
+    /// Records that the saved copy of a partition was cleared. Returns whether it was a candidate.
     pub(super) fn forget(&mut self, partition: Partition) -> bool {
         self.candidates.remove(&partition).is_some()
     }
 
-    /// A copy that did not count is complete from now on. Returns whether it is a saved one.
+    /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
     pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
         let kept = self.candidates.remove(&partition).and(self.provenance);
         self.complete_since[partition.index()] = kept.map_or(now, |provenance| provenance.complete_since);
@@ -209,7 +211,7 @@ impl SavedCopyTracker {
         self.complete_since[partition.index()]
     }
 
-    /// Whether this node may give its copy to a replica whose own is empty, or was saved with this provenance.
+    /// Whether this node may send its copy to a replica whose own is empty, or was saved with this provenance.
     pub(super) fn offer(
         &self,
         partition: Partition,
@@ -228,7 +230,7 @@ impl SavedCopyTracker {
                 if own.ring != requester.ring || own.complete_since > requester.counted_until {
                     Err(Denial::Remade)
                 } else if requester.complete_since > own.counted_until {
-                    // This copy is the outdated one, as this node will hear when it asks in turn.
+                    // This copy is the outdated one, as this node will learn from its own request.
                     Err(Denial::Refused(Refusal::Recovering))
                 } else {
                     Ok(())

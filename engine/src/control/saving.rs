@@ -1,5 +1,5 @@
-//! Ends a run so that its copies can be saved, and carries out what [`Returning`](super::returning::Returning) decides about them in
-//! the next one.
+//! Ends a run so that its copies can be saved, and carries out what [`SavedCopyTracker`](super::returning::Returning)
+//! decides about them in the next one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,7 @@
-//! The regular work of the control thread.
+//! The periodic work of the control thread.
 //!
 //! Ticks are frequent while there is work. Otherwise they come as often as gossip wakes the thread anyway, and in the
-//! same turn: the cost of a hundred idle nodes on one machine is above all how often they wake. Must not do any of the
-//! work itself.
+//! same wake-up: the cost of a hundred idle nodes on one machine is above all how often they wake.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

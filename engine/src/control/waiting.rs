@@ -1,6 +1,4 @@
-//! Tells what this node waits for while it has no ring.
-//!
-//! Must not decide it: the ring keeper and the clocks do.
+//! Publishes what this node waits for while it is not a member of a ring.
 
 use super::machine::Control;
 use crate::now::Now;

@@ -1,6 +1,4 @@
-//! The calls to the disk of hints, and its answers. A hint log touches a disk in no other way.
-//!
-//! Must not know who performs the calls.
+//! The file operations that the hint log requests, and their results. It accesses the disk in no other way.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,29 +10,29 @@ use memring_protocol::version::Slot;
 
 use super::segment::{SegmentError, SegmentId, SegmentSummary};
 
-/// A call about the files of segments.
+/// An operation on the segment files.
 #[derive(Clone, PartialEq, Debug)]
 pub enum HintDiskCall {
     /// List all segments.
     List,
     /// Check a segment from start to end.
     Scan(SegmentId),
-    /// Append to a segment, and make it if it does not exist.
+    /// Append to a segment, creating it if it does not exist.
     Append(SegmentId, Bytes),
-    /// Read this many bytes from a place on, or fewer at the end of the file.
+    /// Read this many bytes from an offset, or fewer at the end of the file.
     Read(SegmentId, u64, usize),
     /// Remove a segment.
     Remove(SegmentId),
 }
 
-/// The answer to a [`DiskCall`].
+/// The result of a [`HintDiskCall`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum HintDiskResult {
-    /// All segments with their sizes in bytes. None if they cannot be listed.
+    /// All segments with their sizes in bytes. Empty if they cannot be listed.
     Listed(Vec<(SegmentId, u64)>),
-    /// The content of a segment.
+    /// The summary of a segment.
     Scanned(SegmentId, Result<SegmentSummary, SegmentError>),
-    /// Whether everything was written. If not, the segment is unchanged or ends with a part of it.
+    /// Whether everything was written. If not, the segment is unchanged or ends with a partial write.
     Appended(SegmentId, bool),
     /// The bytes; `None` if they cannot be read.
     Read(SegmentId, Option<Bytes>),
@@ -42,17 +40,18 @@ pub enum HintDiskResult {
     Removed(SegmentId, bool),
 }
 
-/// The state of the ring for the next calls.
+/// The state of the ring, from which the hint log chooses its next disk operations.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskContext<'a> {
-    /// The members; `None` without a ring.
+    /// The ring config; `None` without a ring.
     pub config: Option<&'a RingConfig>,
-    /// This node.
+    /// This node's slot.
     pub me: Option<Slot>,
     /// Cluster time.
     pub now: UnixMillis,
-    /// The age at which a segment goes: by then every member that misses something has been removed. `None`: never.
+    /// The age at which a segment is removed: by then a member that still lacks its writes has been removed from the
+    /// ring. `None` keeps segments for ever.
     pub age_max: Option<Duration>,
-    /// The targets whose hints to read: they can be given hints, and there is memory for more.
+    /// The targets whose hints may be read: they can receive hints, and there is memory for more.
     pub readable: &'a BTreeSet<Slot>,
 }

@@ -1,10 +1,10 @@
-//! The log of hints on disk: which segments exist, and what to write, read and remove next.
+//! The on-disk log of hints: tracks the segments, and decides what to write, read and remove next.
 //!
-//! Each target has its own segments of up to 8 MiB, written and read in the same order. A segment is removed once all
-//! its hints are delivered. Every action is a [`DiskCall`] that is done when its answer comes, with at most one write
-//! and one read for each target. Nothing is synced to the disk: the log is for restarts of the process. After a power
-//! failure, and for any hint that gets lost, the partition is compared instead. Must not touch a file, or know the
-//! hints in memory.
+//! Each target has its own segments of up to 8 MiB, which are read in the order of writing. A segment is removed once
+//! all its hints are delivered. The log does no I/O: it returns each operation as a [`HintDiskCall`] and waits for the
+//! result, with at most one write and one read in flight per target. Nothing is synced to disk, because the log only
+//! has to survive restarts of the process. After a power failure, and for any hint that is lost, repair compares the
+//! partition instead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,11 +21,11 @@ use super::segment::{
 };
 use super::target_log::{HintSegment, PendingWrite, TargetLog, WriteBuffer};
 
-/// The most bytes of all targets that are waiting for the disk or being written. If the disk is slower than the hints,
-/// it loses hints and no memory.
+/// The most bytes, over all targets, that are buffered or being written. A disk that cannot keep up causes dropped
+/// hints, not growing memory.
 pub const UNWRITTEN_BYTES_MAX: usize = 4 << 20;
 
-/// The bytes of one read: some thousand hints.
+/// The bytes of one read: a few thousand hints.
 const READ_BYTES: usize = 128 << 10;
 
 /// Hints read from one segment.
@@ -36,13 +36,13 @@ pub(super) struct HintBatch {
     pub(super) hints: Vec<(Key, Version)>,
 }
 
-/// The log.
+/// The segments of all targets, and the disk operations in flight.
 #[derive(Debug)]
 pub(super) struct HintLog {
     limit_bytes: u64,
     /// The bytes of all files, and of all hints that wait for writing.
     bytes: u64,
-    /// The bytes of the latter.
+    /// The bytes of the hints that wait for writing.
     unwritten_bytes: usize,
     has_requested_list: bool,
     /// The number of the next segment, once the present ones are known.
@@ -50,7 +50,7 @@ pub(super) struct HintLog {
     unscanned: VecDeque<SegmentId>,
     scanning: bool,
     sizes: BTreeMap<SegmentId, u64>,
-    /// Segments that are checked but not assigned yet, because the ring is unknown.
+    /// Segments that are scanned but not assigned to a target yet, because the ring is unknown.
     unassigned: BTreeMap<SegmentId, SegmentSummary>,
     targets: BTreeMap<Slot, TargetLog>,
     removals: Vec<(SegmentId, u64)>,
@@ -85,12 +85,12 @@ impl HintLog {
         self.limit_bytes
     }
 
-    /// Whether there is anything for a target.
+    /// Whether the log has hints for a target.
     pub(super) fn has_hints_for(&self, target: Slot) -> bool {
         self.targets.get(&target).is_some_and(|log| !log.is_empty())
     }
 
-    /// Takes a hint for writing. False if there is no room.
+    /// Buffers a hint for writing. Returns false if the buffer or the log is full.
     pub(super) fn put(&mut self, target: Slot, key: &Key, version: Version) -> bool {
         let log = self.targets.entry(target).or_default();
         let record = record_bytes(key);
@@ -114,7 +114,7 @@ impl HintLog {
         self.targets.get(&target).is_some_and(|log| log.has_any(partition))
     }
 
-    /// What to do next.
+    /// Returns the disk operations to start now.
     pub(super) fn poll(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let mut calls = Vec::new();
         if !std::mem::replace(&mut self.has_requested_list, true) {
@@ -153,7 +153,8 @@ impl HintLog {
         }
     }
 
-    /// Drops segments for members that have left, and segments that are too old. Repair finds the latter's writes.
+    /// Drops segments for members that have left, and segments that are too old. Repair finds the writes in the old
+    /// ones.
     fn drop_outdated(&mut self, config: &RingConfig, ctx: &DiskContext<'_>) {
         let removed: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
         removed.into_iter().for_each(|slot| self.forget(slot));
@@ -220,7 +221,7 @@ impl HintLog {
         self.sizes = segments.into_iter().collect();
     }
 
-    /// Returns what is wrong with the segment, if anything.
+    /// Handles the result of a scan. Returns the damage in the segment, if any.
     pub(super) fn on_scanned(
         &mut self,
         id: SegmentId,
@@ -232,7 +233,7 @@ impl HintLog {
             Ok(mut summary) => {
                 let damage = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
                 self.damaged += u64::from(summary.is_corrupt);
-                // So that its removal subtracts what was counted.
+                // Use the listed size, so that removing the segment subtracts what was added.
                 summary.file_bytes = listed;
                 self.unassigned.insert(id, summary);
                 damage
@@ -274,8 +275,8 @@ impl HintLog {
         partitions.iter().for_each(|partition| segment.partitions.insert(partition));
     }
 
-    /// Returns the hints that were read, which are now settled one by one, and what is wrong with the segment, if
-    /// anything.
+    /// Handles the result of a read. Returns the hints, each of which must later be passed to `settle`, and the damage
+    /// in the segment, if any.
     pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
         let target = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
         let Some((slot, log)) = target else { return (HintBatch::default(), None) };
@@ -313,7 +314,7 @@ impl HintLog {
         }
     }
 
-    /// One hint of a segment that was read is delivered, or a newer one exists.
+    /// Records that a hint that was read from a segment is delivered, or superseded by a newer one.
     pub(super) fn mark_delivered(&mut self, target: Slot, id: SegmentId) {
         let log = self.targets.get_mut(&target);
         if let Some(segment) = log.and_then(|log| log.segments.get_mut(&id)) {
@@ -352,7 +353,7 @@ impl HintLog {
         }
     }
 
-    /// What was lost since the last call.
+    /// Takes the targets and partitions for which hints were lost since the last call.
     pub(super) fn take_lost(&mut self) -> BTreeSet<(Slot, Partition)> {
         std::mem::take(&mut self.lost)
     }
@@ -368,7 +369,7 @@ impl HintLog {
         unassigned + self.targets.values().map(TargetLog::len).sum::<u64>()
     }
 
-    /// The bytes of all files, and of what will be in them.
+    /// The bytes of all files, including those that are still to be written.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }

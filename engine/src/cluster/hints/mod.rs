@@ -1,13 +1,15 @@
-//! Hints: notes of the writes that homes have missed (Dynamo, section 4.6), to replay them when the homes are back.
+//! Hints: records of the writes that a replica has missed, to be replayed when it is back (Dynamo, section 4.6).
 //!
-//! Only homes keep hints, so a hint needs just a key and a version: its node holds the value. If the value is gone by
-//! then, the replay says that anything older must go. Of each key only the newest version counts. Hints have a limit in
-//! memory and one on disk, if there is a disk. A full memory moves hints to the disk in small lots, and these come back
-//! through memory when their target is back. Above both limits a hint is dropped and counted, and the partition is
-//! compared instead: a write never fails for want of room. Must not know how hints are replayed.
+//! Only replicas keep hints, so a hint is just a key and a version: the local store holds the value. If the value is
+//! gone by the time of the replay, the target is instructed to drop anything older. Only the newest version of each key
+//! is kept.
+//!
+//! Hints have a limit in memory and, if there is a disk, one on disk. When memory is full they spill to disk in small
+//! batches, and they are read back into memory when their target returns. Beyond both limits a hint is dropped and
+//! counted, and repair compares the partition instead, so a write never fails because hints are full.
 //!
 //! ```text
-//! log ── target_log ── segment (bytes of a file)        disk: what is asked of it, and what it answers
+//! log ── target_log ── segment (file format)        disk: the file operations and their results
 //! ```
 
 mod disk;
@@ -32,34 +34,34 @@ pub use self::segment::{
     SegmentId, SegmentSummary, parse_record, scan, write_record,
 };
 
-/// The memory that a hint takes besides its key: its part of tree nodes, its version, the allocation.
+/// The memory that a hint takes besides its key: its share of the tree nodes, its version and the allocation.
 const HINT_OVERHEAD_BYTES: usize = 128;
 
 /// How many hints move to the disk when memory is full: few, so that a write does not wait for them.
 const SPILLED_AT_ONCE: usize = 64;
 
-/// If one target's hints from the disk take less memory than this, more are read.
+/// More of a target's hints are read from disk while those already read take less memory than this.
 const TARGET_READ_AHEAD_BYTES: usize = 1 << 20;
 
-/// The same for all targets together.
+/// The limit of hints read from disk, for all targets together.
 const TOTAL_READ_AHEAD_BYTES: usize = 8 << 20;
 
-/// A write that a home has missed.
+/// A write that a replica has missed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hint {
-    /// Its key.
+    /// The key that was written.
     pub key: Key,
     /// The version of the write, or a later one.
     pub version: Version,
-    /// Whether an earlier run of this node noted it. Such a hint is no proof of a write: if the value is not here, the
-    /// write may have reached no home at all.
+    /// Whether an earlier run of this node recorded the hint. Such a hint is no proof of a write: if the value is not
+    /// here, the write may have reached no replica at all.
     pub inherited: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct StoredHint {
     version: Version,
-    /// The segment from which it was read. It stays on disk until it is settled.
+    /// The segment from which it was read. It stays on disk until it is delivered.
     read_from: Option<SegmentId>,
     inherited: bool,
 }
@@ -68,14 +70,14 @@ struct StoredHint {
 #[derive(Debug, Default)]
 struct TargetHints {
     hints: BTreeMap<Key, StoredHint>,
-    /// Their number for each partition.
+    /// The number of hints in each partition.
     partitions: BTreeMap<Partition, usize>,
-    /// The bytes of those that are only in memory.
+    /// The bytes of the hints that are only in memory.
     bytes: usize,
-    /// The bytes of those read from the disk, and their number.
+    /// The bytes of the hints that were read from disk, and their number.
     read_bytes: usize,
     read: usize,
-    /// The last key that moved to the disk in this round through the hints.
+    /// The last key that was spilled in this pass over the hints.
     spilled_to: Option<Key>,
 }
 
@@ -104,7 +106,7 @@ impl TargetHints {
         Some(stored)
     }
 
-    /// The next hints that are only in memory, round after round.
+    /// The next batch of hints that are only in memory, wrapping around at the last key.
     fn next_to_spill(&mut self) -> Vec<(Key, Version)> {
         for _ in 0..2 {
             let from = self.spilled_to.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -133,17 +135,17 @@ pub struct Hints {
 }
 
 impl Hints {
-    /// No hints yet, with room for `limit_bytes` in memory.
+    /// Creates an empty set of hints with a limit of `limit_bytes` in memory.
     pub fn new(limit_bytes: usize) -> Self {
         Self { limit_bytes, bytes: 0, dropped: 0, by_target: BTreeMap::new(), since: BTreeMap::new(), log: None }
     }
 
-    /// The same, with room for `disk_bytes` more on a disk. Hints that an earlier run left there are taken over.
+    /// Like `new`, with `disk_bytes` more on a disk. Hints that an earlier run left there are loaded.
     pub fn with_disk(limit_bytes: usize, disk_bytes: u64) -> Self {
         Self { log: Some(HintLog::new(disk_bytes)), ..Self::new(limit_bytes) }
     }
 
-    /// Notes that `target` has missed this version. False if there was no room.
+    /// Records that `target` has missed this version. Returns false if the hint was dropped because of the limits.
     pub fn keep(&mut self, target: Slot, key: &Key, version: Version) -> bool {
         let queue = self.by_target.entry(target).or_default();
         match queue.hints.get_mut(key) {
@@ -173,7 +175,7 @@ impl Hints {
         is_stored
     }
 
-    /// Moves some hints of the target that takes most memory to the disk. False if that was not possible.
+    /// Moves some hints of the target that takes the most memory to disk. Returns false if none could be moved.
     fn spill(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
         let Some((slot, queue)) = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.bytes) else {
@@ -193,8 +195,7 @@ impl Hints {
         moved
     }
 
-    /// Moves hints that are only in memory to the disk before this node stops, as many as may wait for writing. True
-    /// when all are written.
+    /// Spills hints before this node stops, as many as the write buffer takes. Returns true once all are on disk.
     pub fn save(&mut self) -> bool {
         while self.bytes > 0 && self.spill() {}
         self.bytes == 0 && self.log.as_ref().is_none_or(|log| log.unwritten_bytes() == 0)
@@ -220,7 +221,8 @@ impl Hints {
             || self.log.as_ref().is_some_and(|log| log.has_any(target, partition))
     }
 
-    /// The target has `version` of the key or a newer one, or needs nothing any more.
+    /// Removes the hint for a key if `version` covers it: the target has that version or a newer one, or no longer
+    /// needs any.
     pub fn settle(&mut self, target: Slot, key: &Key, version: Version) {
         let queue = self.by_target.get(&target);
         if queue.and_then(|queue| queue.hints.get(key)).is_some_and(|stored| stored.version <= version) {
@@ -252,7 +254,7 @@ impl Hints {
         }
     }
 
-    /// What to do on disk next. `standing` names the targets that can be given hints.
+    /// Returns the disk operations to start now. `ctx` names the targets that can receive hints.
     pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let Some(log) = &mut self.log else { return Vec::new() };
         let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |queue| queue.read_bytes);
@@ -263,7 +265,8 @@ impl Hints {
         log.poll(&DiskContext { readable: &readable, ..*ctx })
     }
 
-    /// The result of a call from [`Hints::poll_disk`]. Returns the segment if it is damaged.
+    /// Handles the result of an operation from [`Hints::poll_disk`]. Returns the segment and its error if it is
+    /// damaged.
     pub fn on_disk(&mut self, result: HintDiskResult) -> Option<(SegmentId, SegmentError)> {
         let log = self.log.as_mut()?;
         match result {
@@ -280,7 +283,7 @@ impl Hints {
         None
     }
 
-    /// Takes in hints that were read. Of each key the newest counts.
+    /// Adds hints that were read from disk, keeping the newest version of each key.
     fn load(&mut self, id: SegmentId, batch: HintBatch) {
         let Some(target) = batch.target else { return };
         for (key, version) in batch.hints {
@@ -331,22 +334,22 @@ impl Hints {
         self.by_target.keys().copied()
     }
 
-    /// The number of hints in memory, with those read from the disk.
+    /// The number of hints that are only in memory.
     pub fn len(&self) -> usize {
         self.by_target.values().map(|queue| queue.hints.len() - queue.read).sum()
     }
 
-    /// Whether there are none in memory.
+    /// Whether there are no hints in memory, including those read from disk.
     pub fn is_empty(&self) -> bool {
         self.by_target.is_empty()
     }
 
-    /// Their bytes, never above the limit.
+    /// The bytes of the hints that are only in memory. Never above the limit.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Hints dropped since the start, because they found no room or the disk lost them.
+    /// The number of hints dropped since the start, because of the limits or because the disk lost them.
     pub fn dropped(&self) -> u64 {
         self.dropped + self.log.as_ref().map_or(0, HintLog::lost_hints)
     }
@@ -356,12 +359,12 @@ impl Hints {
         self.log.as_ref().map_or(0, HintLog::len)
     }
 
-    /// Their bytes there, never above the limit.
+    /// The bytes of the hints on disk or on their way there. Never above the limit.
     pub fn disk_bytes(&self) -> u64 {
         self.log.as_ref().map_or(0, HintLog::bytes)
     }
 
-    /// Damaged segments since the start.
+    /// The number of damaged segments found since the start.
     pub fn bad_segments(&self) -> u64 {
         self.log.as_ref().map_or(0, HintLog::damaged)
     }

@@ -1,13 +1,12 @@
-//! The format of hints in a file. A segment's header names their target. Each of the records that follow has a
-//! checksum.
+//! The file format of a segment of hints: a header that names the target, followed by records with a checksum each.
 //!
 //! ```text
-//! header  magic 8 | format 2 | ring 8 | made 8, unix ms | length 1 | target's name | crc32 of all that 4
+//! header  magic 8 | format 2 | ring 8 | created 8, unix ms | length 1 | target's name | crc32 of all that 4
 //! record  crc32 of what follows 4 | length 1 | ballot 8 | stamp 8 | key
 //! ```
 //!
-//! Numbers are little-endian. A file that a crash has cut ends before its last record, and a damaged file counts up to
-//! the damage. Must not know files, or what happens with hints.
+//! Numbers are little-endian. A partial last record, as a crash leaves it, is ignored, and a corrupt file is used up to
+//! the corruption.
 
 use std::fmt;
 
@@ -31,7 +30,7 @@ pub const HEADER_BYTES_MAX: usize = BEFORE_NAME + NODE_NAME_BYTES_MAX + CRC_BYTE
 /// The longest record, in bytes.
 pub const RECORD_BYTES_MAX: usize = BEFORE_KEY + KEY_BYTES_MAX;
 
-/// The largest segment, in bytes. Files are small so that delivered hints free their room soon.
+/// The largest segment, in bytes. Files are small so that the space of delivered hints is freed soon.
 pub const SEGMENT_BYTES_MAX: usize = 8 << 20;
 
 /// The number of a segment. A node uses each number once, and a later segment has a higher one.
@@ -39,7 +38,7 @@ pub const SEGMENT_BYTES_MAX: usize = 8 << 20;
 pub struct SegmentId(pub u64);
 
 impl SegmentId {
-    /// The name of its file.
+    /// The name of the segment's file.
     pub fn file_name(self) -> String {
         format!("{:016x}.hints", self.0)
     }
@@ -52,19 +51,19 @@ impl SegmentId {
     }
 }
 
-/// The target of a segment's hints.
+/// The header of a segment, which names the target of its hints.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SegmentHeader {
     /// The ring. Hints of another ring are worthless.
     pub ring: RingId,
     /// The member that has missed the writes. By name, because other members may get its number later.
     pub target: NodeName,
-    /// When the segment was begun.
+    /// When the segment was created.
     pub created: UnixMillis,
 }
 
 impl SegmentHeader {
-    /// Its bytes, at most [`HEADER_BYTES_MAX`].
+    /// Encodes the header in at most [`HEADER_BYTES_MAX`] bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         let name = self.target.as_str().as_bytes();
         let mut bytes = Vec::with_capacity(BEFORE_NAME + name.len() + CRC_BYTES);
@@ -79,7 +78,7 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Reads the header at the front of `bytes`, and returns its length too.
+    /// Parses the header at the start of `bytes`, and returns it with its length.
     pub fn parse(bytes: &[u8]) -> Result<(Self, usize), SegmentError> {
         let mut rest = bytes;
         let magic = take(&mut rest, MAGIC.len()).ok_or(SegmentError::Truncated)?;
@@ -143,18 +142,18 @@ pub fn write_record(key: &Key, version: Version, out: &mut Vec<u8>) {
     out[start..start + CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The first of a segment's records.
+/// The result of parsing one record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ParsedRecord {
-    /// A hint, and the number of its bytes.
+    /// A hint, and the length of its record in bytes.
     Hint(Key, Version, usize),
-    /// None, or a part of one: the bytes end here.
+    /// The bytes end before or within the record.
     End,
-    /// Damaged. Nothing after it can be used, because the next record's place is unknown.
+    /// The record is corrupt. Nothing after it can be used, because the offset of the next record is unknown.
     Corrupt,
 }
 
-/// Reads the record at the front of `bytes`.
+/// Parses the record at the start of `bytes`.
 pub fn parse_record(bytes: &[u8]) -> ParsedRecord {
     let Some((before, after)) = bytes.split_at_checked(BEFORE_KEY) else { return ParsedRecord::End };
     let length = usize::from(before[CRC_BYTES]);
@@ -177,18 +176,18 @@ pub fn parse_record(bytes: &[u8]) -> ParsedRecord {
     }
 }
 
-/// The content of a whole segment, without its keys.
+/// What a scan has found in a segment, without the keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SegmentSummary {
-    /// The target.
+    /// The segment's header.
     pub header: SegmentHeader,
-    /// Where the header ends.
+    /// The offset of the first record.
     pub records_start: u64,
-    /// Where the last valid record ends.
+    /// The offset after the last valid record.
     pub records_end: u64,
     /// How many records there are.
     pub hints: u64,
-    /// Partitions of their keys.
+    /// The partitions of the records' keys.
     pub partitions: PartitionSet,
     /// Whether damaged bytes follow the records.
     pub is_corrupt: bool,
@@ -196,7 +195,7 @@ pub struct SegmentSummary {
     pub file_bytes: u64,
 }
 
-/// Checks all bytes of a segment.
+/// Verifies a whole segment and summarizes it.
 pub fn scan(bytes: &[u8]) -> Result<SegmentSummary, SegmentError> {
     let (header, records_start) = SegmentHeader::parse(bytes)?;
     let (mut at, mut hints, mut partitions) = (records_start, 0, PartitionSet::default());
@@ -236,7 +235,7 @@ impl PartitionSet {
         self.0[partition.index() / 64] & 1 << (partition.index() % 64) != 0
     }
 
-    /// All of them.
+    /// The partitions in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Partition> {
         Partition::all().filter(|partition| self.contains(*partition))
     }

@@ -1,6 +1,4 @@
-//! One target's part of the log: its segments, and the hints on their way to them.
-//!
-//! Must not know other targets.
+//! One target's part of the hint log: its segments, and the hints that wait to be written to them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,13 +22,13 @@ pub(super) struct HintSegment {
     /// Whether an earlier run of this node wrote it.
     pub(super) inherited: bool,
     pub(super) partitions: PartitionSet,
-    /// Hints that are not delivered.
+    /// The number of hints that are not delivered.
     pub(super) undelivered: u64,
     /// Where the next read begins.
     pub(super) read_to: u64,
     /// Whether everything readable has been read.
     pub(super) is_read: bool,
-    /// Of the hints left, those that were read.
+    /// The number of undelivered hints that have been read into memory.
     pub(super) outstanding: u64,
 }
 
@@ -101,7 +99,7 @@ impl TargetLog {
         self.unwritten.bytes.is_empty() && self.writing.is_none() && self.segments.is_empty()
     }
 
-    /// The segment that has room for this many more bytes.
+    /// The open segment, if it can take this many more bytes.
     pub(super) fn open_for(&self, bytes: usize, now: UnixMillis) -> Option<SegmentId> {
         let (id, last) = self.segments.last_key_value()?;
         let is_young = u128::from(now.0.saturating_sub(last.created.0)) < SEGMENT_OPEN_TIME.as_millis();
@@ -116,7 +114,7 @@ impl TargetLog {
             || self.segments.values().any(|segment| !segment.is_read && segment.partitions.contains(partition))
     }
 
-    /// Hints that are not delivered.
+    /// The number of hints that are not delivered.
     pub(super) fn len(&self) -> u64 {
         let writing = self.writing.as_ref().map_or(0, |writing| writing.hints);
         self.unwritten.hints + writing + self.segments.values().map(|segment| segment.undelivered).sum::<u64>()

@@ -1,4 +1,4 @@
-//! Hints in memory, and with a disk that a test plays.
+//! Tests of hints in memory, and with a simulated disk.
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;

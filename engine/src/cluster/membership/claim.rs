@@ -1,17 +1,17 @@
-//! One name, one process: a node takes part in nothing until no other process has its name.
+//! Ensures that a node name belongs to one process. A node joins nothing until it holds its name.
 //!
-//! A starting node asks the others who has its name. If it is another process, this node and the others ask that one
-//! too. If it answers, this node gives way. If it is silent for [`SILENCE`], this node gets the name with a later
-//! generation, and the others refuse the earlier process from then on. When that process wakes, it is told, asks the
-//! later one, and gives way by the same rule.
+//! A starting node queries the others for the holder of its name. If that is another process, this node and the others
+//! query it too. If it answers, this node yields and exits. If it is silent for [`TAKEOVER_TIMEOUT`], this node takes
+//! the name with a later generation, and the others refuse the earlier process from then on. When that process wakes,
+//! it is notified, queries the later one, and yields by the same rule.
 //!
-//! Two processes of one name are told apart by their addresses, because one address has one process at a time. So a
-//! node of an earlier release answers a newcomer too. Must not end anything: its owner does.
+//! Two processes with one name are distinguished by their addresses, because an address has one process at a time. This
+//! works with nodes of earlier releases too, which answer a newcomer as usual.
 //!
 //! ```text
-//! asking ── others know of nobody, or of an earlier life at this very address ──► held
-//!    └── contested: does the other process answer? ── no ─► held      ── yes ─► gives way
-//! held  ── others tell of a later process ── contested, as above
+//! claiming ── others know no holder, or an earlier generation at this address ──► held
+//!    └── conflict: does the other process answer? ── no ─► held      ── yes ─► yields
+//! held ── others report a later process ── conflict, as above
 //! ```
 
 use std::net::SocketAddr;
@@ -28,24 +28,24 @@ use crate::now::Mono;
 /// How long a process must be silent before another one takes its name.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often it is asked in that time, because packets get lost.
+/// How often the holder is queried during the timeout, because packets get lost.
 const QUERY_PERIOD: Duration = Duration::from_millis(250);
 
-/// The silence is counted in questions. A node that slept between two of them could hear nobody.
+/// The timeout is counted in queries, because a node that was paused between two of them could receive no reply.
 const QUERIES_MAX: u32 = (TAKEOVER_TIMEOUT.as_millis() / QUERY_PERIOD.as_millis()) as u32;
 
-/// From this question on the others' word counts that they hear the process: it is then about the time since the first
-/// question.
+/// From this query on, a report by others that they hear the holder counts: it then refers to the time since the first
+/// query.
 const INDIRECT_REPORTS_FROM: u32 = (HEARD_WITHIN.as_millis() / QUERY_PERIOD.as_millis()) as u32 + 3;
 
 /// If only newcomers answer, who may not know the name yet, the others get this time to answer.
 const NEWCOMERS_WAIT: Duration = Duration::from_millis(200);
 
-/// How long a node is a newcomer after it has got its name. Then gossip has told it of everybody.
+/// How long a node is a newcomer after it has acquired its name. By then gossip has brought it all members.
 const NEW_FOR: Duration = Duration::from_secs(1);
 
-/// How far the generation of a process is above that of the one whose name it takes. That one may raise its own several
-/// times before it hears of this.
+/// How far the generation of a process is above that of the one whose name it takes, which may raise its own several
+/// times before it learns of this.
 const TAKEOVER_GENERATIONS: u64 = 1000;
 
 /// How many answering nodes are remembered until the name is held. This node finds the others through them.
@@ -56,13 +56,13 @@ const HOSTS_MAX: usize = 8;
 pub(super) struct NameClaim {
     held_since: Option<Mono>,
     conflict: Option<NameConflict>,
-    /// This node has received its own question, so the address that it gives to others is its own.
+    /// Whether this node has received its own query, which proves that it owns the address that it advertises.
     owns_address: bool,
     /// The nodes that have answered, to join through them later.
     hosts: Vec<NodeId>,
 }
 
-/// According to others another process has the name.
+/// Another process that has this node's name, according to other nodes.
 #[derive(Debug)]
 struct NameConflict {
     holder: NodeId,
@@ -75,7 +75,7 @@ impl NameClaim {
         self.held_since.is_some()
     }
 
-    /// Adds what others must know of this node itself.
+    /// Adds the flags about this node itself to the remarks of a `Welcome`.
     pub(super) fn remarks(&self, now: Mono, of_others: PacketFlags, joins_others: bool) -> PacketFlags {
         let is_new = self.held_since.is_none_or(|since| now.since(since) < NEW_FOR);
         of_others
@@ -91,7 +91,7 @@ impl NameClaim {
 }
 
 impl Membership {
-    /// Another node speaks to this one, which does not know yet whether its name is free. It only asks.
+    /// Answers a packet that arrives before this node holds its name, with nothing but a query for the holder.
     pub(super) fn on_contact_before_claim(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.claim.hosts.is_empty() {
             self.query_own_address(out);
@@ -99,14 +99,14 @@ impl Membership {
         }
     }
 
-    /// Asks at this node's own address: the question comes back here, unless another process has the address.
+    /// Queries this node's own address. The query comes back here, unless another process has the address.
     pub(super) fn query_own_address(&self, out: &mut Vec<MembershipEffect>) {
         if !self.claim.is_held() && !self.claim.owns_address {
             self.send(self.me.peer, &Packet::Hello(self.me.clone()), out);
         }
     }
 
-    /// This node has received its own question.
+    /// Handles this node's own query.
     pub(super) fn on_echo(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.owns_address = true;
         let earlier = self.claim.conflict.as_ref().map(|conflict| conflict.holder.clone());
@@ -115,8 +115,8 @@ impl Membership {
         }
     }
 
-    /// A node has answered, and names the process that has this node's name, if it knows one. True once the name is
-    /// held.
+    /// Handles the reply of `host`, which names the holder of this node's name if it knows one. Returns whether the
+    /// name was already held and this node may join `host`.
     pub(super) fn on_claim_reply(
         &mut self,
         now: Mono,
@@ -167,7 +167,7 @@ impl Membership {
         }
     }
 
-    /// Another process may have this node's name: ask it. Until it answers, this node's copies are in doubt.
+    /// Starts to query a process that may have this node's name. If this node held the name, its copies are in doubt.
     pub(super) fn start_conflict(&mut self, now: Mono, holder: &NodeId, out: &mut Vec<MembershipEffect>) {
         match &mut self.claim.conflict {
             Some(conflict) if conflict.holder.win_addr_conflict(holder) => return,
@@ -194,7 +194,7 @@ impl Membership {
         self.timers.arm(TimerKind::Claim, now.after(QUERY_PERIOD), None);
     }
 
-    /// Time has passed while the name was not certain.
+    /// Handles the claim timer: queries the holder again, or acquires the name.
     pub(super) fn on_claim_due(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         match &self.claim.conflict {
             Some(conflict) if conflict.queries >= QUERIES_MAX => {
@@ -207,7 +207,7 @@ impl Membership {
         }
     }
 
-    /// A process with this node's own name has answered.
+    /// Handles a reply from a process with this node's own name.
     pub(super) fn on_duplicate_name(
         &mut self,
         now: Mono,
@@ -221,7 +221,7 @@ impl Membership {
         let is_later = other.win_addr_conflict(&self.me);
         let other_wins = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
             (true, is_claiming) => !is_claiming && is_later,
-            // If two processes ask at the same time, the one that started first goes on.
+            // If two processes claim the name at the same time, the one that started first wins.
             (false, true) => !is_later,
             (false, false) => true,
         };
@@ -235,7 +235,7 @@ impl Membership {
         if was_queried { self.yield_name(other, out) } else { self.start_conflict(now, other, out) }
     }
 
-    /// The process that had the name is gone.
+    /// Takes the name from a process that has exited or is silent.
     fn take_over_name(&mut self, now: Mono, previous: &NodeId, out: &mut Vec<MembershipEffect>) {
         self.claim.conflict = None;
         self.timers.disarm(&TimerKind::Claim);
@@ -253,7 +253,7 @@ impl Membership {
         }
     }
 
-    /// This process has the name now, and takes part.
+    /// Marks the name as held, and joins the nodes that have answered.
     fn acquire_name(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.held_since = Some(now);
         for host in std::mem::take(&mut self.claim.hosts) {
@@ -261,14 +261,15 @@ impl Membership {
         }
     }
 
-    /// Another process has the name. This one no longer listens or sends.
+    /// Gives the name up to another process. This one no longer receives or sends.
     fn yield_name(&mut self, to: &NodeId, out: &mut Vec<MembershipEffect>) {
         self.goodbye = Some(Vec::new());
         self.timers.clear();
         out.push(MembershipEffect::NameLost { to: to.clone(), had_name: self.claim.is_held() });
     }
 
-    /// Whether the sender's name belongs to a later process. If so, the sender is told, and its packet is ignored.
+    /// Returns whether the sender's name belongs to a later process. If so, notifies the sender, whose packet must be
+    /// ignored.
     pub(super) fn refuse_replaced(&self, now: Mono, sender: &NodeId, out: &mut Vec<MembershipEffect>) -> bool {
         let (known, remarks) = self.roster.lock().describe_holder(now, &sender.name);
         let Some(later) = known.filter(|known| known.is_rival_of(sender) && known.win_addr_conflict(sender)) else {
@@ -280,7 +281,7 @@ impl Membership {
     }
 }
 
-/// The later process that gossip takes for another life of this node, if there is one.
+/// A later process with this node's name among `mentioned`, which foca would take for another generation of this node.
 pub(super) fn later_rival<'a>(me: &NodeId, mentioned: &'a [NodeId]) -> Option<&'a NodeId> {
     mentioned.iter().find(|id| id.is_rival_of(me) && id.win_addr_conflict(me))
 }

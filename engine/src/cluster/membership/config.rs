@@ -1,6 +1,5 @@
-//! How quickly membership probes, suspects and greets, and the cost of each choice.
-//!
-//! Must not know the cluster's size: the defaults suit three nodes and a few hundred.
+//! The timing of probes, suspicion and greetings, and the cost of each choice. The defaults suit three nodes as well as
+//! a few hundred.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -19,8 +18,8 @@ pub struct MembershipConfig {
     /// In each period a node probes one random peer. More than twice `probe_rtt`, so that indirect probes have time
     /// too.
     pub probe_period: Duration,
-    /// How long a peer may take to answer before others are asked to probe it. Far above the slowest answers of a
-    /// loaded peer.
+    /// How long a peer may take to answer before others probe it indirectly. Far above the slowest replies of a loaded
+    /// peer.
     pub probe_rtt: Duration,
     /// How long a suspect has to refute. It covers a pause of the process of about this length plus one period.
     pub suspect_after: Duration,
@@ -28,10 +27,10 @@ pub struct MembershipConfig {
     pub recheck_after: Duration,
     /// How many members must report a failure. Fewer are enough if fewer are left that can report.
     pub reporters_needed: usize,
-    /// How often news goes on, to three peers each time.
+    /// How often updates are gossiped, to three peers each time.
     pub gossip_period: Duration,
-    /// How often a node asks a peer for the members that it knows, to repair what gossip missed. An answer has room for
-    /// some thirty members. If a hundred nodes start at once, a node must soon learn of those that it has missed.
+    /// How often a node requests a peer's list of members, to repair what gossip missed. A reply holds about thirty
+    /// members. If a hundred nodes start at once, a node must soon learn of those that it has missed.
     pub announce_period: Duration,
     /// How often two failed members are tried again, so that the sides of a healed split find each other.
     pub announce_to_failed_period: Duration,
@@ -61,15 +60,15 @@ impl Default for MembershipConfig {
     }
 }
 
-/// How many peers are asked for an indirect probe, and get news in one gossip round.
+/// How many peers make an indirect probe, and get updates in one gossip round.
 const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 
-/// How many packets of one node carry one piece of news. The usual rule is 4 log10 n, so ten are enough for several
-/// hundred nodes.
+/// How many packets of one node carry each update. The usual rule is 4 log10 n, so ten are enough for several hundred
+/// nodes.
 const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(10).expect("not zero");
 
 impl MembershipConfig {
-    /// foca's settings in these terms.
+    /// Converts these settings to foca's.
     pub(super) fn to_foca(&self) -> foca::Config {
         let every = |frequency, members| Some(foca::PeriodicParams { frequency, num_members: members });
         foca::Config {
@@ -97,7 +96,7 @@ impl MembershipConfig {
         foca::Config { num_indirect_probes: NonZeroUsize::MAX, max_transmissions: NonZeroU8::MAX, ..self.to_foca() }
     }
 
-    /// Whether the periods fit together. With others the machine would spin or never judge.
+    /// Whether the periods are consistent. Otherwise the state machine would spin, or never reach a verdict.
     pub(super) fn is_valid(&self) -> bool {
         let waits = [
             self.probe_rtt,

@@ -1,7 +1,7 @@
-//! Where `--join` leads: its addresses, who answers there, and when an answer can be trusted.
+//! Tracks the addresses that `--join` resolves to, which process answers at each, and when an answer can be trusted.
 //!
-//! A name can resolve to an address that a node of another cluster has just taken over. The other cluster may have the same
-//! cluster name and node names, so only time and the text of `--join` tell them apart. Must not send packets or resolve names.
+//! A stale DNS name can resolve to an address that a node of another cluster has just taken over. That cluster may have
+//! the same cluster name and node names, so only time and the text of `--join` distinguish the two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ const ADDRESSES_MAX: usize = 1024;
 /// A name that still resolves to a process after this time is not stale. Kubernetes' DNS caches answers for 30 s.
 const NAME_STALE_MAX: Duration = Duration::from_secs(32);
 
-/// The same for a name in another node's `--join`, which that node looks up only every 30 s.
+/// How long a name in another node's `--join` can be stale. That node resolves it only every 30 s.
 const REMOTE_NAME_STALE_MAX: Duration = Duration::from_secs(65);
 
 /// How long the other addresses get to contradict the first answer.
@@ -45,7 +45,7 @@ pub struct JoinList {
     pub addresses: Vec<(SocketAddr, JoinKind)>,
     /// Whether every entry has resolved.
     pub is_complete: bool,
-    /// Equal on nodes whose `--join` means the same.
+    /// A digest of `--join`, which is equal on nodes whose `--join` means the same.
     pub digest: u64,
 }
 
@@ -120,14 +120,14 @@ impl Discovery {
         self.digest.is_none() || (self.is_complete && self.others().next().is_none())
     }
 
-    /// This node has received its own probe to an address.
+    /// Records that an address leads to this node, which has received its own probe.
     pub(super) fn note_own(&mut self, address: SocketAddr) {
         if self.addresses.contains_key(&address) {
             self.own.insert(address);
         }
     }
 
-    /// The `--join` of a member of this ring has led to this node.
+    /// Records that the `--join` of a member of this ring has led to this node.
     pub(super) fn note_probed_by(&mut self, now: Mono, ring: RingId) {
         self.probed_by = Some((ring, now));
     }
@@ -148,7 +148,8 @@ impl Discovery {
         self.answers.insert(via, answer);
     }
 
-    /// A node that `--join` leads nowhere can only be found by its ring.
+    /// Whether an answer from outside `--join` counts. A node whose `--join` leads nowhere relies on its ring to find
+    /// it.
     fn is_invitation(&self, answer: &ProbeAnswer) -> bool {
         let is_probed =
             self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);

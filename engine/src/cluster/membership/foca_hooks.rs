@@ -1,6 +1,4 @@
-//! foca's hooks: they collect what it wants to send and to time, and pass its rumours to the roster.
-//!
-//! Must not judge: the roster decides what is new, and `Membership` what follows.
+//! foca's callbacks: they collect the packets and timers that it requests, and pass its rumours to the roster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +23,12 @@ impl BroadcastHandler<NodeId> for RumourHandler {
     }
 }
 
-/// What foca wants done, until the call returns.
+/// The packets and timers that foca requests during one call.
 #[derive(Default)]
 pub(super) struct FocaOutput {
     pub(super) sends: Vec<(NodeId, Vec<u8>)>,
     pub(super) timers: Vec<(Duration, Timer<NodeId>)>,
-    /// Whether foca has begun or ceased to take part in a cluster, if it has said so.
+    /// Whether foca has become active or inactive in a cluster, if it has notified of either.
     pub(super) is_active: Option<bool>,
 }
 

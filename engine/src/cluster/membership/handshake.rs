@@ -1,7 +1,8 @@
-//! How nodes that know only addresses meet, and how a node outranks an earlier life with its own name.
+//! The handshake by which nodes that know only addresses meet, and how a node supersedes an earlier generation of
+//! itself.
 //!
-//! foca can announce itself only to an identity. So a node greets addresses, the process there answers with its
-//! identity, and foca continues from that. Must not resolve names: the server asks DNS and passes addresses in.
+//! foca can announce itself only to an identity. So a node greets an address with a `Hello`, the process there replies
+//! with its identity in a `Welcome`, and foca continues from that. The server resolves names and passes addresses in.
 
 use std::net::SocketAddr;
 
@@ -32,15 +33,15 @@ impl Membership {
         self.set_join_list(now, &self.discovery.list_with(to), out);
     }
 
-    /// Asks which process is at an address.
+    /// Sends a `Hello` to find out which process is at an address.
     pub fn greet_address(&self, address: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.goodbye.is_none() {
             self.send_hello(address, out);
         }
     }
 
-    /// While foca takes part in no cluster, it is silent. So the node greets every address that it has ever heard of.
-    /// Otherwise it greets join addresses without a live peer: a node of its ring may have started there.
+    /// Greets the join addresses without a live peer, where a node of this ring may have started. While foca is
+    /// inactive it sends nothing, so the node then greets every address that it has ever known.
     pub(super) fn greet(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
         {
@@ -68,7 +69,7 @@ impl Membership {
         self.timers.arm(TimerKind::Greet, now.after(period), None);
     }
 
-    /// Notes whether foca takes part. If it no longer does, greeting brings it back.
+    /// Records whether foca is active. If it no longer is, greetings reactivate it.
     pub(super) fn set_active(&mut self, now: Mono, is_active: bool) {
         self.is_active = is_active;
         if !is_active {
@@ -102,7 +103,7 @@ impl Membership {
             roster.describe_holder(now, &greeter.name)
         };
         if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(greeter)) {
-            // So the asker gets newer information at its next question.
+            // Query the holder, so that the sender gets newer information with its next query.
             self.send_hello(holder.peer, out);
         }
         let welcome = Packet::Welcome { from: self.me.clone(), known_as: yours };
@@ -136,7 +137,7 @@ impl Membership {
         self.join_host(now, host, out)
     }
 
-    /// Takes part in the cluster of a node that has answered, unless this node already does.
+    /// Announces this node to one that has answered, unless both are already in one cluster.
     pub(super) fn join_host(&mut self, now: Mono, host: NodeId, out: &mut Vec<MembershipEffect>) -> bool {
         let is_known = {
             let roster = self.roster.lock();
@@ -151,8 +152,8 @@ impl Membership {
         is_accepted
     }
 
-    /// The others know an earlier life at this address. If its clock was ahead, its generation is higher, and this node
-    /// could never join: so it takes a later generation.
+    /// Takes a later generation than `earlier`, a previous process at this address. If its clock was ahead, its
+    /// generation is higher, and this node could otherwise never join.
     pub(super) fn supersede(&mut self, now: Mono, earlier: &NodeId, out: &mut Vec<MembershipEffect>) {
         if self.has_just_renewed(now) {
             return;
@@ -162,7 +163,7 @@ impl Membership {
         }
     }
 
-    /// Takes a later generation.
+    /// Changes this node's identity to a later generation.
     pub(super) fn set_generation(&mut self, now: Mono, generation: u64, out: &mut Vec<MembershipEffect>) {
         let mut output = FocaOutput::default();
         let later = NodeId { generation, ..self.me.clone() };

@@ -1,7 +1,7 @@
-//! The ring that this node's packets name, and which packets of others it accepts.
+//! The ring that this node's packets are tagged with, and which tags it accepts.
 //!
-//! Earlier releases refuse a packet with a tag. So an address whose release is unknown gets each packet twice, with and without
-//! the tag, and a receiver that knows tags ignores the second. Must not send packets.
+//! Earlier releases refuse a packet with a tag. So an address whose release is unknown gets each packet twice, with and
+//! without the tag, and a receiver that knows tags ignores the second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ const LOGGED_RINGS_MAX: usize = 256;
 /// The most addresses whose release is remembered. Others get both forms of a packet.
 const RELEASES_MAX: usize = 4096;
 
-/// This node's ring.
+/// The ring that this node belongs to, or has chosen to join.
 #[derive(Debug, Default)]
 pub(super) struct RingIdentity {
     tag: RingTag,
@@ -67,7 +67,7 @@ impl RingIdentity {
         }
     }
 
-    /// Names a ring whose config this node does not have yet.
+    /// Chooses a ring whose config this node does not have yet.
     pub(super) fn choose_ring(&mut self, now: Mono, ring: RingId, member: SocketAddr) {
         self.reset_ring(Some(ring));
         self.chosen = Some((member, now));
@@ -94,13 +94,13 @@ impl RingIdentity {
         tag.ring == self.tag.ring
     }
 
-    /// True at the first packet of another ring.
+    /// Returns true for the first packet of each other ring.
     pub(super) fn is_first_packet_of(&mut self, ring: RingId) -> bool {
         self.logged.len() < LOGGED_RINGS_MAX && self.logged.insert(ring)
     }
 }
 
-/// Whether the process at an address knows tags.
+/// For each address, whether the process there supports ring tags.
 #[derive(Debug, Default)]
 pub(super) struct TagSupport(BTreeMap<SocketAddr, bool>);
 
@@ -112,7 +112,7 @@ impl TagSupport {
         self.0.insert(address, knows_tags);
     }
 
-    /// The next process at this address may be of another release.
+    /// Forgets an address, because the next process there may be of another release.
     pub(super) fn forget_release(&mut self, address: SocketAddr) {
         self.0.remove(&address);
     }

@@ -1,6 +1,4 @@
-//! What membership does with incoming packets: which ring they belong to, what foca gets, and what it must not get.
-//!
-//! Must not know what foca does with it.
+//! Handles incoming gossip packets: checks which ring they belong to, and filters what is passed to foca.
 
 use std::net::SocketAddr;
 
@@ -15,7 +13,7 @@ use super::{MEMBERS_MAX, Membership, MembershipEffect};
 use crate::now::Mono;
 
 impl Membership {
-    /// A packet arrived.
+    /// Handles a gossip packet.
     pub fn on_packet(&mut self, now: Mono, from: SocketAddr, bytes: &[u8], out: &mut Vec<MembershipEffect>) {
         if self.goodbye.is_some() {
             return;
@@ -48,7 +46,7 @@ impl Membership {
             // These are valid only with a tag.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
         };
-        // Last, because news of a member resets what is known of its release.
+        // This comes last, because an update about a member resets what is known of its release.
         self.releases.note_release(sender.map_or(from, |sender| sender.peer), knows_tags);
         self.packets_refused += u64::from(!is_accepted);
     }
@@ -93,7 +91,7 @@ impl Membership {
             return true;
         }
         if let Some(rival) = later_rival(&self.me, &summary.mentioned) {
-            // foca would tell everyone that the other one has failed.
+            // foca would declare the other process as failed to everyone.
             self.start_conflict(now, rival, out);
             return true;
         }
@@ -104,7 +102,7 @@ impl Membership {
             if self.has_just_renewed(now) {
                 return true;
             }
-            // An earlier release does not tell a replaced process by whom it was replaced: ask.
+            // An earlier release does not name the process that replaced this one, so query it.
             self.send_hello(summary.sender.peer, out);
         }
         let mut output = FocaOutput::default();
@@ -118,7 +116,7 @@ impl Membership {
             roster.is_suspect(&sender, incarnation)
         };
         if is_suspect {
-            // A node that speaks has not failed. Cancel the verdict and let it refute.
+            // A node that sends has not failed. Cancel the verdict, and let it refute the suspicion.
             self.timers.disarm(&TimerKind::Verdict(sender.name.clone()));
             self.send(sender.peer, &Packet::Suspicion { of: sender, incarnation }, out);
         }
@@ -138,7 +136,7 @@ impl Membership {
 
     fn on_doubt(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
         if of != *self.me() {
-            // This may be an earlier life.
+            // The suspicion may be about an earlier generation.
             return true;
         }
         let mut output = FocaOutput::default();

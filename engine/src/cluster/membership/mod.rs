@@ -1,16 +1,18 @@
-//! Membership: who is there. It is SWIM by foca (Das et al., 2002; suspicion as in their section 4.2), with a verdict
-//! that needs two members.
+//! Membership: which nodes are alive. It is SWIM as implemented by foca (Das et al., 2002; suspicion as in their
+//! section 4.2).
 //!
-//! foca probes, suspects and spreads what it learns. This machine adds what a cache cluster needs. A failure counts
-//! only if two members report it. Nodes greet addresses before they know names. A suspect that speaks is told of the
-//! suspicion, so that it can refute it. A node that leaves says so. Packets and time come in, and effects go out. Packets
-//! name their ring, and those of other rings are ignored. Must not change the ring: a failed member stays a member until the
-//! ring removes it.
+//! foca probes, suspects and gossips. This state machine adds what a cache cluster needs. A failure counts only if two
+//! members report it. Nodes greet addresses before they know names. A suspect that sends a packet is notified of the
+//! suspicion, so that it can refute it. A node that stops announces it. Packets are tagged with their ring, and those
+//! of other rings are ignored.
+//!
+//! Packets and time come in, and effects go out. Membership never changes the ring: a failed member stays a member
+//! until the ring removes it.
 //!
 //! ```text
-//! on_packet, on_timer ──► foca ──► Wishes ──► settle ──► MembershipEffect
-//!                          │                    │
-//!                       Rumours ──► Roster ◄────┘ (mirror of foca's list, reports, farewells)
+//! on_packet, on_timer ──► foca ──► FocaOutput ──► apply_foca_output ──► MembershipEffect
+//!                          │                          │
+//!                    RumourHandler ──► Roster ◄───────┘ (mirror of foca's list, failure reports, goodbyes)
 //! ```
 
 mod claim;
@@ -57,28 +59,28 @@ use crate::now::Mono;
 /// The most members that a node knows, with failed ones: as many as a ring can number.
 pub const MEMBERS_MAX: usize = SLOTS_MAX as usize;
 
-/// How long to wait before another new generation. Nodes that have not heard of the last one still report this node as
-/// failed, and a process of an earlier release with the same name takes a new generation in turn.
+/// How long to wait before another new generation. Nodes that have not learned of the last one still report this node
+/// as failed, and a process of an earlier release with the same name responds with a new generation of its own.
 const RENEWAL_PAUSE: Duration = Duration::from_millis(500);
 
-/// An action or an event.
+/// An action for the owner of [`Membership`] to perform, or an event for it to handle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MembershipEffect {
     /// Send this packet by UDP.
     Send {
-        /// Where.
+        /// The receiver's address.
         to: SocketAddr,
-        /// What.
+        /// The encoded packet.
         packet: Vec<u8>,
     },
     /// A member is new, has restarted, or its health has changed.
     Changed(NodeId, MemberState),
-    /// Others counted this node as failed, or knew a later life with its name. It goes on with this identity.
+    /// Others counted this node as failed, or knew a later generation with its name. It continues with this identity.
     Renewed(NodeId),
     /// Others know this later process by this node's name and may have worked with it. So this node's copies may be
     /// old.
     NameContested(NodeId),
-    /// Another process has this node's name, and this one must end. The machine no longer listens or sends.
+    /// Another process has this node's name, and this one must exit. The state machine no longer receives or sends.
     NameLost {
         /// The other process.
         to: NodeId,
@@ -100,7 +102,7 @@ pub enum MembershipEffect {
     Merge(RingMerge),
 }
 
-/// The membership machine of one node.
+/// The membership state machine of one node.
 pub struct Membership {
     foca: Foca<NodeId, GossipCodec, StdRng, RumourHandler>,
     roster: Arc<Mutex<Roster>>,
@@ -115,23 +117,23 @@ pub struct Membership {
     started: u64,
     seed: u64,
     claim: NameClaim,
-    /// Whether foca has live peers that know this identity. Otherwise it does nothing by itself.
+    /// Whether foca has live peers that know this identity. Otherwise it sends nothing by itself.
     is_active: bool,
     /// The last identity that was reported, to notice when foca changes it.
     me: NodeId,
     renewed_at: Option<Mono>,
-    /// The last packets of a node that has left. From then on it ignores all packets, because any answer would call it
-    /// back.
+    /// The last packets of a node that has left. From then on it ignores all packets, because any reply would make it
+    /// count as alive again.
     goodbye: Option<Vec<MembershipEffect>>,
     packets_refused: u64,
 }
 
 impl Membership {
-    /// A node that knows nobody yet. The same seed and inputs give the same effects.
+    /// Creates the state of a node that knows no others yet. The same seed and inputs give the same effects.
     ///
     /// # Panics
     ///
-    /// When the periods of `config` contradict each other.
+    /// If the periods of `config` contradict each other.
     pub fn new(mut id: NodeId, cluster: &str, config: MembershipConfig, seed: u64) -> Self {
         assert!(config.is_valid(), "contradicting periods: {config:?}");
         if let SocketAddr::V6(peer) = &mut id.peer {
@@ -200,9 +202,9 @@ impl Membership {
         }
     }
 
-    /// Tells everyone, with this packet and all later ones, that this node is stopping. From then on nobody relies on
-    /// its copies. It is one feature bit, which earlier releases ignore. Call it again to repeat the packet, which may
-    /// get lost.
+    /// Announces, with a packet now and in all later ones, that this node is stopping. From then on nobody relies on
+    /// its copies. This is one feature bit, which earlier releases ignore. Call it again to resend the packet, which
+    /// may get lost.
     pub fn announce_stopping(&mut self, out: &mut Vec<MembershipEffect>) {
         if self.goodbye.is_some() {
             return;
@@ -214,8 +216,8 @@ impl Membership {
         }
     }
 
-    /// Says goodbye to everyone, so that they see a restart and not a failure. Afterwards the machine no longer listens
-    /// or sends. Call it again to repeat the last packets, which may get lost.
+    /// Sends a goodbye to all members, so that they see a restart and not a failure. Afterwards the state machine no
+    /// longer receives or sends. Call it again to resend the last packets, which may get lost.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         if self.goodbye.is_none() {
             let me = self.me().clone();
@@ -280,13 +282,14 @@ impl Membership {
         self.arm_forget();
     }
 
-    /// Runs after every call of foca: does what it wants, copies its list, and reports changes.
+    /// Sets foca's timers, sends its packets, copies its member list, and reports changes. Call it after every call of
+    /// foca.
     fn apply_foca_output(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
         for (after, timer) in output.timers.drain(..) {
             self.arm_foca(now.after(after), timer);
         }
         for (to, body) in output.sends.drain(..) {
-            // foca's list may have an earlier life of this node, at the same address.
+            // foca's list may have an earlier generation of this node, at the same address.
             if to.peer != self.me.peer {
                 self.send(to.peer, &Packet::Gossip(&body), out);
             }
@@ -313,8 +316,8 @@ impl Membership {
         }
     }
 
-    /// Updates the roster from foca's list. Returns a life with this node's own name and a higher generation, if there
-    /// is one.
+    /// Updates the roster from foca's list. Returns the identity in that list with this node's own name, if there is
+    /// one.
     fn sync_roster(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) -> Option<NodeId> {
         let mut roster = self.roster.lock();
         let mut rival = None;

@@ -1,7 +1,7 @@
-//! Gossip that is longer than what this node sends.
+//! Truncates incoming gossip that is longer than what this node sends.
 //!
-//! foca has one size limit for both directions, and would refuse the full packets of earlier releases, with the probes in them.
-//! Must not know what the updates say.
+//! foca has one size limit for both directions, and would refuse the full packets of earlier releases, with the probes
+//! in them.
 
 use std::borrow::Cow;
 

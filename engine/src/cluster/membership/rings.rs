@@ -1,7 +1,7 @@
 //! Packets between rings: how a node finds its ring through `--join`, ignores other rings, and notices a split.
 //!
-//! Gossip is accepted only within a ring. Probes cross rings, and change nothing in the receiver's membership. Must not touch
-//! items or the ring keeper: the owner carries a merge out.
+//! Gossip is accepted only within a ring. Probes cross rings, and change nothing in the receiver's membership. This
+//! module only decides on a merge; the control thread carries it out.
 //!
 //! ```text
 //! no ring ── trusted answer to a probe ──► ring chosen ── name claimed, config received ──► in the ring
@@ -31,19 +31,19 @@ const WATCH_PERIOD: Duration = Duration::from_secs(2);
 /// How long after its start a node that has founded a ring alone returns at once to a ring that lists it.
 const RETURN_TIME: Duration = Duration::from_secs(60);
 
-/// How many members are told in each period that `--join` leads to another ring.
+/// How many members are notified in each period that `--join` leads to another ring.
 const NOTICE_FANOUT: usize = 3;
 
-/// What this node keeps for merges.
+/// The state that this node needs to merge rings.
 #[derive(Debug, Default)]
 pub(super) struct MergeState {
     pub(super) rejoin_empty: bool,
     /// This node's time at the zero of its monotonic clock, in unix milliseconds.
     time_base_ms: u64,
-    /// A ring that another member has reached for [`MERGE_AFTER`], and when that member said so.
+    /// A ring that another member has reached for [`MERGE_AFTER`], and when that member reported it.
     notice: Option<(RingId, Mono)>,
     notices_sent: usize,
-    /// The last ring that this node has left, to tell its remaining nodes.
+    /// The last ring that this node has left, so that it can notify that ring's remaining nodes.
     left: Option<(RingId, RingMerge)>,
 }
 
@@ -58,7 +58,8 @@ impl Membership {
         (self.identity.ring_tag().ring, self.identity.replaced_ring())
     }
 
-    /// Sets what this node tells other rings: its time in unix milliseconds, and whether it has seen a write in this ring.
+    /// Sets what this node reports to other rings: its time in Unix milliseconds, and whether it has seen a write in
+    /// this ring.
     pub fn set_activity(&mut self, now: Mono, time_ms: u64, has_writes: bool) {
         self.merges.time_base_ms = time_ms.saturating_sub(now.0 / 1000);
         self.identity.note_writes(has_writes);
@@ -108,7 +109,7 @@ impl Membership {
             || self.discovery.all_answers().any(|answer| answer.ring().is_some_and(|ring| Some(ring) != own))
     }
 
-    /// Leaves this ring, tells its nodes to follow, and joins the other ring as a new process would.
+    /// Leaves this ring, notifies its nodes so that they follow, and joins the other ring as a new process would.
     pub fn merge_into(&mut self, now: Mono, merge: RingMerge, out: &mut Vec<MembershipEffect>) {
         self.merges.left = self.identity.ring_tag().ring.map(|ring| (ring, merge));
         self.merges.notice = None;
@@ -143,7 +144,7 @@ impl Membership {
         self.timers.arm(TimerKind::ProbeJoin, now.after(period), None);
     }
 
-    /// A packet that is meant for the nodes of another ring, or for nodes without one.
+    /// Handles a packet that is meant for the nodes of another ring, or for nodes without one.
     pub(super) fn on_foreign(&mut self, now: Mono, tag: RingTag, sender: &NodeId, out: &mut Vec<MembershipEffect>) {
         let Some(ring) = tag.ring else { return };
         let (own, predecessor) = self.ring_ids();
@@ -185,7 +186,7 @@ impl Membership {
         }
     }
 
-    /// A ring whose `--join` leads here may list this node, which has no other way to find it.
+    /// Probes back a ring whose `--join` leads here. It may list this node, which has no other way to find it.
     pub(super) fn note_invitation(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
         let is_invited = probe.via_join && probe.report.is_some() && self.discovery.resolves_only_to_self();
         if let Some(ring) = tag.ring.filter(|_| is_invited && !self.identity.accepts_tag(tag)) {
@@ -230,7 +231,7 @@ impl Membership {
         }
     }
 
-    /// Another member has reached this ring for [`MERGE_AFTER`].
+    /// Records that another member has reached this ring for [`MERGE_AFTER`].
     pub(super) fn on_reaches(&mut self, now: Mono, ring: RingId) {
         self.merges.notice = Some((ring, now));
     }
@@ -274,7 +275,7 @@ impl Membership {
         ))
     }
 
-    /// What this node tells a node of another ring; `None` if it is not a member.
+    /// The report for a node of another ring; `None` if this node is not a member of one.
     fn report_to(&self, now: Mono, ring: Option<RingId>, node: Option<&NodeId>) -> Option<RingReport> {
         let config = self.identity.ring_config().filter(|config| config.member_named(&self.me.name).is_some())?;
         let listed = node.map_or(RingListing::No, |node| self.listing_of(node));

@@ -1,7 +1,7 @@
-//! What this node knows of every other member: a copy of foca's list, with reports and farewells, which foca cannot
-//! hold.
+//! This node's view of every other member: a copy of foca's list, plus the failure reports and goodbyes that foca
+//! cannot hold.
 //!
-//! It has at most as many members as foca, which `Membership` limits. Must not know foca, packets or timers.
+//! It has at most as many members as foca's list, which `Membership` limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use memring_protocol::ring::{MemberState, NodeName};
 
 use crate::now::Mono;
 
-/// How long after a process has spoken this node tells others that it hears it.
+/// For how long after a process's last packet this node reports to others that it hears it.
 pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
 /// A member as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberView {
-    /// Its latest known life.
+    /// Its latest known identity.
     pub id: NodeId,
     /// Its health.
     pub state: MemberState,
@@ -25,10 +25,10 @@ pub struct MemberView {
     pub is_stopping: bool,
 }
 
-/// How many reporters of one suspect are remembered. Two decide. The others are there in case reporters fail.
+/// How many reporters of one suspect are remembered. Two decide; the others are kept in case reporters fail.
 const REPORTERS_MAX: usize = 16;
 
-/// What foca says of a member.
+/// A member's state in foca's list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Liveness {
     Alive,
@@ -46,15 +46,15 @@ struct RosterEntry {
     /// The last state that was reported.
     reported: MemberState,
     reports: FailureReports,
-    /// The life that has said goodbye.
+    /// The generation that has sent a goodbye.
     goodbye: Option<u64>,
-    /// The life that has said that it is stopping.
+    /// The generation that has announced that it is stopping.
     stopping: Option<u64>,
-    /// When its process last spoke to this node.
+    /// When this node last received a packet from its process.
     heard_at: Option<Mono>,
 }
 
-/// The members that probed it in vain, in one incarnation.
+/// The members whose probes of one incarnation of a member have failed.
 #[derive(Debug, Default)]
 struct FailureReports {
     generation: u64,
@@ -90,7 +90,7 @@ impl Roster {
         Self { me, members: BTreeMap::new() }
     }
 
-    /// Takes in what foca says of one member. Returns the change, if there is one.
+    /// Updates one member from foca's list. Returns the change, if there is one.
     pub(super) fn update(
         &mut self,
         now: Mono,
@@ -131,14 +131,14 @@ impl Roster {
         Some((id.clone(), state))
     }
 
-    /// Takes in a rumour from another node or from this one. Returns whether to pass it on.
+    /// Records a rumour from another node or from this one. Returns whether to pass it on.
     pub(super) fn on_rumour(&mut self, rumour: &Rumour, is_own: bool) -> bool {
         match rumour {
             Rumour::Report { subject, generation, incarnation, reporter } => {
                 (is_own || self.is_active(reporter))
                     && self.on_report(subject, *generation, *incarnation, reporter, is_own)
             }
-            // A node only has to send its own farewell.
+            // This node's own goodbye only needs to be sent.
             Rumour::Restarting { subject, generation } => is_own || self.on_goodbye(subject, *generation),
         }
     }
@@ -187,14 +187,14 @@ impl Roster {
         }
     }
 
-    /// A member says that it is stopping. Returns the change, if this is new.
+    /// Records that a member is stopping. Returns the change, if this is new.
     pub(super) fn note_stopping(&mut self, id: &NodeId) -> Option<(NodeId, MemberState)> {
         let known = self.members.get_mut(&id.name).filter(|known| known.id.generation == id.generation)?;
         let is_new = known.stopping.replace(id.generation) != Some(id.generation);
         is_new.then(|| (known.id.clone(), known.state()))
     }
 
-    /// Whether enough members report this incarnation of a suspect: `wanted`, or all that can report if those are
+    /// Whether enough members report this incarnation of a suspect: `required`, or all that can report if those are
     /// fewer.
     pub(super) fn is_confirmed(&self, suspect: &NodeId, incarnation: u16, required: usize) -> bool {
         let Some(known) = self.members.get(&suspect.name) else {
@@ -204,26 +204,26 @@ impl Roster {
         let needed = required.min(1 + others.count());
         let reports = &known.reports;
         let counts = (reports.generation, reports.incarnation) == (suspect.generation, incarnation);
-        // This node is one of them: it asks because its own probe has failed.
+        // This node counts as one reporter: it only checks because its own probe has failed.
         let by_others = reports.by.iter().filter(|name| **name != self.me && self.is_active(name)).count();
         1 + if counts { by_others } else { 0 } >= needed
     }
 
-    /// Whether exactly this life is suspected in exactly this incarnation.
+    /// Whether exactly this generation is suspected in exactly this incarnation.
     pub(super) fn is_suspect(&self, id: &NodeId, incarnation: u16) -> bool {
         self.members.get(&id.name).is_some_and(|known| {
             known.liveness == Liveness::Suspect && known.id == *id && known.incarnation == incarnation
         })
     }
 
-    /// A process has spoken to this node.
+    /// Records that a packet from this process has arrived.
     pub(super) fn note_heard(&mut self, now: Mono, id: &NodeId) {
         if let Some(known) = self.members.get_mut(&id.name).filter(|known| !known.id.is_rival_of(id)) {
             known.heard_at = Some(now);
         }
     }
 
-    /// The known life with this name, and what a process that wants the name must know of it.
+    /// The known holder of this name, and the remarks for a process that claims the name.
     pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, PacketFlags) {
         let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);
@@ -232,7 +232,7 @@ impl Roster {
         (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !has_left))
     }
 
-    /// The known life with this name.
+    /// The known identity with this name.
     pub(super) fn id_of(&self, name: &NodeName) -> Option<&NodeId> {
         self.members.get(name).map(|known| &known.id)
     }
@@ -247,7 +247,7 @@ impl Roster {
         self.members.remove(name);
     }
 
-    /// Everyone, in the order of names.
+    /// All members, sorted by name.
     pub(super) fn views(&self) -> Vec<MemberView> {
         let view = |known: &RosterEntry| MemberView {
             id: known.id.clone(),

@@ -1,7 +1,7 @@
-//! Two rings of one cluster: when they merge, and which of them remains.
+//! Decides when two rings of one cluster merge, and which of them remains.
 //!
-//! The nodes of the other ring drop their items and join it as new nodes. If clients have written to their ring, they also flush
-//! the ring that remains, because it may hold what those clients have overwritten or deleted. Must not know packets.
+//! The nodes of the other ring drop their items and join the remaining one as new nodes. If clients have written to
+//! their ring, they also flush the remaining one, because it may hold what those clients have overwritten or deleted.
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ pub const MERGE_AFTER: Duration = Duration::from_secs(60);
 pub struct RingMerge {
     /// The ring that remains.
     pub into: RingId,
-    /// One of its members.
+    /// The address of one of that ring's members.
     pub via: SocketAddr,
     /// That ring's time, in unix milliseconds.
     pub time_ms: u64,
@@ -30,11 +30,11 @@ pub struct RingMerge {
 /// Whether a merge flushes the ring that remains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MergeFlush {
-    /// A single node returns to its ring after a restart, or runs with `--rejoin-empty`.
+    /// No flush: a single node returns to its ring after a restart, or runs with `--rejoin-empty`.
     Never,
-    /// If clients have written to the ring that ends.
+    /// Flush if clients have written to the ring that is dissolved.
     IfWritten,
-    /// Another node of the ring that ends knows of writes.
+    /// Flush, because another node of the dissolved ring knows of writes.
     Always,
 }
 

@@ -1,6 +1,6 @@
-//! Stories of small clusters in virtual time: crashes, cuts, losses, restarts, goodbyes, and packets made to hurt.
+//! Scenarios of small clusters in virtual time: crashes, cuts, losses, restarts, goodbyes, and packets made to hurt.
 //!
-//! Every story is a function of its seed; a failure names it.
+//! Every scenario is a function of its seed; a failure names it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ mod names;
 mod rings;
 mod sizes;
 
-/// How often a story is told. Without optimisation the long ones are told less often.
+/// How often a scenario runs. Without optimisation the long ones run less often.
 const SEEDS: u64 = 200;
 const SEEDS_OF_LONG: u64 = if cfg!(debug_assertions) { 25 } else { SEEDS };
 
@@ -629,7 +629,7 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
                 MembershipEffect::Changed(..) | MembershipEffect::Renewed(_) | MembershipEffect::NameContested(_) => {
                     changes += 1
                 }
-                // A stranger that answers by this node's name, where it was asked, is believed.
+                // An unknown process that answers a query with this node's name is believed.
                 MembershipEffect::NameLost { .. } => gave_way = true,
                 MembershipEffect::ForeignPacket { .. }
                 | MembershipEffect::InOldRing(_)

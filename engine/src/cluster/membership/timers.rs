@@ -1,8 +1,7 @@
-//! The timers of membership, in order.
+//! The timer queue of membership.
 //!
-//! Each purpose has one slot, and a new timer replaces the one in its slot. So timers cannot pile up, whatever peers
-//! do. That is correct for foca, because its timers of an earlier connection have an old token and do nothing. Must not
-//! know what a timer is for beyond its slot.
+//! There is at most one timer of each kind, and a new one replaces it, so timers cannot pile up whatever peers do. That
+//! is correct for foca, because its timers of an earlier connection have an old token and do nothing.
 
 use std::collections::BTreeMap;
 
@@ -19,18 +18,18 @@ pub(super) enum TimerKind {
     Announce,
     AnnounceToFailed,
     Gossip,
-    /// Whether this suspect has failed.
+    /// Decides whether this suspect has failed.
     Verdict(NodeName),
     Greet,
-    /// Which rings the addresses of `--join` lead to.
+    /// Probes which rings the addresses of `--join` lead to.
     ProbeJoin,
-    /// Whether this node has its name.
+    /// Continues this node's claim of its name.
     Claim,
     Forget,
 }
 
 impl TimerKind {
-    /// The slot of foca's timer; `None` if the configuration switches it off.
+    /// The kind of a foca timer; `None` if the configuration switches it off.
     pub(super) fn of(timer: &foca::Timer<NodeId>) -> Option<Self> {
         Some(match timer {
             foca::Timer::ProbeRandomMember(_) => Self::Probe,
@@ -54,10 +53,10 @@ pub(super) struct DueTimer {
     pub(super) timer: Option<foca::Timer<NodeId>>,
 }
 
-/// The time, then the order of setting, so that runs repeat exactly.
+/// The deadline, then the order of arming, so that runs are deterministic.
 type QueueKey = (Mono, u64);
 
-/// All timers of one machine.
+/// All timers of one `Membership`.
 #[derive(Debug, Default)]
 pub(super) struct MembershipTimers {
     queue: BTreeMap<QueueKey, TimerKind>,
@@ -66,7 +65,7 @@ pub(super) struct MembershipTimers {
 }
 
 impl MembershipTimers {
-    /// Sets a timer in a slot, instead of the one there.
+    /// Sets the timer of a kind, replacing any earlier one.
     pub(super) fn arm(&mut self, kind: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
         self.disarm(&kind);
         self.armed_ever += 1;
@@ -75,27 +74,27 @@ impl MembershipTimers {
         self.armed.insert(kind, (key, timer));
     }
 
-    /// Empties a slot.
+    /// Cancels the timer of a kind.
     pub(super) fn disarm(&mut self, kind: &TimerKind) {
         if let Some((key, _timer)) = self.armed.remove(kind) {
             self.queue.remove(&key);
         }
     }
 
-    /// Empties all slots.
+    /// Cancels all timers.
     pub(super) fn clear(&mut self) {
         self.queue.clear();
         self.armed.clear();
     }
 
-    /// How many are set.
+    /// The number of armed timers.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         debug_assert_eq!(self.queue.len(), self.armed.len(), "each has its place");
         self.armed.len()
     }
 
-    /// What a slot holds, and when it is due.
+    /// The deadline and foca's timer for a kind, if it is armed.
     pub(super) fn armed(&self, kind: &TimerKind) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
         self.armed.get(kind).map(|((at, _), timer)| (*at, timer.as_ref()))
     }

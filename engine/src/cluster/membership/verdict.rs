@@ -1,7 +1,7 @@
-//! When a suspect counts as failed: when two members report it.
+//! Decides when a suspect counts as failed: once two members report it.
 //!
-//! foca hands out the timer that ends a suspicion, so it can be held until the reports are there. A node that has slept
-//! past a verdict waits for one more probe before it judges. Must not count reporters: the roster does.
+//! foca hands out the timer that ends a suspicion, so the timer can be held back until the reports have arrived. A node
+//! that was paused past a verdict waits for one more probe period before it decides.
 
 use std::net::SocketAddr;
 
@@ -14,11 +14,11 @@ use super::{Membership, MembershipEffect};
 use crate::now::Mono;
 
 impl Membership {
-    /// The link to a peer has ended. That counts as a failed probe, which in a large cluster may come only some periods
-    /// later. A live peer refutes it.
+    /// Suspects a peer whose link has closed, as after a failed probe, which in a large cluster may come only some
+    /// periods later. A live peer refutes the suspicion.
     pub fn on_link_lost(&mut self, now: Mono, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         let Some((_, Some(foca::Timer::ProbeRandomMember(token)))) = self.timers.armed(&TimerKind::Probe) else {
-            return; // Not while this node takes no part.
+            return; // foca is inactive.
         };
         let token = *token;
         let is_lost = |member: &&Member<NodeId>| member.id().peer == peer && member.state() == State::Alive;
@@ -28,14 +28,14 @@ impl Membership {
         let (member_id, incarnation) = (member.id().clone(), member.incarnation());
         let suspected = Member::new(member_id.clone(), incarnation, State::Suspect);
         let mut output = FocaOutput::default();
-        // This fails only if packets have no room for an identity.
+        // This fails only if packets are too small for an identity.
         let _ = self.foca.apply_many([suspected].into_iter(), true, &mut output);
         let verdict = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
         output.timers.push((self.config.suspect_after, verdict));
         self.apply_foca_output(now, output, out);
     }
 
-    /// This node's own probe has failed. foca asks for a verdict later, and the others hear of the failure now.
+    /// Reports to the others that this node's own probe has failed, and arms the timer for the verdict.
     pub(super) fn suspect(&mut self, kind: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
         let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer else {
             return;
@@ -48,14 +48,14 @@ impl Membership {
         };
         // This fails only if this node has made an illegal rumour.
         let _ = self.foca.add_broadcast(&report.to_bytes());
-        // Each failed probe asks for a verdict again. The time of the first one counts, unless it was for another
+        // Each failed probe requests a verdict again. The deadline of the first one counts, unless it was for another
         // incarnation, or from before this node got a new identity (the token).
         let earlier = self.timers.armed(&kind).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
         self.timers.arm(kind, earlier.unwrap_or(at), Some(timer));
     }
 
-    /// foca would now count a suspect as down. It learns of the timer only once enough members report the same
-    /// incarnation.
+    /// Handles the timer at which foca would count a suspect as down. It is passed on only once enough members report
+    /// the same incarnation.
     pub(super) fn on_verdict_due(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
         let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else {
             return;
@@ -72,7 +72,8 @@ impl Membership {
             return;
         }
         if now.since(due.at) > self.config.probe_rtt {
-            // This node slept. The suspect's refutation may wait in the socket: read first, then judge.
+            // This node was paused. The suspect's refutation may be waiting in the socket, so read first and decide
+            // later.
             self.timers.arm(due.kind, now.after(self.config.probe_period), due.timer);
         } else if is_confirmed {
             self.fire_foca_timer(now, due, out);

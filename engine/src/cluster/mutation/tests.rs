@@ -1,4 +1,4 @@
-//! Memcached's semantics, case by case. Must not know replication.
+//! Tests of memcached's semantics, case by case.
 
 use super::*;
 

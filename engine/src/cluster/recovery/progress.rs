@@ -1,4 +1,4 @@
-//! How far the recovery of one partition has come with each of its sources.
+//! The progress of one partition's recovery, with each of its sources.
 
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
@@ -7,14 +7,14 @@ use crate::cluster::saved_copies::SavedCopyQuorum;
 use crate::cluster::witness::SourceCopy;
 use crate::now::Mono;
 
-/// What a home has given of a partition.
+/// How much of a partition a source has sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Transfer {
-    /// Nothing yet, or a part: continue at this cursor.
+    /// Nothing yet, or a part. The transfer continues at this cursor.
     Upto(u64),
-    /// All of it.
+    /// The whole partition.
     Complete,
-    /// Nothing: its own copy is incomplete.
+    /// Nothing, because the source's own copy is incomplete.
     Unavailable,
 }
 
@@ -22,7 +22,7 @@ pub(super) enum Transfer {
 pub(super) struct RecoverySource {
     pub(super) slot: Slot,
     pub(super) transfer: Transfer,
-    /// The buckets in which it differs from this copy, once it has said so.
+    /// The buckets in which it differs from this node's copy, once it has reported them.
     pub(super) differing: Option<u64>,
     pub(super) request_at: Mono,
     pub(super) copy: SourceCopy,
@@ -33,7 +33,7 @@ impl RecoverySource {
         Self { slot, transfer: Transfer::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
     }
 
-    /// Where to continue; `None` when it has given all.
+    /// The cursor of the next fetch; `None` when the transfer is complete.
     pub(super) fn next_cursor(&self) -> Option<u64> {
         match self.transfer {
             Transfer::Upto(cursor) => Some(cursor),
@@ -43,6 +43,7 @@ impl RecoverySource {
     }
 }
 
+/// The recovery of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionRecovery {
     pub(super) needed: usize,
@@ -50,13 +51,13 @@ pub(super) struct PartitionRecovery {
     pub(super) witnesses: usize,
     /// This node's copy is from before its absence.
     pub(super) is_stale: bool,
-    /// This node is not a home yet. It waits for the present homes if none has a complete copy.
+    /// This node is not a replica yet. It waits for the present replicas if none has a complete copy.
     pub(super) is_incoming: bool,
     /// Set while this node's copy is a saved one.
     pub(super) cover: Option<SavedCopyQuorum>,
-    /// Changes when the copy starts again, so that earlier answers can be told apart.
+    /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
     pub(super) attempt: u64,
-    /// The source that is being asked.
+    /// The source with a fetch in flight.
     pub(super) claimed_by: Option<Slot>,
     pub(super) sources: SmallVec<[RecoverySource; 4]>,
 }
@@ -66,14 +67,14 @@ impl PartitionRecovery {
         self.sources.iter().map(|source| source.copy.tokens.len()).sum()
     }
 
-    /// Whether a source in this state has more to give.
+    /// Whether a source with this status has more to send.
     pub(super) fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         self.sources
             .iter()
             .any(|source| matches!(source.transfer, Transfer::Upto(_)) && status_of(source.slot) == status)
     }
 
-    /// The sources that have given all and that count.
+    /// The sources that have sent the whole partition and that count.
     pub(super) fn complete(&self) -> impl Iterator<Item = &RecoverySource> {
         let counts = |slot| self.cover.as_ref().is_none_or(|cover| cover.replicas.contains(&slot));
         self.sources.iter().filter(move |source| source.transfer == Transfer::Complete && counts(source.slot))
@@ -98,10 +99,10 @@ impl PartitionRecovery {
 /// The state of a source, as this node sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SourceStatus {
-    /// It can be asked.
+    /// It can be fetched from.
     Reachable,
-    /// It cannot be asked now, but is expected back.
+    /// It is unreachable now, but is expected back.
     Down,
-    /// It has failed for so long that nobody waits for it.
+    /// It has been down for so long that nobody waits for it.
     Lost,
 }

@@ -1,6 +1,6 @@
-//! Up to which stamp each other home of a partition holds everything that this one does.
+//! Tracks, for each partition, up to which stamp the other replicas hold everything that this one does.
 //!
-//! Below that stamp nobody can have missed anything, so the store may drop tombstones there. Must not know that.
+//! No replica can have missed anything below the lowest such stamp, so the store may drop tombstones there.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::{Slot, Stamp};
 use smallvec::SmallVec;
 
-/// See the top of the file. It has no partitions without another home.
+/// For each partition that has other replicas, the stamp up to which each of them agrees with this node.
 #[derive(Debug, Default)]
 pub struct Agreements {
     partitions: BTreeMap<Partition, SmallVec<[(Slot, Stamp); 2]>>,
 }
 
 impl Agreements {
-    /// Sets the other homes of a partition; none if this node is not a home. Returns up to where all of them agree. A
-    /// new home agrees with nothing yet.
+    /// Sets the other replicas of a partition; none if this node is not a replica. Returns the stamp up to which all of
+    /// them agree. A new replica agrees on nothing yet.
     pub fn set_replicas(&mut self, partition: Partition, others: impl Iterator<Item = Slot>) -> Stamp {
         let before = self.partitions.remove(&partition).unwrap_or_default();
         let known = |slot: Slot| before.iter().find(|(of, _)| *of == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
@@ -28,8 +28,8 @@ impl Agreements {
         all
     }
 
-    /// Sets up to where one of them agrees now, which may be lower than before. Returns up to where all of them do;
-    /// `None` if it is not one of them.
+    /// Sets the stamp up to which one replica agrees, which may be lower than before. Returns the stamp up to which all
+    /// agree, or `None` if `other` is not a replica of the partition.
     pub fn set_agreed(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {
         let others = self.partitions.get_mut(&partition)?;
         others.iter_mut().find(|(slot, _)| *slot == other)?.1 = upto;

@@ -1,6 +1,6 @@
-//! Where two lists of versions differ, and which differences to mend.
+//! Compares two replicas' lists of versions, and selects the differences to repair.
 //!
-//! Must not know keys: a token stands for its key. If several keys share a token, all of them are sent.
+//! Lists have tokens, not keys. If several keys share a token, all of them are sent.
 
 use memring_protocol::message::VersionList;
 use memring_protocol::version::{Stamp, Version};
@@ -8,19 +8,19 @@ use memring_protocol::version::{Stamp, Version};
 /// Token and version of an entry.
 type ListedVersion = (u64, Version);
 
-/// The entries to mend.
+/// The entries to repair.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListDiff {
-    /// Tokens of entries that this home lacks, or has in an older version.
+    /// Tokens of entries that this replica lacks, or has in an older version.
     pub lacks: Vec<u64>,
-    /// Tokens of entries that the other home lacks, or has in an older version.
+    /// Tokens of entries that the other replica lacks, or has in an older version.
     pub gives: Vec<u64>,
     /// The number of different entries that are still too young.
     pub young: u32,
 }
 
-/// Compares another home's list with this home's entries in the same range, both in the order of tokens. This home may
-/// have evicted entries up to the stamp `evicted`.
+/// Compares another replica's list with this replica's entries in the same range, both in the order of tokens. This
+/// replica may have evicted entries up to the stamp `evicted`.
 pub fn diff_lists(list: &VersionList, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
     let mut found = ListDiff::default();
     let horizon = EvictionHorizons { local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted) };
@@ -38,7 +38,7 @@ pub fn diff_lists(list: &VersionList, mine: &[ListedVersion], evicted: Stamp) ->
     }
 }
 
-/// For each home the stamp up to which a missing entry was once there.
+/// For each replica, the stamp up to which a missing entry counts as evicted and not as missed.
 #[derive(Clone, Copy)]
 struct EvictionHorizons {
     local: Stamp,
@@ -57,7 +57,7 @@ impl ListDiff {
         let (their_newest, my_newest) = (newest_not_in(theirs, mine), newest_not_in(mine, theirs));
         let newer = match (their_newest, my_newest) {
             (None, None) => return,
-            // Two keys share this token, and nobody knows which entry is whose.
+            // Two keys share this token, and the lists do not show which entry belongs to which.
             (Some(one), Some(other)) if theirs.len().max(mine.len()) > 1 => {
                 self.classify(upto, one, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
                 return self
@@ -73,7 +73,7 @@ impl ListDiff {
         }
     }
 
-    /// Mends an entry that is not too young and was never there.
+    /// Repairs an entry unless it is too young, or may have been evicted.
     fn classify(&mut self, upto: Stamp, version: Version, horizon: Stamp, repair: impl FnOnce(&mut Self)) {
         if version.stamp > upto {
             self.young += 1;
@@ -83,13 +83,13 @@ impl ListDiff {
     }
 }
 
-/// The stamp up to which a home has had what it lacks now. It never had the newer version of an entry that it still has
-/// in an older one.
+/// The stamp up to which an entry that a replica lacks counts as evicted. A replica that still holds an older version
+/// never had the newer one.
 fn absent_up_to(held: &[ListedVersion], horizon: Stamp) -> Stamp {
     if held.is_empty() { horizon } else { Stamp::ZERO }
 }
 
-/// The entries with this token, which is not above the first one's, and the rest.
+/// Splits off the leading entries with this token.
 fn split(entries: &[ListedVersion], token: u64) -> (&[ListedVersion], &[ListedVersion]) {
     entries.split_at(entries.iter().take_while(|(of, _)| *of == token).count())
 }
@@ -110,7 +110,7 @@ mod tests {
         (token, Version { ballot: Ballot(1), stamp: Stamp(stamp) })
     }
 
-    /// Everything up to 10 is agreed upon; everything above 90 is too young; up to 15 this home has evicted.
+    /// Everything up to 10 is agreed upon; everything above 90 is too young; up to 15 this replica has evicted.
     fn found(theirs: &[ListedVersion], mine: &[ListedVersion]) -> (Vec<u64>, Vec<u64>, u32) {
         let list = VersionList {
             partition: Partition::new(1).unwrap(),

@@ -1,14 +1,14 @@
-//! One pair of homes, from the side that asks: what to compare next, and the state of each comparison.
+//! One pair of replicas, on the side that sends the queries: what to compare next, and the state of each comparison.
 //!
 //! ```text
-//! marked ── an answer names a stamp ──► waiting ── that stamp has settled ──► urgent ─┐
-//! a slice of all partitions, every second ─────────────────────────────────────┴─► digests
+//! marked ── a reply carries a stamp ──► waiting ── that stamp has settled ──► urgent ─┐
+//! a slice of all partitions, every second ────────────────────────────────────────────┴─► digests
 //!    equal, or as they were when nothing was missing: done
 //!    else a pass: buckets ─► lists ─┬─ nothing missing: agreed up to the pass's stamp
-//!                                   └─ delivering, until neither has anything left to send: agreed, and digests again
+//!                                   └─ delivering, until neither has anything to send: agreed, and digests again
 //! ```
 //!
-//! Must not know the store, nor what follows from an answer: see `answers`.
+//! A stamp has *settled* once `SETTLED_AFTER` has passed, so that the writes up to it have had time to arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,10 +21,10 @@ use memring_protocol::version::Stamp;
 use super::SETTLED_AFTER;
 use crate::now::Mono;
 
-/// How long a question may take, or stand still, before the home may be asked again.
+/// How long to wait for a reply before the replica gets another query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How often a slice of all partitions is compared without a reason.
+/// How often a slice of all partitions is compared in the background.
 const SLICE_EVERY: Duration = Duration::from_secs(1);
 
 /// The partitions of a slice. All of them take half a minute, at some 10 KB a second.
@@ -36,55 +36,56 @@ const ROUND_EVERY: Duration = Duration::from_secs(30);
 /// With more passes than this no further digests are compared.
 const PASSES_MAX: usize = 4096;
 
-/// The next question.
+/// A query to the other replica of a pair.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RepairQuery {
-    /// Digests of these partitions. An empty list only asks for a stamp.
+    /// Digests of these partitions. An empty list only requests a stamp.
     Digests(Vec<Watermark>),
-    /// Digests of their buckets.
+    /// Digests of the buckets of these partitions.
     Buckets(Vec<Partition>),
-    /// Lists of entries: the first of these, as many as fit into a message. See [`Pair::listed`].
+    /// Lists of entries: the first of these, as many as fit into a message. See [`ReplicaPair::throttle`].
     Lists(Vec<ListSpec>),
 }
 
-/// A list to make.
+/// Specifies a list of versions to build for a comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListSpec {
-    /// Its partition.
+    /// The partition to list.
     pub partition: Partition,
-    /// A bit for each bucket.
+    /// A bit for each bucket to list.
     pub buckets: u64,
     /// The first token.
     pub first: u64,
-    /// See [`memring_protocol::message::List::agreed`].
+    /// See [`memring_protocol::message::VersionList::agreed`].
     pub agreed: Stamp,
-    /// See [`memring_protocol::message::List::upto`].
+    /// See [`memring_protocol::message::VersionList::upto`].
     pub upto: Stamp,
-    /// See [`memring_protocol::message::List::all`].
+    /// See [`memring_protocol::message::VersionList::all`].
     pub all: bool,
 }
 
 /// What the pair knows of a partition.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct PairPartition {
-    /// The number of the other home's copy.
+    /// Identifies the other replica's copy. It changes when that copy is rebuilt.
     pub(super) copy_id: u64,
     /// Everything up to this stamp was offered.
     pub(super) agreed: Stamp,
     /// Both digests, when nothing was missing on either side for the last time.
     pub(super) clean_digests: Option<(u64, u64)>,
-    /// An entry was left to its maker. The partition is compared again at this time, and then any home sends it.
+    /// Set if an entry was left to the replica that stamped it. The partition is compared again at this time, and then
+    /// any replica sends the entry.
     pub(super) recheck_at: Option<Mono>,
 }
 
-/// What a home will send.
+/// The entries that a replica has queued for the other after comparing a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QueuedEntries {
     /// The number of entries.
     pub count: u32,
-    /// How many it leaves to their makers.
+    /// How many more it leaves to the replicas that stamped them.
     pub deferred: u32,
-    /// Whether all entries to send found room.
+    /// Whether all entries to send fit into the queue.
     pub is_complete: bool,
 }
 
@@ -93,11 +94,11 @@ pub(super) enum PassStage {
     Buckets,
     /// Lists, from this token on.
     Lists(u64),
-    /// Delivery, with the time of the next question about it.
+    /// Delivering entries, with the time of the next check.
     Delivering(Mono),
 }
 
-/// A partition that differs.
+/// The detailed comparison of a partition whose digests differ.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RepairPass {
     pub(super) stage: PassStage,
@@ -109,13 +110,13 @@ pub(super) struct RepairPass {
     pub(super) has_deliveries: bool,
     /// Whether any entry was too young.
     pub(super) has_young: bool,
-    /// Whether any entry was left to its maker.
+    /// Whether any entry was left to the replica that stamped it.
     pub(super) has_deferred: bool,
-    /// Whether all entries to deliver found room.
+    /// Whether all entries to deliver fit into the queues.
     pub(super) is_complete: bool,
 }
 
-/// See the top of the file.
+/// The anti-entropy state of this node and one other replica, for all partitions that they share.
 #[derive(Debug, Default)]
 pub struct ReplicaPair {
     pub(super) partitions: BTreeMap<Partition, PairPartition>,
@@ -127,20 +128,20 @@ pub struct ReplicaPair {
     pub(super) passes: BTreeMap<Partition, RepairPass>,
     /// Everything up to this stamp has settled.
     pub(super) upto: Stamp,
-    /// The next such stamp, and when it was named.
+    /// The next stamp to settle, and when it arrived.
     pub(super) settling: Option<(Stamp, Mono)>,
     /// Where the next slice begins and when, and when the round began.
     pub(super) next: Option<Partition>,
     pub(super) slice_at: Mono,
     pub(super) round_began: Mono,
-    /// The earliest time of the next question.
+    /// The earliest time of the next query.
     pub(super) request_at: Mono,
-    /// The earliest time of the next question after long lists.
+    /// The earliest time of the next query after long lists.
     pub(super) throttled_until: Mono,
 }
 
 impl ReplicaPair {
-    /// The partitions that the two homes share from now on. New ones are compared soon.
+    /// Sets the partitions that the two replicas share. New ones are compared soon.
     pub fn set_shared(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
         for removed in
             self.partitions.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
@@ -167,14 +168,14 @@ impl ReplicaPair {
         }
     }
 
-    /// The other home is back: marks all partitions.
+    /// Marks all partitions, because the other replica is back.
     pub fn mark_all(&mut self) {
         self.partitions.values_mut().for_each(|state| state.recheck_at = None);
         self.marked = self.partitions.keys().copied().collect();
         self.request_at = Mono(0);
     }
 
-    /// This node's copy was made anew: its agreement is void.
+    /// Forgets the agreement on a partition, because this node's copy was rebuilt.
     pub fn forget_agreed(&mut self, partition: Partition) {
         if let Some(state) = self.partitions.get_mut(&partition) {
             *state = PairPartition { copy_id: state.copy_id, ..PairPartition::default() };
@@ -187,13 +188,15 @@ impl ReplicaPair {
         self.partitions.get(&partition).map(|state| state.agreed)
     }
 
-    /// How many partitions are marked, or are being compared closely.
+    /// How many partitions are marked or in a pass.
     pub fn pending(&self) -> usize {
         self.marked.len() + self.waiting.len() + self.urgent.len() + self.passes.len()
     }
 
-    /// The next question, if there is one. `can_list`: there is room for entries that a list may find missing.
-    /// `is_ready`: this node's copy is complete, and it has nothing left to send to the other home in the partition.
+    /// The query to send now, if any.
+    ///
+    /// `can_list` means that the repair queue can take the entries that a list may find missing. `is_ready` returns
+    /// whether this node's copy of a partition is complete, with nothing left to send to the other replica.
     pub fn next_query(
         &mut self,
         now: Mono,

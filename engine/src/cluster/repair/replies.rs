@@ -1,6 +1,4 @@
-//! What follows from the answers to a pair's questions.
-//!
-//! Must not know what is asked next: see `pair`.
+//! How a `ReplicaPair` handles the replies to its queries.
 
 use std::time::Duration;
 
@@ -12,16 +10,17 @@ use memring_protocol::version::Stamp;
 use super::pair::{PairPartition, PassStage, QueuedEntries, RepairPass, ReplicaPair};
 use crate::now::Mono;
 
-/// How long to wait before asking a home again that did not answer.
+/// How long to wait before retrying a replica that did not answer.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// How long to wait before asking a home again that does not know the question, because its release is older.
+/// How long to wait before retrying a replica whose release does not support anti-entropy queries.
 const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// How often to ask whether the other home has delivered its entries.
+/// How often to check whether the other replica has delivered its entries.
 const DELIVERY_POLL: Duration = Duration::from_millis(300);
 
-/// After this time an entry that was left to its maker should have arrived. If not, any home that has it sends it.
+/// After this time an entry that was left to the replica that stamped it should have arrived. If not, any replica that
+/// has it sends it.
 const DEFERRED_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// About how many bytes of lists a pair exchanges in a second.
@@ -31,7 +30,7 @@ const LIST_BYTES_PER_SECOND: u64 = 8 << 20;
 const LISTED_ENTRY_BYTES: usize = 27;
 
 impl ReplicaPair {
-    /// The other home has answered. From now on neither of the two makes a stamp up to `latest`.
+    /// Records any reply. From now on neither of the two replicas issues a stamp up to `latest`.
     pub fn on_reply(&mut self, now: Mono, latest: Stamp) {
         self.request_at = now.max(self.throttled_until);
         if self.waiting.is_empty() && !self.marked.is_empty() {
@@ -42,17 +41,18 @@ impl ReplicaPair {
         self.settling.get_or_insert((latest, now));
     }
 
-    /// The other home does not know such questions, because its release is older.
+    /// Backs off because the other replica's release does not support anti-entropy queries.
     pub fn on_refused(&mut self, now: Mono) {
         self.request_at = now.after(UNSUPPORTED_RETRY_AFTER);
     }
 
-    /// The question was lost.
+    /// Schedules a retry after a query was lost.
     pub fn on_lost(&mut self, now: Mono) {
         self.request_at = now.after(RETRY_AFTER);
     }
 
-    /// The digest of the other home's copy of a partition, with that of this one.
+    /// Compares both copies' digests of a partition. Concludes a pass that was delivering, and starts one if they
+    /// differ.
     pub fn on_digest(&mut self, now: Mono, partition: Partition, mine: u64, theirs: Result<CopyDigest, Refusal>) {
         let Some(state) = self.partitions.get_mut(&partition) else { return };
         let theirs = match (theirs, self.passes.get_mut(&partition)) {
@@ -71,6 +71,7 @@ impl ReplicaPair {
             }
         };
         let pass = self.passes.remove(&partition);
+        // The other replica has rebuilt its copy, so nothing that was agreed holds any more.
         if state.copy_id != theirs.copy_id {
             *state = PairPartition { copy_id: theirs.copy_id, ..PairPartition::default() };
         } else if let Some(pass) = pass {
@@ -88,7 +89,7 @@ impl ReplicaPair {
         }
     }
 
-    /// The digests of a partition's buckets in both copies. False if no bucket differs, which ends the pass.
+    /// Compares both copies' digests of a partition's buckets. Returns false if no bucket differs, which ends the pass.
     pub fn on_buckets(
         &mut self,
         partition: Partition,
@@ -117,14 +118,14 @@ impl ReplicaPair {
         }
     }
 
-    /// The question lists this many entries. The next one waits accordingly.
+    /// Delays the next query in proportion to the number of entries that this one lists.
     pub fn throttle(&mut self, now: Mono, entries: usize) {
         let micros = (entries * LISTED_ENTRY_BYTES) as u64 * 1_000_000 / LIST_BYTES_PER_SECOND;
         self.throttled_until = now.after(Duration::from_micros(micros));
     }
 
-    /// The result of a partition's list up to the token before `next`, and what this node has queued for the other
-    /// home.
+    /// Handles the differences in a partition's list up to the token before `next`. `queued` is what this node has
+    /// queued for the other replica.
     pub fn on_difference(
         &mut self,
         now: Mono,
@@ -160,7 +161,7 @@ impl ReplicaPair {
 }
 
 impl PairPartition {
-    /// A pass is over, and its entries are delivered.
+    /// Ends a pass whose entries are delivered.
     fn conclude(&mut self, now: Mono, pass: &RepairPass) {
         if pass.has_deferred {
             self.recheck_at = Some(now.after(DEFERRED_TIMEOUT));

@@ -1,4 +1,4 @@
-//! A pair's story, answer by answer.
+//! A pair's scenario, answer by answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn theirs(digest: u64) -> Result<CopyDigest, Refusal> {
 struct Scenario {
     pair: ReplicaPair,
     now: Mono,
-    /// What the other home says its latest stamp is: it rises with time.
+    /// What the other replica says its latest stamp is: it rises with time.
     latest: u64,
 }
 
@@ -58,7 +58,7 @@ impl Scenario {
         self.pair.on_reply(self.now, Stamp(self.latest));
     }
 
-    /// Asks until digests are asked for, and says of which partitions, and up to what they are agreed upon.
+    /// Polls until the pair queries digests, and returns their partitions with the agreed stamps.
     fn digests(&mut self) -> Vec<(u16, u64)> {
         for _ in 0..100 {
             match self.next_query() {
@@ -81,7 +81,7 @@ impl Scenario {
         }
     }
 
-    /// A partition's first bucket differs, and its entries are asked for.
+    /// A partition's first bucket differs, and its entries are queried.
     fn reach_lists(&mut self, number: u16) -> (u64, u64, bool) {
         assert_eq!(self.next_query(), Some(RepairQuery::Buckets(vec![partition(number)])));
         self.answered();

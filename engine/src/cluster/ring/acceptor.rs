@@ -1,15 +1,15 @@
-//! A voter's memory: what it has promised and accepted for the next config. Nothing of it is on disk, so after a
-//! restart the voter gets it back from the others.
+//! A voter's Paxos state: what it has promised and accepted for the next config.
 //!
-//! Lamport, "Paxos Made Simple" (2001), 2.2, one instance for each epoch. Recovery, and counting votes by lives, follow
-//! Michael et al., "Recovering Shared Objects Without Stable Storage" (2017). Must not know messages or time.
+//! There is one instance of Paxos for each epoch (Lamport, "Paxos Made Simple", 2001, section 2.2). The state is not on
+//! disk, so after a restart the voter recovers it from the others. That recovery, and counting votes by generation,
+//! follow Michael et al., "Recovering Shared Objects Without Stable Storage" (2017).
 
 use std::collections::BTreeMap;
 
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
-/// What remains of all earlier proposals for the next config.
+/// A Paxos acceptor for the next config.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Acceptor {
     /// Lower proposals are refused.
@@ -19,7 +19,8 @@ pub(super) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Phase 1. `Err` has the higher proposal that was promised.
+    /// Phase 1: promises `ballot`, and returns the last accepted proposal. `Err` has the higher ballot that was
+    /// promised.
     pub(super) fn prepare(&mut self, ballot: RingBallot) -> Result<Option<(RingBallot, RingConfig)>, RingBallot> {
         if ballot < self.promised {
             return Err(self.promised);
@@ -28,7 +29,7 @@ impl Acceptor {
         Ok(self.accepted.clone())
     }
 
-    /// Phase 2.
+    /// Phase 2: accepts a proposal. `Err` has the higher ballot that was promised.
     pub(super) fn accept(&mut self, ballot: RingBallot, config: &RingConfig) -> Result<(), RingBallot> {
         if ballot < self.promised {
             return Err(self.promised);
@@ -52,17 +53,18 @@ impl Acceptor {
 pub(super) enum VotingRight {
     /// It is no voter of this config.
     None,
-    /// An earlier life may have voted. The node asks the others what it has forgotten.
+    /// An earlier generation may have voted. The node recovers its acceptor state from the others.
     Recovering(VoterRecovery),
     /// It votes.
     Voting {
-        /// Whether no earlier life can have voted on a later config either, so that a new config needs no recovery. If
-        /// any node has accepted a config, it may be decided, and an earlier life may have voted on the next one.
+        /// Whether no earlier generation can have voted on a later config either, so that a new config needs no
+        /// recovery. If any node has accepted a config, it may be decided, and an earlier generation may have voted on
+        /// the next one.
         is_permanent: bool,
     },
 }
 
-/// The memories of the other voters, as far as they have arrived.
+/// The acceptor states that the other voters have sent to a restarted voter.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct VoterRecovery {
     replies: BTreeMap<NodeName, VoterReply>,
@@ -71,14 +73,14 @@ pub(super) struct VoterRecovery {
 /// One other voter's answer.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct VoterReply {
-    /// The life that answered.
+    /// The generation that answered.
     pub(super) generation: u64,
-    /// What it remembers; `None` when it may not vote itself.
+    /// Its acceptor state; `None` if it may not vote itself.
     pub(super) acceptor: Option<Acceptor>,
 }
 
 impl VoterRecovery {
-    /// Takes an answer of one of the voters.
+    /// Records a voter's reply.
     pub(super) fn record(&mut self, from: NodeName, reply: VoterReply) {
         self.replies.insert(from, reply);
     }
@@ -88,11 +90,12 @@ impl VoterRecovery {
         self.replies.get(voter).is_some_and(|reply| reply.acceptor.is_some() && is_current(reply, voter, generations))
     }
 
-    /// The memory to go on with, once it surely holds everything that an earlier life's votes helped to decide.
+    /// The acceptor state to continue with, once it is certain to hold everything that an earlier generation's votes
+    /// helped to decide.
     ///
-    /// A decision has a majority M of the V voters, so at least M - 1 besides this one, and any V - M + 1 others meet
-    /// them. Answers of lives that are over do not count. If everybody answers and too few remember, more failed at
-    /// once than the ring can survive, and what remains is the truth.
+    /// A decision has a majority M of the V voters, so at least M - 1 besides this one, and any V - M + 1 others
+    /// overlap them. Replies of superseded generations do not count. If all voters answer and too few have a state,
+    /// more failed at once than the ring can survive, and what remains becomes the truth.
     pub(super) fn recovered_state(
         &self,
         others: &[NodeName],
@@ -118,7 +121,7 @@ fn is_current(reply: &VoterReply, voter: &NodeName, generations: &BTreeMap<NodeN
     generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
 }
 
-/// More than half.
+/// The smallest number that is more than half of `voters`.
 pub(super) fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

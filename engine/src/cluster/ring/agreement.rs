@@ -1,7 +1,9 @@
-//! How members agree on the next config: who proposes a move and when, and the votes on it.
+//! Agreement on the next ring config: who proposes a move and when, and the vote on it.
 //!
-//! A config's voters decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). Must not know how
-//! a decided config spreads: see `standing`.
+//! The voters of a config decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). A proposer
+//! collects promises from a majority, and then proposes the accepted config with the highest ballot among them, or its
+//! own move if there is none. Any two majorities overlap, so each epoch has at most one config. A voter accepts only a
+//! config that is one move away from its own, and votes only while it remembers its earlier votes (`voter_recovery`).
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use super::state::RingState;
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
-/// How long to wait for votes before asking again.
+/// How long to wait for votes before resending a request.
 pub(super) const RESEND_PERIOD: Duration = Duration::from_millis(250);
 
 /// How long one attempt may take before the next one with a higher number.
@@ -27,17 +29,17 @@ const ATTEMPT_TIME: Duration = Duration::from_millis(2000);
 const BACKOFF: Duration = Duration::from_millis(150);
 const BACKOFF_DOUBLINGS: u32 = 4;
 
-/// How long the first proposer waits, and how long one that stands in for it.
+/// How long the preferred proposer waits, and how long the others wait as its backups.
 const PROPOSE_SOON: Duration = Duration::from_millis(20);
 const PROPOSE_LATE: Duration = Duration::from_millis(2000);
 
 /// How long a request to join counts if it is not repeated.
 const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
 
-/// The most newcomers that one member remembers. The others ask again.
+/// The most join requests that one member keeps. Other newcomers retry.
 const JOIN_REQUESTS_MAX: usize = 64;
 
-/// A newcomer that asked to be let in.
+/// A newcomer's request to join the ring.
 pub(super) struct JoinRequest {
     share: Share,
     received_at: Mono,
@@ -63,8 +65,8 @@ impl RingKeeper {
                 return self.send_config(from, out);
             }
             if ring.config.members.len() == 1 {
-                // Two nodes, each alone in its ring, have given way to each other: the last member of the ring that we
-                // know has left.
+                // Two nodes, each alone in its ring, have yielded to each other: the last member of the ring that this
+                // node knows has left it.
                 self.ring = None;
             }
             return;
@@ -96,8 +98,8 @@ impl RingKeeper {
         ring.stays && !self.leaving && cancel::is_leaving(&ring.config, &self.own.name)
     }
 
-    /// Sets a time to propose if there is a move to propose, and none otherwise. Runs after everything that can change
-    /// a wish. Changes by time alone are seen at the next gossip.
+    /// Schedules a proposal if there is a move to propose, and cancels it otherwise. Call it after everything that can
+    /// change the desired move. Changes by time alone are noticed at the next gossip.
     pub(super) fn schedule_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let desired = self.desired_move(now);
         let mover = self.ring.as_ref().and_then(|ring| change::mover(&ring.config));
@@ -145,7 +147,7 @@ impl RingKeeper {
         self.advance(now, out);
     }
 
-    /// Tries again later. The wait grows with each failure.
+    /// Abandons the attempt and schedules another. The wait grows with each failure.
     fn back_off(&mut self, now: Mono) {
         let attempts = self.ring.as_ref().map_or(0, |ring| ring.attempts.min(BACKOFF_DOUBLINGS));
         let wait = self.jitter(BACKOFF * (1 << attempts));
@@ -171,7 +173,7 @@ impl RingKeeper {
         out.extend(missing.filter(|name| *name != self.own.name).map(|name| send(&name, message.clone())));
     }
 
-    /// Goes on to phase 2, or to the decided config, if the votes are enough.
+    /// Proceeds to phase 2, or adopts the decided config, if there are enough votes.
     fn advance(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
         let with_majority = |ring: &RingState| {
@@ -189,7 +191,7 @@ impl RingKeeper {
             };
             self.adopt(now, decided.clone(), out);
             self.announce(now, RingMessage::Config(decided.clone()), out);
-            // The new config may leave another wish. The next call considers it, which is soon enough.
+            // The new config may call for another move. The next call schedules it, which is soon enough.
         }
     }
 
@@ -198,6 +200,7 @@ impl RingKeeper {
         let warning = desired.as_ref().and_then(|desired| self.removal_warning(now, desired));
         let Some(ring) = &mut self.ring else { return };
         let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
+        // A config that a voter has accepted may already be decided, so it takes precedence over this node's move.
         let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
             ring.proposal = None;
             return;
@@ -297,7 +300,7 @@ impl RingKeeper {
         }
     }
 
-    /// Passes a vote for the present proposal to `take`, with the life that gave it.
+    /// Calls `take` with the current proposal and the voter's generation, if the vote is for that proposal.
     fn with_proposal(
         &mut self,
         ballot: RingBallot,
@@ -315,7 +318,7 @@ impl RingKeeper {
     }
 }
 
-/// A step of the vote on the config after this ring's.
+/// The effect that sends a step of the vote on the next config.
 pub(super) fn vote(ring: &RingState, to: &NodeName, step: VoteStep) -> RingEffect {
     send(to, cancel::message(&ring.config, false, step))
 }

@@ -1,11 +1,11 @@
-//! A node without a place in a ring: it asks for a ring, founds one with the consent of all other joiners that it sees,
-//! or asks a member to admit it.
+//! How a node that is no member gets into a ring: it searches for one and requests to join, or founds one with the
+//! consent of all other joiners that it sees.
 //!
 //! Only the smallest name founds, and each joiner consents to one founder at a time. So nodes that start together form
-//! one ring, even if packets get lost. Founding is not a vote, because nobody can know how many nodes will come. If as
-//! many are here as `--expect` says, they found at once. Otherwise more than half of them do after ten seconds without
-//! news of a ring: two halves would found two. Without `--expect`, a node founds a ring alone only if `--join` has named
-//! nobody else for that time. Must not know how members agree.
+//! one ring, even if packets get lost. Founding is not a vote, because nobody can know how many nodes will come. If all
+//! nodes of `--expect` are present, they found at once. Otherwise more than half of them do after ten seconds without a
+//! sign of a ring; two halves would found two rings. Without `--expect`, a node founds a ring alone only if `--join`
+//! has named no other node for that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,10 +20,10 @@ use super::acceptor::VotingRight;
 use super::{KeeperConfig, NAMES_MAX, RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
-/// How often a node without a place asks.
+/// How often a node that is no member sends queries.
 const SEARCH_PERIOD: Duration = Duration::from_millis(300);
 
-/// How many nodes it asks at a time.
+/// How many nodes it queries at a time.
 const QUERY_FANOUT: usize = 4;
 
 /// How long a node hears of no ring before fewer nodes than expected may found one. Also how long it knows a ring
@@ -33,7 +33,7 @@ pub(super) const RING_SILENCE: Duration = Duration::from_secs(10);
 /// The number of expected nodes without `--expect`: a node whose `--join` may name others founds no ring alone.
 const EXPECTED: usize = 2;
 
-/// A tick this late shows that the process did not run. It could not hear of a ring.
+/// A tick this late shows that the process was paused, and could not have heard of a ring.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// How long one attempt to found may take.
@@ -42,7 +42,7 @@ const FOUNDING_TIME: Duration = Duration::from_secs(2);
 /// How long a consent binds: the rest of the attempt, and the time until the config has surely arrived.
 const CONSENT_TIME: Duration = Duration::from_secs(6);
 
-/// The state of a node without a place.
+/// The state of a node that is searching for a ring to join or found.
 pub(super) struct RingSearch {
     /// The time of its next action.
     pub(super) tick_at: Mono,
@@ -57,7 +57,7 @@ pub(super) struct RingSearch {
     foreign_nodes: BTreeSet<NodeName>,
 }
 
-/// An attempt to found.
+/// An attempt to found a ring.
 struct FoundingAttempt {
     ring: RingId,
     give_up_at: Mono,
@@ -84,7 +84,7 @@ impl RingSearch {
         }
     }
 
-    /// There is a ring to join: the node founds none.
+    /// Abandons any attempt to found, because there is a ring to join.
     pub(super) fn without_founding(mut self) -> Self {
         self.founding = None;
         self
@@ -112,7 +112,7 @@ impl RingSearch {
 }
 
 impl KeeperConfig {
-    /// Whether all expected nodes are here, so that nobody else can know of a ring. A single node cannot tell.
+    /// Whether all expected nodes are present, so that nobody else can know of a ring. A single node cannot be sure.
     fn are_all_present(&self, present: usize) -> bool {
         self.expect.is_some_and(|expected| expected > 1 && present >= expected)
             || self.nodes_total.is_some_and(|total| present >= total)
@@ -142,7 +142,7 @@ impl RingKeeper {
         self.foreign_peers.clear();
     }
 
-    /// Asks again, when it is time.
+    /// Sends the next queries, or tries to found a ring, when it is time.
     pub(super) fn tick_search(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         if self.search.as_ref().is_none_or(|search| now < search.tick_at) {
             return;
@@ -269,7 +269,7 @@ impl RingKeeper {
             return;
         };
         if consenter.share.is_legal() && founding.invited.contains(from) {
-            // The first answer counts. If a later life answers too, the config has the first one's life.
+            // The first consent counts. If a later generation answers too, the config keeps the first one's.
             founding.consenters.entry(from.clone()).or_insert(consenter);
             self.found_if_all_consent(now, out);
         }
@@ -331,7 +331,7 @@ impl RingKeeper {
         }
     }
 
-    /// A founder may vote at once if its present life has consented: no earlier life can have voted in this ring.
+    /// Lets a founder vote at once if its present generation has consented: no earlier one can have voted in this ring.
     fn vote_as_founder(&mut self, generations: &Generations) {
         let Some(ring) = &mut self.ring else { return };
         let own_slot = ring.config.member_named(&self.own.name).map(|member| member.slot);

@@ -1,8 +1,8 @@
-//! Taking a member's leave back, in a ring that may have members of earlier releases.
+//! Cancels a member's leave, in a ring that may have members of earlier releases.
 //!
-//! Those releases know no such move. They would drop it from a promise, and could then decide a second config for the same epoch.
-//! So every vote about it is a [`RingMessage::CancelVote`], which they refuse; Paxos tolerates lost messages. If the leave cannot
-//! be taken back, the others complete it, and the member joins again.
+//! Those releases know no such move. They would drop it from a promise, and could then decide a second config for the
+//! same epoch. So every vote about it is a [`RingMessage::CancelVote`], which they refuse; Paxos tolerates lost
+//! messages. If the leave cannot be cancelled, the others complete it, and the member joins again.
 
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig};
 use memring_protocol::ring_message::{RingMessage, VoteStep};
@@ -22,7 +22,8 @@ pub(super) fn is_allowed(config: &RingConfig, promises: usize) -> bool {
     voters <= usize::from(config.replicas) || (config.replicas > 1 && promises == voters)
 }
 
-/// The message for a step of the vote on the config after `config`. `cancels`: the sender proposes to take its leave back.
+/// The message for a step of the vote on the config after `config`. `cancels` means that the sender proposes to cancel
+/// its leave.
 pub(super) fn message(config: &RingConfig, cancels: bool, step: VoteStep) -> RingMessage {
     let keeps_leaver = |next: &RingConfig| next.members.iter().any(|member| is_leaving(config, &member.name));
     let is_cancellation = match &step {

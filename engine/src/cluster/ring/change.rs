@@ -1,11 +1,9 @@
-//! Changes of a ring config: the config after one move, and whether one config may follow another.
-//!
-//! Pure functions of configs. Must not know who wants a move or how members agree on it.
+//! Pure functions on ring configs: the config after one move, and whether one config may follow another.
 
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
-/// One move.
+/// One change of the ring config. At most one move is in progress at a time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RingMove {
     /// A newcomer begins to copy its share.
@@ -18,7 +16,7 @@ pub(super) enum RingMove {
     Replicas(NodeName, u8),
     /// The move is complete: the newcomer is in, the leaving member is out, or the new share counts.
     Complete,
-    /// The move is taken back: the newcomer is out, the leaving member stays, or the old share stays.
+    /// The move is rolled back: the newcomer is out, the leaving member stays, or the old share stays.
     Abort,
 }
 

@@ -1,18 +1,18 @@
 //! The ring keeper: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
 //!
-//! A pure machine: members, messages and time come in, [`RingEffect`]s go out, and one seed makes all its choices. Must
-//! not know sockets, placement, or copies: its owner says when this node holds its share.
+//! It is a pure state machine: members, messages and time come in, [`RingEffect`]s go out, and one seed determines all
+//! its choices. It knows nothing of copies: its owner reports when this node holds its share.
 //!
 //! ```text
-//! bootstrap       a node without a place in a ring: asks, founds with others' consent, asks to be admitted
-//! standing        what a node knows of its ring: hears and tells configs, adopts the newest
+//! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
+//! state           what a node knows of its ring, and how decided configs spread
 //! agreement       who proposes a move and when, and the vote on it
-//! next_move       which move this node wants next
+//! next_move       which move this node proposes next
 //! replica_count   when the number of replicas changes
-//! voter_recovery  a voter that forgot asks before it votes again
-//! change, acceptor, proposal    the pure parts of that: one move, one voter, one attempt
-//! operator        a drain is cancelled (cancel), or a minority is forced to continue (successor)
-//! waiting         what a node without a place waits for, in words
+//! voter_recovery  a restarted voter recovers its acceptor state before it votes again
+//! change, acceptor, proposal    the pure parts of the vote: one move, one voter, one attempt
+//! operator        cancels a drain (cancel), or forces a minority to continue (successor)
+//! wait_reason     describes why a node is no member yet
 //! ```
 
 mod acceptor;
@@ -48,10 +48,10 @@ pub use self::successor::inherits_copies;
 pub use self::wait_reason::WaitReason;
 use crate::now::Mono;
 
-/// How often a member tells a few others its config.
+/// How often a member advertises its epoch to a few others.
 const GOSSIP_PERIOD: Duration = Duration::from_millis(1000);
 
-/// How many it tells. A lost config reaches a thousand members in a handful of periods.
+/// To how many nodes a member advertises its epoch. A lost config reaches a thousand members in a handful of periods.
 const GOSSIP_FANOUT: usize = 3;
 
 /// How long after its start a node that founded a ring alone may return to its old ring.
@@ -68,15 +68,15 @@ const NAMES_MAX: usize = 1024;
 pub struct KeeperConfig {
     /// Its name: its identity on the ring.
     pub name: NodeName,
-    /// Its life: the wall clock's milliseconds at its start. A later start with the same name has a higher one.
+    /// Its generation: the wall clock's milliseconds at its start. A later start with the same name has a higher one.
     pub generation: u64,
     /// Its cluster. Nodes of others are refused.
     pub cluster: String,
     /// Its share of the ring. A member that returns with another share changes the ring.
     pub share: Share,
-    /// N of a ring it founds.
+    /// The number of replicas of a ring that it founds.
     pub replicas: u8,
-    /// Vnodes of a ring it founds.
+    /// The number of virtual nodes of a ring that it founds.
     pub vnodes: u16,
     /// Whether it has other nodes to join (`--join`). If not, it founds a ring at once.
     pub joining: bool,
@@ -97,25 +97,25 @@ pub struct VisibleNode {
     pub name: NodeName,
     /// Its peer address.
     pub peer: SocketAddr,
-    /// Its life.
+    /// The generation of its process.
     pub generation: u64,
     /// Whether gossip has it as alive.
     pub alive: bool,
 }
 
-/// An action for the owner.
+/// An action for the owner of the [`RingKeeper`] to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum RingEffect {
     /// Send a message; it may get lost.
     Send {
-        /// To whom.
+        /// The receiver.
         to: NodeName,
-        /// What.
+        /// The message to send.
         message: RingMessage,
     },
     /// A newer config. This node may not be in it, not yet or no longer.
     Adopted(Arc<RingConfig>),
-    /// An error that only the operator can mend: one line for the log.
+    /// An error that only the operator can fix, as one line for the log.
     Error(String),
     /// A warning for the log.
     Warn(String),
@@ -128,10 +128,11 @@ struct GossipState {
     alive: bool,
 }
 
-/// See the module.
+/// The state machine that founds or joins a ring, and agrees with the other members on its configs.
 pub struct RingKeeper {
     own: KeeperConfig,
-    /// The number of this life in votes. [`RingKeeper::note_lives`] says when it differs from the generation.
+    /// The generation that this node votes with. [`RingKeeper::note_generations`] explains when it differs from that of
+    /// the process.
     generation: u64,
     rng: StdRng,
     /// Whether it must not found a ring, nor consent to one.
@@ -139,9 +140,9 @@ pub struct RingKeeper {
     visible: BTreeMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
     ring: Option<RingState>,
-    /// The search for a place in a ring.
+    /// The search for a ring, while this node is no member.
     search: Option<RingSearch>,
-    /// Whether it has asked for its own removal.
+    /// Whether it has requested its own removal.
     leaving: bool,
     /// Whether it is about to stop, and wants absent members removed first.
     replaces_absent: bool,
@@ -154,12 +155,12 @@ pub struct RingKeeper {
     started_at: Mono,
     /// Since when it has watched the members without a break, with a majority in sight.
     watching_since: Mono,
-    /// When it last looked.
+    /// When it last checked which members are absent.
     watched_at: Mono,
 }
 
 impl RingKeeper {
-    /// A starting node. Without `joining` it has a ring of its own from now on: see [`RingKeeper::config`].
+    /// Creates the keeper of a starting node. Without `joining` it founds a ring at once: see [`RingKeeper::config`].
     pub fn new(config: KeeperConfig, now: Mono, seed: u64) -> Self {
         let share = Share { weight: config.share.weight.clamp(1, WEIGHT_MAX), ..config.share };
         let (replicas, vnodes) = (config.replicas.max(1), config.vnodes.max(1));
@@ -191,7 +192,7 @@ impl RingKeeper {
         keeper
     }
 
-    /// Whether this node must not found a ring for now, nor consent to one. At first it may.
+    /// Sets whether this node must not found a ring for now, nor consent to one. At first it may.
     pub fn hold_founding(&mut self, held: bool) {
         self.founding_held = held;
     }
@@ -201,7 +202,7 @@ impl RingKeeper {
         self.ring.as_ref().map(|ring| &ring.config)
     }
 
-    /// All nodes that gossip knows except this one. Call it after each change.
+    /// Sets all nodes that gossip knows, except this one. Call it after each change.
     pub fn on_members(&mut self, now: Mono, visible: &[VisibleNode], out: &mut Vec<RingEffect>) {
         let seen = |node: &VisibleNode| GossipState { generation: node.generation, alive: node.alive };
         let others = visible.iter().filter(|node| node.name != self.own.name).take(VISIBLE_MAX);
@@ -219,7 +220,7 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// A message of another node.
+    /// Handles a message from another node.
     pub fn on_message(&mut self, now: Mono, from: &NodeName, message: RingMessage, out: &mut Vec<RingEffect>) {
         if *from == self.own.name {
             return;
@@ -267,8 +268,8 @@ impl RingKeeper {
         [search, gossip, ring].into_iter().flatten().min()
     }
 
-    /// This node holds its whole share in the next placement of this epoch's config. When all members of that placement
-    /// do, the move is complete.
+    /// Records that this node holds its whole share in the next placement of this epoch's config. When all members of
+    /// that placement do, the move is complete.
     pub fn on_synced(&mut self, now: Mono, epoch: Epoch, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
         if ring.config.epoch == epoch && ring.config.member_named(&self.own.name).is_some() {
@@ -278,7 +279,7 @@ impl RingKeeper {
         }
     }
 
-    /// Asks for this node's own removal: the others copy its share, then it is out.
+    /// Requests this node's own removal: the others copy its share, and then it is no member.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.leaving = true;
         self.search = None;
@@ -289,13 +290,13 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// Asks for the removal of a member that failed.
+    /// Requests the removal of a member that has failed.
     pub fn remove(&mut self, now: Mono, name: NodeName, out: &mut Vec<RingEffect>) {
         if let Some(ring) = &mut self.ring
             && ring.removals.len() < NAMES_MAX
         {
             ring.removals.insert(name);
-            // Failures of proposals that are over say nothing about this one.
+            // Failures of earlier proposals do not count against this one.
             if ring.proposal.is_none() && ring.propose_at.is_none() {
                 ring.attempts = 0;
             }
@@ -303,7 +304,7 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// Whether this node has a place in the ring it knows.
+    /// Whether this node is a member of the ring that it knows.
     fn is_member(&self) -> bool {
         self.own_member().is_some()
     }

@@ -1,7 +1,7 @@
-//! Which move this node wants next. The move in progress comes first, because there is one at a time; then removals, a change of
-//! this node's share, newcomers, and a change of the number of replicas.
+//! Chooses the move that this node proposes next.
 //!
-//! Must not know how members agree on it.
+//! The move in progress comes first, because there is one at a time. Then come removals, a change of this node's share,
+//! newcomers, and a change of the number of replicas.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,32 +14,34 @@ use super::state::{RingState, WATCH_GAP_MAX};
 use super::{RingEffect, RingKeeper, send};
 use crate::now::Mono;
 
-/// How long a member that a move needs may be away before the move is taken back.
+/// How long a member that a move needs may be absent before the move is aborted.
 const ABORT_AFTER: Duration = Duration::from_secs(10);
 
-/// How long another member may be away before a move no longer waits for it. Its copies are lost for now in any case,
+/// How long another member may be absent before a move no longer waits for it. Its copies are lost for now in any case,
 /// and a ring that waited could neither complete the move nor remove the member.
 const UNSYNCED_AFTER: Duration = Duration::from_secs(30);
 
-/// How long a member that stopped as planned may be away before a stopping node has it removed. A restart takes less, and a
-/// replacement must fit into the ten seconds that Docker allows for a stop.
+/// How long a member that stopped as planned may be absent before a stopping node has it removed. A restart takes less,
+/// and a replacement must fit into the ten seconds that Docker allows for a stop.
 const REPLACE_STOPPED_AFTER: Duration = Duration::from_secs(3);
 
-/// The same for a member that has failed, or is cut off.
+/// How long a member that has failed, or is cut off, may be absent before a stopping node has it removed.
 const REPLACE_FAILED_AFTER: Duration = Duration::from_secs(30);
 
 impl RingKeeper {
-    /// This node was explicitly given this number of replicas. The ring changes to it once all members were.
+    /// Sets the number of replicas that this node was explicitly started with. The ring changes to it once all members
+    /// were.
     pub fn want_replicas(&mut self, replicas: Option<u8>) {
         self.replica_count.set_own(replicas);
     }
 
-    /// Whether this node is about to stop and wants the ring to remove absent members first, without waiting for `--remove-after`.
+    /// Sets whether this node is about to stop and has the ring remove absent members first, without waiting for
+    /// `--remove-after`.
     pub fn replace_absent(&mut self, is_enabled: bool) {
         self.replaces_absent = is_enabled && self.own.remove_after.is_some();
     }
 
-    /// The nodes that have stopped as planned and have not returned. Call it before [`RingKeeper::on_members`].
+    /// Sets the nodes that have stopped as planned and have not returned. Call it before [`RingKeeper::on_members`].
     pub fn note_stopped(&mut self, stopped: BTreeSet<NodeName>) {
         self.stopped = stopped;
     }
@@ -66,7 +68,7 @@ impl RingKeeper {
         })
     }
 
-    /// Completes the move in progress or takes it back, if it is time for either.
+    /// The move that completes or aborts the one in progress, if it is time for either.
     fn end_of_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> Option<RingMove> {
         let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
         let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
@@ -104,15 +106,15 @@ impl RingKeeper {
         self.absent_for(now, time).filter(|_| self.replaces_absent)
     }
 
-    /// A member that has been absent for so long. After a pause, or without a majority in sight, this node may have missed a
-    /// member's return: it starts its count again.
+    /// A member that has been absent for at least `time`. After a pause, or without a majority in sight, this node may
+    /// have missed a member's return, so it starts counting again.
     fn absent_for(&self, now: Mono, time: impl Fn(&NodeName) -> Duration) -> Option<&NodeName> {
         let ring = self.ring.as_ref().filter(|_| now.since(self.watched_at) <= WATCH_GAP_MAX)?;
         let mut absent = ring.absent.iter();
         absent.find(|(name, since)| now.since((**since).max(self.watching_since)) >= time(name)).map(|(name, _)| name)
     }
 
-    /// The log line for a removal that no operator has asked for.
+    /// The log line for a removal that no operator has requested.
     pub(super) fn removal_warning(&self, now: Mono, desired: &RingMove) -> Option<String> {
         let RingMove::Leave(name) = desired else { return None };
         let reason = match self.own.remove_after {

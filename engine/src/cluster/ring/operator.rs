@@ -1,6 +1,6 @@
-//! What only an operator may ask of the keeper: to take a leave back, and to continue without a majority.
+//! The keeper's operations for an operator: cancelling a leave, and continuing without a majority.
 //!
-//! Must not judge whether that is wise: `control` does.
+//! The control thread checks beforehand whether they are appropriate.
 
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::RingMessage;
@@ -44,7 +44,7 @@ impl RingKeeper {
             seen => (!removed.contains(name)).then(|| seen.map_or(0, |seen| seen.generation)),
         });
         if config.member_named(&self.own.name).is_some() {
-            // An earlier incarnation may have voted in the successor, so the right to vote does not carry over.
+            // An earlier generation may have voted in the successor, so the right to vote does not carry over.
             ring.voting_right = VotingRight::None;
             self.adopt(now, config.clone(), out);
             self.announce(now, RingMessage::Config(config), out);

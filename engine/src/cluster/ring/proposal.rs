@@ -1,7 +1,7 @@
-//! A proposer's attempt to get one next config decided: the votes so far, and whether they are a majority.
+//! A Paxos proposer's attempt to get the next config decided: the votes so far, and whether they are a majority.
 //!
-//! Lamport, "Paxos Made Simple" (2001), 2.2. A vote counts only while the life that gave it is the latest known,
-//! because a voter that has restarted has forgotten it. Must not know messages. The keeper sets the deadlines.
+//! See Lamport, "Paxos Made Simple" (2001), section 2.2. A vote counts only while the generation that cast it is the
+//! latest known, because a voter that has restarted has forgotten it.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use memring_protocol::ring_message::RingBallot;
 use super::acceptor::majority;
 use crate::now::Mono;
 
-/// One attempt with one number.
+/// One attempt to decide the next config, with one ballot.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Proposal {
-    /// Its number.
+    /// The ballot of this attempt.
     pub(super) ballot: RingBallot,
     /// What is proposed; `None` in phase 1.
     pub(super) value: Option<RingConfig>,
@@ -39,18 +39,18 @@ impl Vote {
 }
 
 impl Proposal {
-    /// Phase 1 begins.
+    /// Starts phase 1.
     pub(super) fn new(ballot: RingBallot, resend_at: Mono, give_up_at: Mono) -> Self {
         let (promises, accepts) = (BTreeMap::new(), BTreeMap::new());
         Self { ballot, value: None, resend_at, give_up_at, promises, accepts }
     }
 
-    /// A promise of one of the voters.
+    /// Records a voter's promise, with the last proposal that it accepted.
     pub(super) fn promise(&mut self, from: NodeName, generation: u64, accepted: Option<(RingBallot, RingConfig)>) {
         self.promises.insert(from, Vote { generation, accepted });
     }
 
-    /// An acceptance of one of the voters.
+    /// Records that a voter has accepted the proposal.
     pub(super) fn accept(&mut self, from: NodeName, generation: u64) {
         self.accepts.insert(from, Vote { generation, accepted: None });
     }

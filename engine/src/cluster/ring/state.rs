@@ -1,9 +1,12 @@
-//! What a node knows of its ring, and how configs spread. A decided config goes to all members, and again to those that
-//! do not show it. Members tell a few others which config they have, and a node with an older one gets the newer.
+//! What a node knows of its ring, and how decided configs spread.
 //!
-//! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier releases.
-//! A member then logs an error. With `--rejoin-empty` a node that is alone in its ring leaves it for the other one. A node without
-//! `--join` founds a ring at every start, and returns to its old ring if it hears of that within a minute. Must not know how a config is decided: see `agreement`.
+//! A decided config is sent to all members, and again to those that do not confirm it. Members also advertise their
+//! epoch to a few others, and a node with an older one gets the newer config.
+//!
+//! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier
+//! releases. A member then logs an error. With `--rejoin-empty` a node that is alone in its ring leaves it for the
+//! other one. A node without `--join` founds a ring at every start, and returns to its old ring if it hears of that
+//! within a minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,14 +24,14 @@ use super::proposal::Proposal;
 use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingEffect, RingKeeper, cancel, change, send, successor};
 use crate::now::Mono;
 
-/// How long to wait before sending a new config again to those that do not show it.
+/// How long to wait before resending a new config to the members that have not confirmed it.
 const ANNOUNCE_PERIOD: Duration = Duration::from_millis(250);
 
 /// How often it is sent again. After that, gossip must reach the missing nodes.
 const ANNOUNCE_TRIES: u32 = 20;
 
-/// The longest time between two looks at the members: more than gossip's interval. After a longer one this node was
-/// stopped.
+/// The longest time between two checks of the members: more than gossip's interval. A longer gap means that this node
+/// was paused.
 pub(super) const WATCH_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// How many members, besides the moving one, collect the reports that copies are complete: two, so that one may fail.
@@ -39,11 +42,11 @@ pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
     /// Slots that the last config had and this one has not.
     pub(super) freed: Vec<Slot>,
-    /// The latest known life of each member that has reported one.
+    /// The latest known generation of each member that has reported one.
     pub(super) generations: BTreeMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
-    /// When to ask again for forgotten votes.
+    /// When to request the other voters' acceptor states again.
     pub(super) recover_at: Option<Mono>,
     pub(super) proposal: Option<Proposal>,
     /// When to propose, if there is a move to propose.
@@ -63,7 +66,7 @@ pub(super) struct RingState {
     announcement: Option<Announcement>,
 }
 
-/// A config on its way to those that have not shown it.
+/// A config that is resent until all members have confirmed it.
 struct Announcement {
     message: RingMessage,
     waiting: BTreeSet<NodeName>,
@@ -99,7 +102,7 @@ impl RingState {
         [proposal, announcement, self.propose_at, self.recover_at].into_iter().flatten().min()
     }
 
-    /// The lives known, by slot.
+    /// The members' known generations, by slot.
     pub(super) fn generations_by_slot(&self) -> Generations {
         let slot = |(name, generation): (&NodeName, &u64)| Some((self.config.member_named(name)?.slot, *generation));
         self.generations.iter().filter_map(slot).collect()
@@ -112,7 +115,8 @@ impl RingState {
 }
 
 impl RingKeeper {
-    /// Only members answer. A node that left long ago would lead others to a ring that may be gone.
+    /// Answers a query for the config, if this node is a member. A node that left long ago would lead others to a ring
+    /// that may no longer exist.
     pub(super) fn on_query(&mut self, from: &NodeName, cluster: &str, out: &mut Vec<RingEffect>) {
         let Some(ring) = self.ring.as_ref().filter(|_| self.is_member()) else { return };
         let message = if cluster == ring.config.cluster {
@@ -177,8 +181,7 @@ impl RingKeeper {
         }
     }
 
-    /// Whether a message about this config of this ring fits the config that this node has. If not, the node with the
-    /// older config gets help.
+    /// Returns whether a message's ring and epoch match this node's config. If not, sends or requests the newer config.
     pub(super) fn check_epoch(
         &mut self,
         from: &NodeName,
@@ -196,7 +199,7 @@ impl RingKeeper {
             if self.yields() || self.has_just_founded_alone() || was_forced {
                 out.push(self.query(from));
             } else if ring.config.member_named(from).is_some() {
-                // That node does not know yet that it belongs here. If it stays in its ring, it says so.
+                // That node does not know yet that it belongs here. If it stays in its ring, it reports that.
                 self.send_config(from, out);
             } else {
                 self.report_foreign_ring(from, ring_id, out);
@@ -211,7 +214,7 @@ impl RingKeeper {
         epoch == own
     }
 
-    /// Takes over a config of the same ring with a higher epoch, or the first config of a ring.
+    /// Adopts a config of the same ring with a higher epoch, or the first config of a ring.
     pub(super) fn adopt(&mut self, now: Mono, config: RingConfig, out: &mut Vec<RingEffect>) {
         let config = Arc::new(config);
         let old = self.ring.take();
@@ -256,7 +259,8 @@ impl RingKeeper {
         out.push(RingEffect::Adopted(config));
     }
 
-    /// Sends a config that this node has made or decided to everyone concerned, and again to those that do not show it.
+    /// Sends a config that this node has made or decided to all nodes, and schedules resends to the members that do not
+    /// confirm it.
     pub(super) fn announce(&mut self, now: Mono, message: RingMessage, out: &mut Vec<RingEffect>) {
         let waiting: BTreeSet<NodeName> = self.visible.keys().cloned().chain(self.other_members()).collect();
         out.extend(waiting.iter().map(|name| send(name, message.clone())));
@@ -281,7 +285,7 @@ impl RingKeeper {
         out.extend(announcement.waiting.iter().map(|name| send(name, announcement.message.clone())));
     }
 
-    /// Tells a few others which config this node has. Strangers too, so that two rings learn of each other.
+    /// Advertises this node's epoch to a few others, including non-members, so that two rings learn of each other.
     pub(super) fn gossip(&mut self, out: &mut Vec<RingEffect>) {
         let others = self.alive().cloned().collect();
         for name in self.pick(others, GOSSIP_FANOUT) {
@@ -290,7 +294,7 @@ impl RingKeeper {
         self.notify_collectors(out);
     }
 
-    /// While a member moves, a node with complete copies says so to the collectors.
+    /// Reports to the collectors that this node's copies are complete, if a move is in progress.
     pub(super) fn notify_collectors(&self, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
         if ring.config.is_in_transition() && ring.synced.contains(&self.own.name) {
@@ -299,7 +303,7 @@ impl RingKeeper {
         }
     }
 
-    /// The moving member, and the first live ones of the others.
+    /// The members that collect the reports of complete copies: the moving one, and the first live ones of the others.
     pub(super) fn collectors(&self) -> Vec<NodeName> {
         let Some(ring) = &self.ring else { return Vec::new() };
         let mover = change::mover(&ring.config).map(|member| member.name.clone());
@@ -308,7 +312,7 @@ impl RingKeeper {
         others.take(COLLECTORS).chain(mover.clone()).collect()
     }
 
-    /// Says which config this node has.
+    /// Sends this node's ring and epoch, and whether its copies are complete.
     pub(super) fn send_epoch(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
         if let Some(ring) = &self.ring {
             let synced = ring.synced.contains(&self.own.name);
@@ -332,7 +336,7 @@ impl RingKeeper {
         send(to, RingMessage::Query { cluster: self.own.cluster.clone() })
     }
 
-    /// Notes since when members have not been alive, and since when this node can tell.
+    /// Updates since when each member has been absent, and since when this node has watched without a break.
     pub(super) fn note_absent(&mut self, now: Mono) {
         let Some(ring) = &mut self.ring else { return };
         let is_present =

@@ -11,10 +11,11 @@ use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, 
 /// ring id, so the two rings must not use the same numbers.
 const EPOCH_GAP: u64 = 1000;
 
-/// The first config of the successor. `incarnation` gives the start of each survivor, and `None` for the members that are removed.
+/// The first config of the successor. `generation` returns that of each survivor, and `None` for the members that are
+/// removed.
 ///
-/// A move that was under way ends: a joining survivor becomes a member, and a leaving one stays. Survivors that are forced at the
-/// same time, and see the same members, make the same config.
+/// A move that was under way ends: a joining survivor becomes a member, and a leaving one stays. Survivors that are
+/// forced at the same time, and see the same members, make the same config.
 pub(super) fn first_config(config: &RingConfig, generation: impl Fn(&NodeName) -> Option<u64>) -> RingConfig {
     let mut salt = config.epoch.0.to_le_bytes().to_vec();
     let mut members = Vec::new();

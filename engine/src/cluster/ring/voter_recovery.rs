@@ -1,7 +1,6 @@
-//! A voter that may have voted in an earlier life asks the others what it has forgotten, before it votes again. Members
-//! keep count of each other's lives, so that no vote of an earlier life counts.
+//! Recovers a restarted voter's acceptor state from the other voters, before it votes again.
 //!
-//! Must not know proposals: `acceptor` judges the answers.
+//! Members track each other's generations, so that no vote of an earlier generation counts.
 
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::{Generations, VoteStep};
@@ -12,8 +11,8 @@ use super::{RingEffect, RingKeeper};
 use crate::now::Mono;
 
 impl RingKeeper {
-    /// Notes members' lives. A higher life of this very node means that its clock was set back between two starts. It
-    /// counts on from there, because otherwise nobody would count its votes.
+    /// Records members' generations. A higher one of this node itself means that its clock was set back between two
+    /// starts. The node continues above it, because otherwise nobody would count its votes.
     pub(super) fn note_generations(&mut self, generations: &Generations) {
         let Some(ring) = &mut self.ring else { return };
         for (slot, generation) in generations {
@@ -28,7 +27,7 @@ impl RingKeeper {
         }
     }
 
-    /// Asks the other voters what an earlier life of this node may have promised.
+    /// Requests from the other voters what an earlier generation of this node may have promised.
     pub(super) fn tick_voter_recovery(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = self.ring.as_mut().filter(|ring| ring.recover_at.is_some_and(|at| at <= now)) else { return };
         let VotingRight::Recovering(recovery) = &ring.voting_right else {
@@ -45,7 +44,8 @@ impl RingKeeper {
 
     pub(super) fn on_recover(&mut self, from: &NodeName, generation: u64, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        // Before the answer: from now on nodes that count our votes know that this voter's earlier votes are void.
+        // Record the generation before replying: from now on, nodes that count this node's votes learn that the
+        // sender's earlier votes are void.
         let known = ring.generations.entry(from.clone()).or_insert(generation);
         *known = (*known).max(generation);
         let Acceptor { promised, accepted } = ring.acceptor.clone();

@@ -1,6 +1,6 @@
-//! What a node without a place in a ring waits for, in words: for its log, its probes and its clients.
+//! Describes why a node is not a member of a ring yet, for its log, its probes and its clients.
 //!
-//! Must not decide anything: it describes the rules of `bootstrap`. The server finds out why no other node is visible.
+//! The text follows the rules of `bootstrap`. The server finds out why no other node is visible.
 
 use std::fmt;
 
@@ -14,10 +14,10 @@ use crate::now::Mono;
 /// The most names in a sentence.
 const NAMED_MAX: usize = 8;
 
-/// See the module. Its text is the whole sentence.
+/// Why a node is not a member of a ring yet. `Display` gives the whole sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WaitReason {
-    /// Whether it knows a ring that it asks to join.
+    /// Whether it knows a ring that it has requested to join.
     pub knows_ring: bool,
     /// The visible nodes, with this one.
     pub present: Vec<NodeName>,
@@ -34,7 +34,7 @@ impl fmt::Display for WaitReason {
 }
 
 impl RingKeeper {
-    /// What this node waits for; `None` if it has a place in a ring, or wants none.
+    /// What this node waits for; `None` if it is a member, or has left on purpose.
     pub fn waiting(&self, now: Mono) -> Option<WaitReason> {
         let search = self.search.as_ref()?;
         if let Some(ring) = &self.ring {

@@ -1,4 +1,4 @@
-//! Stories of two processes that have one name.
+//! Scenarios of two processes that have one name.
 
 use super::*;
 

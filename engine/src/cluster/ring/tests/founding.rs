@@ -8,7 +8,7 @@ use crate::now::Mono;
 
 const ALL: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "n6"];
 
-/// These nodes, told the same, and seeing each other at once.
+/// These nodes, with the same settings, and seeing each other at once.
 fn started(seed: u64, nodes: &[&str], expect: Option<usize>) -> World {
     let mut world = World::new(seed);
     nodes.iter().for_each(|node| world.start(KeeperConfig { expect, ..config(node, true) }));
@@ -118,7 +118,7 @@ fn nodes_that_see_each_other_late_form_one_ring() {
     }
 }
 
-/// The last one that is left of a ring, and started anew, has nobody to ask what was: it waits for a second one.
+/// The last node of a ring, once restarted, has nobody to learn the ring from: it waits for a second one.
 #[test]
 fn what_is_left_of_a_ring_goes_on_when_more_than_half_are_back() {
     for seed in 0..20 {
@@ -136,7 +136,7 @@ fn what_is_left_of_a_ring_goes_on_when_more_than_half_are_back() {
     }
 }
 
-/// The first node of a cluster is often told of no others, and so founds a ring whenever it starts.
+/// The first node of a cluster often has no `--join`, and so founds a ring whenever it starts.
 #[test]
 fn a_founder_that_is_started_anew_returns_to_its_ring() {
     for seed in 0..50 {

@@ -40,7 +40,7 @@ fn answers(keeper: &mut RingKeeper, at: u64, from: &str, message: RingMessage) -
     sent.collect()
 }
 
-/// The first config of a ring of three, and the lives of its founders.
+/// The first config of a ring of three, and the generations of its founders.
 fn three() -> (RingConfig, Vec<(Slot, u64)>) {
     let config = (**ring_of(1, &["n1", "n2", "n3"]).keeper("n1").config().expect("a ring")).clone();
     let generations = config.members.iter().map(|member| (member.slot, 1)).collect();
@@ -89,7 +89,7 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     assert_eq!(recovery.recovered_state(&others, &generations), None, "the n3 that answered has forgotten since");
 }
 
-/// If something was accepted, it may be decided, and an earlier life may have voted on what follows it.
+/// If something was accepted, it may be decided, and an earlier generation may have voted on what follows it.
 #[test]
 fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
     let (first, mut generations) = three();
