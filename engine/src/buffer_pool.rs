@@ -1,8 +1,8 @@
-//! Buffers for values that only pass through a node. A thread keeps them for the next values.
+//! A pool of buffers for values that only pass through a node.
 //!
-//! The allocator gives memory of this size back to the system at once. To get a page again costs several times as much
-//! as copying its bytes. In a node with disks all values pass, and end on other threads than they began: there all threads
-//! share their buffers. Must not know what passes, nor who asks.
+//! The allocator returns memory of this size to the system at once, and faulting a page in again costs several times as
+//! much as copying its bytes. Normally each thread has its own pool. In a node with disks all values pass through, and
+//! are freed on other threads than those that allocated them, so all threads share one pool.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -11,17 +11,17 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The sizes of buffers that are kept. The allocator itself keeps smaller ones, and the store takes larger ones as they
+/// The buffer sizes that are pooled. The allocator itself caches smaller ones, and the store adopts larger ones as they
 /// are.
 pub const POOLED_BYTES: Range<usize> = 32 << 10..256 << 10;
 
 /// The most bytes that one thread keeps: some buffers of each size.
 const THREAD_BYTES_MAX: usize = 1 << 20;
 
-/// The most bytes that all threads keep together: enough buffers that one is nearly of the wanted size.
+/// The most bytes in the shared pool: enough buffers that one is close to any requested size.
 const SHARED_BYTES_MAX: usize = 24 << 20;
 
-/// In the place of the threads' own.
+/// The pool of all threads. Once it is set, it replaces the threads' own pools.
 static SHARED: OnceLock<Mutex<Vec<Vec<u8>>>> = OnceLock::new();
 
 thread_local! {
@@ -29,7 +29,7 @@ thread_local! {
     static THREAD_POOL: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A buffer that is kept once nobody reads it any more.
+/// A buffer that returns to the pool when its last reader drops it.
 struct PooledBuffer(Vec<u8>);
 
 impl AsRef<[u8]> for PooledBuffer {
@@ -42,10 +42,10 @@ impl Drop for PooledBuffer {
     fn drop(&mut self) {
         if let Some(shared) = SHARED.get() {
             let oldest = recycle(&mut shared.lock(), std::mem::take(&mut self.0), SHARED_BYTES_MAX);
-            // Not under the lock: that takes a system call.
+            // Free it outside the lock, because that takes a system call.
             return drop(oldest);
         }
-        // A thread that ends keeps none.
+        // A thread that is exiting has no pool any more.
         let _ =
             THREAD_POOL.try_with(|pool| recycle(&mut pool.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
     }
@@ -75,7 +75,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// The bytes of a full buffer, for any number of readers.
+/// Converts a filled buffer into `Bytes`. A buffer of a pooled size returns to the pool when they are dropped.
 pub fn share(buffer: Vec<u8>) -> Bytes {
     let is_pooled = POOLED_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
     if is_pooled { Bytes::from_owner(PooledBuffer(buffer)) } else { buffer.into() }
@@ -94,19 +94,19 @@ fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
     SHARED.get().filter(|_| (POOLED_BYTES.start..SHARED_BYTES_MAX / 4).contains(&bytes))
 }
 
-/// Takes the smallest buffer that has room for this many bytes, and not for twice as many.
+/// Takes the smallest buffer with a capacity of at least `bytes` and less than twice that.
 fn take_nearest(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
     let fitting = (0..pool.len()).filter(|at| (bytes..2 * bytes).contains(&pool[*at].capacity()));
     fitting.min_by_key(|at| pool[*at].capacity()).map(|at| pool.remove(at))
 }
 
-/// Takes the last used buffer that has room for this many bytes, and not for twice as many.
+/// Takes the most recently used buffer with a capacity of at least `bytes` and less than twice that.
 fn take(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
     let at = pool.iter().rposition(|buffer| (bytes..2 * bytes).contains(&buffer.capacity()))?;
     Some(pool.remove(at))
 }
 
-/// Returns those that have no room any more.
+/// Adds a buffer to a pool, and returns the oldest buffers that no longer fit into `bytes_max`.
 fn recycle(pool: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
     buffer.clear();
     pool.push(buffer);

@@ -1,18 +1,18 @@
-//! The hybrid logical clock of a process, one for all its threads.
+//! The hybrid logical clock of a process, shared by all its threads.
 //!
 //! It follows Kulkarni et al., "Logical Physical Clocks" (2014): a stamp is never below cluster time or below any stamp
-//! seen, and never given twice. Must not read a clock: callers pass cluster time.
+//! seen, and is never issued twice. Callers pass the cluster time in.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::version::{Slot, Stamp};
 
-/// Makes stamps that only rise.
+/// Issues strictly increasing stamps.
 ///
-/// All threads share one word, although every write changes it. Stamps tell nodes apart but not threads, so two clocks
+/// All threads share one word, although every write changes it. Stamps distinguish nodes but not threads, so two clocks
 /// could give a key the same stamp twice. A flush also needs one latest stamp, above all earlier writes and below all
-/// later ones. The word has a cache line of its own, so only writes meet there.
+/// later ones. The word has its own cache line, so only writes contend for it.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct HybridClock {
@@ -30,7 +30,7 @@ impl HybridClock {
         next(previous)
     }
 
-    /// Takes in a stamp of another node.
+    /// Advances the clock to a stamp from another node.
     pub fn observe(&self, stamp: Stamp) {
         // An old stamp must not cost a locked instruction.
         if self.latest() < stamp {

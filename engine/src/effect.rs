@@ -1,4 +1,4 @@
-//! Effects: what a node wants done. It touches the world in no other way.
+//! Effects: the actions that the engine returns for the server or the simulator to perform. It has no other output.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,7 @@ use crate::event::Event;
 use crate::now::ClusterTime;
 use crate::store::DiskRead;
 
-/// A client's request on this thread: its connection, and its place in that connection's order.
+/// Identifies a client's request on this thread, by connection and sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket {
     /// The connection's number on this thread.
@@ -20,11 +20,11 @@ pub struct Ticket {
     pub sequence: u64,
 }
 
-/// A link that a peer has dialled to this thread.
+/// Identifies a link that a peer has dialled to this thread.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
 
-/// Peers with the ids of the requests to them: the other homes of a partition, usually two.
+/// Peers with the ids of the requests to them: the other replicas of a partition, usually two.
 pub type Receivers = SmallVec<[(SocketAddr, RequestId); 2]>;
 
 /// One action for the server or the simulator.
@@ -38,8 +38,9 @@ pub enum Effect {
     Send(SocketAddr, Message),
     /// Answer over the link of the request. Dropped if the link is gone.
     Answer(LinkId, Message),
-    /// The same for [`Reply::Replicate`](memring_protocol::message::Reply::Replicate). Those of one turn of a link go
-    /// together.
+    /// Answer a replicate over its link, like [`Effect::Answer`] with
+    /// [`Reply::Replicate`](memring_protocol::message::Reply::Replicate). The acknowledgements of one time slice of a
+    /// link are sent together.
     Acknowledge(LinkId, RequestId, Acknowledgement),
     /// Send a [`Request::Replicate`](memring_protocol::message::Request::Replicate) to each of these, like
     /// [`Effect::Send`].
@@ -48,13 +49,13 @@ pub enum Effect {
     Packet(SocketAddr, Vec<u8>),
     /// Change or read files of hints, in the order of these effects, and report the result. Control thread only.
     HintDisk(HintDiskCall),
-    /// End the process for this reason: another one has the node's name. Control thread only.
+    /// Exit the process with this reason, because another process has the node's name. Control thread only.
     Exit(String),
     /// Read this from a disk, and report the result once, within a second: as late if the disk does not answer.
     ReadDisk(DiskRead),
     /// Use this cluster time on all threads from now on. Control thread only.
     Time(ClusterTime),
-    /// Tell those who watch. Given only for the kinds that [`Shared::set_watched`](crate::state::Shared::set_watched)
-    /// names.
+    /// Send an event to the clients that `watch`. Only emitted for the kinds set by
+    /// [`Shared::set_watched`](crate::state::Shared::set_watched).
     Event(Event),
 }

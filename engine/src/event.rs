@@ -1,6 +1,4 @@
-//! Events for `watch`: lookups, stores, deletions and evictions, as plain data.
-//!
-//! Must not know who watches or how a line looks.
+//! The events that `watch` reports: lookups, stores, deletions and evictions, as plain data.
 
 use bytes::Bytes;
 use memring_protocol::text::WatchKinds;
@@ -21,15 +19,15 @@ pub enum Event {
         /// Its class; 0 if there is none.
         class: u32,
     },
-    /// A client wanted to store something.
+    /// A client sent a storage command.
     Stored {
         /// The client's connection.
         connection: u64,
-        /// A client sent a store command.
+        /// The key.
         key: Bytes,
-        /// What became of it.
+        /// The command's outcome.
         status: StoreStatus,
-        /// Its outcome.
+        /// Which storage command it was.
         verb: StoreCommand,
         /// Seconds that the item has left; 0 for ever. Past times wrap around, as in memcached.
         ttl_s: u32,
@@ -49,7 +47,7 @@ pub enum Event {
         /// Its size; 0 if this node does not hold the key.
         size: usize,
     },
-    /// An item was evicted for room.
+    /// An item was evicted to free memory.
     Evicted {
         /// The key.
         key: Bytes,
@@ -64,12 +62,12 @@ pub enum Event {
         /// Its size.
         size: usize,
     },
-    /// This many more items were evicted than could be noted.
+    /// This many evictions could not be recorded as events.
     EvictionsMissed(u64),
 }
 
 impl Event {
-    /// The kind of events that a watcher must ask for to see this one.
+    /// Returns the kind that a watcher must subscribe to for this event.
     pub fn kind(&self) -> WatchKinds {
         match self {
             Self::Fetched { .. } => WatchKinds::FETCHERS,
@@ -93,11 +91,11 @@ pub enum StoreStatus {
     NotFound,
     /// The item exceeds the limit.
     TooLarge,
-    /// No room.
+    /// There was no memory for the item.
     NoMemory,
 }
 
-/// The store command in memcached's words.
+/// A storage command, as memcached's log names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoreCommand {
     /// set. Also the empty item that md leaves.
@@ -112,6 +110,6 @@ pub enum StoreCommand {
     Prepend,
     /// cas; a set or replace with a token.
     Cas,
-    /// No longer known.
+    /// The command is unknown, because its value was discarded.
     Unknown,
 }

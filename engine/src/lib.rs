@@ -1,4 +1,4 @@
-//! What memring decides and remembers: the deterministic half of a node.
+//! The deterministic core of a memring node: all its state and decisions.
 //!
 //! It has no socket, clock, thread, tokio or randomness of its own. Every input carries `now` and every output is a
 //! value, so one seed replays a whole cluster.
@@ -7,10 +7,10 @@
 //!      requests, frames, packets, timers                     effects: responses, frames, packets
 //!                │                                                     ▲
 //!                ▼                                                     │
-//!   worker/   one client's request from start to end; one a thread ────┤
-//!   control/  gossip, ring, recovery, repair; one a process ───────────┘
+//!   worker/   clients' requests from start to end; one per thread ─────┤
+//!   control/  gossip, ring, recovery, repair; one per process ─────────┘
 //!                │
-//!   replica/  what a home answers at once     report/  what a node tells of itself     disk/  files of values
+//!   replica/  answers from the local copy     report/  statistics and views     disk/  files of values
 //!                │                               │
 //!   state/    what all threads share ────────────┘
 //!                │
@@ -19,11 +19,12 @@
 //!
 //! Imports go down only.
 //!
-//! A *home* is a replica of a key's partition: a node that the ring chooses to hold a copy. The *leader* is the home
-//! that orders the partition's writes.
+//! A *replica* is a node that the ring chooses to hold a copy of a partition. The *leader* is the replica that orders
+//! the partition's writes.
 //!
-//! Peers, clients and networks lead to a `Result`. A broken invariant of the engine itself panics, and a release build
-//! then aborts: a node that is wrong about itself must not go on answering, and the other homes hold its copies.
+//! Errors of peers, clients and networks are returned as a `Result`. A broken invariant of the engine itself panics,
+//! and a release build then aborts: a node with inconsistent state must stop answering, and the other replicas hold its
+//! data.
 
 pub mod buffer_pool;
 pub mod clock;

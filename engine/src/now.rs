@@ -1,7 +1,7 @@
-//! Time as an argument.
+//! The types in which callers pass the time to the engine.
 //!
-//! Must not read a clock. The server reads the clocks once a turn and passes the readings in. A simulator makes them
-//! up.
+//! The engine never reads a clock. The server reads the clocks once per loop iteration, and the simulator invents the
+//! readings.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use memring_protocol::entry::UnixMillis;
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// The time after `wait`; stops at the end of time.
+    /// Returns the time `wait` later, saturating.
     pub fn after(self, wait: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX)))
     }
@@ -26,13 +26,13 @@ impl Mono {
 /// Both clocks at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
-    /// For waiting: it never goes back.
+    /// The monotonic time, for timeouts.
     pub mono: Mono,
     /// For stamps, expiry and flush: the cluster's agreed time.
     pub cluster: UnixMillis,
 }
 
-/// This machine's clocks, for what the monotonic clock does not tell.
+/// The readings of this machine's clocks that the monotonic clock does not provide.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LocalClock {
     /// The wall clock. It may be wrong, and somebody may correct it at any time.
@@ -41,8 +41,8 @@ pub struct LocalClock {
     pub suspended: Duration,
 }
 
-/// Cluster time as this process counts it: its monotonic clock plus a base. It never runs backwards. If it is ahead, it
-/// runs at half speed until it is right.
+/// Cluster time as this process computes it: its monotonic clock plus a base. It never runs backwards. If it is ahead,
+/// it runs at half speed until the cluster has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterTime {
     /// Its value at the monotonic clock's zero, if it runs at full speed.
@@ -50,7 +50,7 @@ pub struct ClusterTime {
     slowed: Option<Slowdown>,
 }
 
-/// A time that is ahead.
+/// A period in which cluster time runs at half speed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Slowdown {
     since: Mono,
@@ -67,7 +67,7 @@ impl ClusterTime {
         Self { base_ms, slowed: None }
     }
 
-    /// The time that it shows.
+    /// Returns the cluster time at a monotonic time.
     pub fn at(self, now: Mono) -> UnixMillis {
         let steady = self.base_ms.saturating_add(millis(now));
         UnixMillis(match self.slowed {
@@ -80,7 +80,7 @@ impl ClusterTime {
         })
     }
 
-    /// Its present base.
+    /// Returns the base that is in effect at `now`.
     pub fn base(self, now: Mono) -> u64 {
         self.at(now).0.saturating_sub(millis(now))
     }
@@ -90,7 +90,7 @@ impl ClusterTime {
         self.slowed.is_none().then_some(self.base_ms)
     }
 
-    /// The same time on another base: at once if the base is later, otherwise slowly.
+    /// Moves to another base: at once if that is later, and otherwise by slowing down.
     pub fn moved_to(self, base_ms: u64, now: Mono) -> Self {
         let shown = self.base(now);
         match self.caught_up(now) {
@@ -100,7 +100,7 @@ impl ClusterTime {
         }
     }
 
-    /// The same time, back at full speed if it is right again.
+    /// Returns to full speed if the slowdown has reached its target.
     pub fn caught_up(self, now: Mono) -> Self {
         let has_caught_up = self.slowed.is_some_and(|slowed| now >= slowed.since) && self.base(now) == self.base_ms;
         if has_caught_up { Self::of_base(self.base_ms) } else { self }

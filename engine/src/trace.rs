@@ -1,7 +1,8 @@
-//! Traces the way of requests through a cluster: a line for each input of a node and each effect.
+//! Trace logging of requests: one line for each input and each effect of a node.
 //!
-//! A line names a key by its token, which is the same on all nodes, so one search finds a request's whole way. Without
-//! a listener a trace costs one comparison. Must not show clients' values, and shows keys only on request.
+//! A line names a key by its token, which is the same on all nodes, so one search follows a request through the
+//! cluster. While tracing is off, it costs one comparison. Lines never show values, and show keys only if that is
+//! enabled.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
@@ -19,7 +20,7 @@ use crate::state::Settings;
 /// The most keys that one line names. It gives the number of the others.
 const KEYS_MAX: usize = 4;
 
-/// Whether anybody reads traces.
+/// Whether trace logging is enabled.
 #[inline]
 pub(crate) fn is_on() -> bool {
     tracing::enabled!(Level::TRACE)
@@ -50,7 +51,7 @@ impl<'a> Tracer<'a> {
         TracedKeys { keys: keys.collect(), shown: self.settings.traces_keys }
     }
 
-    /// A client's command.
+    /// Logs a client's command.
     pub(crate) fn command(self, ticket: Ticket, command: &Command<'_>) {
         let one = |name: &str, key: &[u8]| format!("{name} {}", self.keys([key].into_iter()));
         let what = match command {
@@ -75,27 +76,27 @@ impl<'a> Tracer<'a> {
         self.log(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
     }
 
-    /// A peer's request.
+    /// Logs a peer's request.
     pub(crate) fn request(self, link: LinkId, id: RequestId, request: &Request) {
         self.log(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.describe_request(request)));
     }
 
-    /// A peer's request for one or several keys that are still in the link's buffer.
+    /// Logs a peer's request whose keys are still in the link's buffer.
     pub(crate) fn keyed<'k>(self, link: LinkId, id: RequestId, what: &str, keys: impl Iterator<Item = &'k [u8]>) {
         self.log(format_args!("link {} asks ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
     }
 
-    /// A peer's answer.
+    /// Logs a peer's reply.
     pub(crate) fn reply(self, from: SocketAddr, id: RequestId, reply: &Reply) {
         self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_reply(reply)));
     }
 
-    /// A home's answer to a write.
+    /// Logs a replica's acknowledgement of a write.
     pub(crate) fn acknowledgement(self, from: SocketAddr, id: RequestId, ack: Acknowledgement) {
         self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_ack(ack)));
     }
 
-    /// The effects of a turn.
+    /// Logs the effects of one step.
     pub(crate) fn effects(self, effects: &[Effect]) {
         for effect in effects {
             match effect {

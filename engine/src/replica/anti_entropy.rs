@@ -1,7 +1,7 @@
-//! Compares copies with another home, from the store's side: digests, buckets, lists, and the entries that the other
-//! home lacks.
+//! The store's side of anti-entropy: compares this node's copies with another replica's by digests, buckets and version
+//! lists, and queues the entries that the other one lacks.
 //!
-//! Both sides of a survey are here. `cluster::repair` decides whether and when to compare. Must not wait for anyone.
+//! Both the requesting and the answering side are here. `cluster::repair` decides whether and when to compare.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -19,17 +19,17 @@ use crate::cluster::repair::{ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::VersionPage;
 
-/// A message with less room than this begins no new list.
+/// A new list is only started if the message can take this many more entries.
 const LIST_ENTRIES_MIN: usize = 64;
 
-/// Who asks, and in which ring config.
+/// The replica that sent a request, and its ring config.
 #[derive(Clone, Copy)]
 struct Sender {
     slot: Slot,
     epoch: Epoch,
 }
 
-/// This home's answer to another home that compares.
+/// Answers another replica's anti-entropy request.
 pub(crate) fn answer(
     shared: &Shared,
     topology: &Topology,
@@ -60,7 +60,7 @@ pub(crate) fn answer(
     AntiEntropyReply { latest: shared.clock.latest(), result: found }
 }
 
-/// Whether both nodes are homes of the partition, and this one's copy is complete.
+/// Checks that both nodes are replicas of the partition, and that the local copy is complete.
 fn check_comparable(shared: &Shared, topology: &Topology, sender: Sender, partition: Partition) -> Result<(), Refusal> {
     admit(topology, sender.epoch, partition)?;
     if !topology.layout().is_some_and(|layout| layout.replicas(partition).contains(&sender.slot)) {
@@ -77,8 +77,8 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
         // Entries on their way would look missing, and go out twice.
         return Err(Refusal::Busy);
     }
-    // Read the number first. If the copy is made anew in between, the answer has its old number, and the other home
-    // asks again.
+    // Read the copy's number first. If the copy is rebuilt in between, the reply has the old number, and the other
+    // replica retries.
     let copy = shared.roles.copy(partition);
     Ok(CopyDigest { digest: shared.store.digest(partition), copy_id: copy })
 }
@@ -127,11 +127,11 @@ pub(crate) struct SentList {
     pub(crate) partition: Partition,
     /// Where the partition's next list begins.
     pub(crate) next: Option<u64>,
-    /// See [`List::all`].
+    /// See [`VersionList::all`].
     pub(crate) all: bool,
 }
 
-/// The wanted lists, as many as fit into a message.
+/// Builds as many of the wanted version lists as fit into a message.
 pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (Vec<VersionList>, Vec<SentList>) {
     let (mut lists, mut sent) = (Vec::new(), Vec::new());
     let mut budget = LISTED_ENTRIES_MAX;
@@ -151,9 +151,9 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (V
     (lists, sent)
 }
 
-/// Queues the entries with these tokens for another home. Unless `all` is set, it leaves out entries that a third home
-/// has made, if that home can be asked: it sends them itself. The maker of an entry is the home that stamped it, and
-/// also the one that confirmed it in a later term.
+/// Queues the entries with these tokens for repair on `target`. Unless `all` is set, it leaves out entries whose author
+/// is a usable third replica, which sends them itself. The authors of an entry are the replica that stamped it and the
+/// one that confirmed it in a later term.
 pub(crate) fn queue_repairs(
     shared: &Shared,
     topology: &Topology,
@@ -186,7 +186,7 @@ pub(crate) fn queue_repairs(
     owed
 }
 
-/// Whether there is room for entries that a list may find missing.
+/// Whether the repair queue has space for the entries that a list may find missing.
 pub(crate) fn can_queue_repairs(shared: &Shared) -> bool {
     shared.repairs.lock().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
 }

@@ -1,4 +1,4 @@
-//! Confirms for another node the versions that it is about to answer with.
+//! The replica's side of a compared get: confirms the versions that another node is about to answer with.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
@@ -10,7 +10,7 @@ use super::admit;
 use crate::state::{Shared, Topology};
 use crate::store::PREFETCH_KEYS_MAX;
 
-/// Whether this node is a home of each key and holds exactly these versions.
+/// Whether this node is a replica of each key and holds exactly these versions.
 pub(crate) fn holds_versions<'k>(
     shared: &Shared,
     topology: &Topology,

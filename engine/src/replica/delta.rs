@@ -31,24 +31,25 @@ const WITHHELD_MAX: usize = 4096;
 /// Bytes that an entry takes in a page beside its key and value.
 const ENTRY_BYTES: usize = 64;
 
-/// How far the comparison of a partition with one source has come.
+/// The progress of comparing one partition with one source.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeltaPosition {
     pub(crate) partition: Partition,
     pub(crate) cursor: u64,
-    /// The buckets that differ, once the source has said so.
+    /// A bit for each bucket that differs, once the source has reported them.
     pub(crate) differing: Option<u64>,
 }
 
-/// Why a source does not give its copy.
+/// Why a source does not serve its copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Denial {
     Refused(Refusal),
-    /// See [`Finding::Remade`].
+    /// See [`DeltaResult::Rebuilt`].
     Remade,
 }
 
-/// The wants for as many of these partitions as fit into a request, and for each the tokens that it stands for.
+/// Builds the delta requests for as many of these partitions as fit into a message. Also returns, for each, the tokens
+/// that it covers.
 pub(crate) fn wants(
     store: &Store,
     now: UnixMillis,
@@ -87,7 +88,8 @@ pub(crate) fn wants(
     (wants, listed)
 }
 
-/// The tokens that a finding shows its source to hold, beside those of the page. `listed` is what the want stood for.
+/// Returns the tokens that a finding proves its source to hold, besides those in the page. `listed` holds the tokens
+/// that the request covered.
 pub(crate) fn tokens_found(finding: &DeltaResult, listed: &[Token]) -> Vec<Token> {
     match finding {
         DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
@@ -102,7 +104,8 @@ pub(crate) fn tokens_found(finding: &DeltaResult, listed: &[Token]) -> Vec<Token
     }
 }
 
-/// The page for a request, and the entries in it whose values are on disk. `offer` says whether a copy may be given.
+/// Builds the reply to a delta request, and returns it with the entries whose values are still on disk. `offer` decides
+/// whether a partition may be served.
 pub(crate) fn answer(
     shared: &Shared,
     topology: &Topology,
@@ -120,7 +123,7 @@ pub(crate) fn answer(
             Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
             Err(Denial::Remade) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
             Ok(()) => {
-                // Read before the entries: a later write under this ballot also goes to the replica that asks.
+                // Read before the entries: a later write under this ballot also goes to the requesting replica.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
                 let (cursor, finding) = match want {
                     _ if store.digest(partition) == 0 => {
@@ -218,7 +221,7 @@ impl DeltaReplyBuilder {
     }
 }
 
-/// So many digests, each of an equal run of buckets.
+/// Computes `count` digests, each over an equal range of buckets.
 fn digests(held: &[(Token, Version)], count: usize) -> Vec<u64> {
     let mut digests = vec![0; count];
     for (token, version) in held {

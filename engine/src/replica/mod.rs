@@ -1,8 +1,8 @@
-//! What a node answers as a home, at once and from its own copy.
+//! Answers peers' requests from this node's own copy, without waiting for any other node.
 //!
-//! Requests have no deadline here: they are answered in the turn in which they arrive, in their order. After a pause a
-//! node finds old questions in its sockets. Answering one costs microseconds, less than finding out who still waits.
-//! Must not wait for anyone: writes go to the leader.
+//! Requests have no deadline here: they are answered in the step in which they arrive, in order. After a pause, a node
+//! finds stale requests in its sockets. Answering one costs microseconds, less than finding out whether its sender
+//! still waits. Must not wait for anyone: writes go to the leader.
 
 pub(crate) mod anti_entropy;
 pub(crate) mod compare;
@@ -26,22 +26,23 @@ use self::compare::holds_versions;
 use crate::state::{Shared, Topology};
 use crate::store::{ApplyOutcome, EntryPage, ItemLookup, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store};
 
-/// A reply to a read ends after this many bytes of values, and the rest is asked for again. One value may exceed it.
+/// A reply to a read ends after this many bytes of values, and the peer requests the rest again. One value may exceed
+/// it.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
 
 /// The result for a value that is on disk alone. It is not absent: an older copy elsewhere would then be the newest.
 pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 
-/// What all keys of one message have in common.
+/// The options that all keys of one read message share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ReadOptions {
-    /// The ring config in which the sender chose the homes.
+    /// The ring config in which the sender chose the replicas.
     pub(crate) epoch: Epoch,
     pub(crate) want: ReadMode,
     pub(crate) noticed: bool,
 }
 
-/// Whether this node is a home of the partition, in the sender's ring config too.
+/// Checks that this node is a replica of the partition, also in the sender's ring config.
 pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
     let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(Refusal::Epoch(Epoch(0))) };
     if !topology.agrees(epoch, partition) {
@@ -52,8 +53,8 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
     if is_replica { Ok(()) } else { Err(Refusal::NotReplica) }
 }
 
-/// Answers any request except writes, which the leader must order, counts, which `report` gives, and pings and ring
-/// messages, which belong to the control thread.
+/// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
+/// (`report`), and pings, ring messages and recovery (the control thread).
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
@@ -66,7 +67,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Replicate(accept_replicate(shared, topology, now, &(&replicate).into())))
         }
         Request::Touch(request) => Some(Reply::Replicate(touch(shared, topology, now, &request))),
-        // Peers that copy a partition ask the control thread, which waits for disks.
+        // Peers that copy a partition send this to the control thread, which can wait for disks.
         Request::Fetch(fetch) => {
             let (page, holes) = answer_fetch(shared, topology, now, &fetch, KnownEntries::default());
             holes.is_empty().then_some(Reply::Fetch(page))
@@ -121,7 +122,7 @@ pub(crate) fn answer_read(
     results
 }
 
-/// Lets the store prefetch the first [`WARMED_MAX`] of these keys, if there are several.
+/// Lets the store prefetch the first [`PREFETCH_KEYS_MAX`] of these keys, if there are several.
 pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
     let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
     if keys.len() > 1 {
@@ -129,7 +130,7 @@ pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
     }
 }
 
-/// What this node holds of one key, if its copy counts.
+/// Reads one key from the local copy, or refuses if that copy does not count in quorums.
 pub(crate) fn read_key(
     shared: &Shared,
     topology: &Topology,
@@ -175,7 +176,7 @@ pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, Access
     }
 }
 
-/// Stores an entry from another home, or says why not.
+/// Stores a replicated entry, or only promises the ballot if there is none. Returns the acknowledgement or refusal.
 pub(crate) fn accept_replicate(
     shared: &Shared,
     topology: &Topology,
@@ -243,13 +244,13 @@ fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchR
 #[inline(always)]
 fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held: Acknowledgement) -> Acknowledgement {
     match applied {
-        // A node that has copied from here since this view was taken may lack the entry.
+        // A node that has copied from here since this topology was loaded may lack the entry.
         ApplyOutcome::Stored | ApplyOutcome::Superseded if !shared.is_current(topology) => {
             Acknowledgement::Refused(Refusal::Epoch(shared.epoch()))
         }
         ApplyOutcome::Stored | ApplyOutcome::Superseded => held,
         ApplyOutcome::Fenced(ballot) => Acknowledgement::Fenced(ballot),
-        // A node with less room stores what it can. For it the entry is evicted at once.
+        // A node with less memory stores what it can. For it, the entry counts as evicted at once.
         ApplyOutcome::TooLarge | ApplyOutcome::OutOfMemory => Acknowledgement::Refused(Refusal::Busy),
     }
 }
@@ -318,7 +319,7 @@ fn fetch_partition(
     if !shared.roles.is_synced(partition) {
         return refused(Refusal::Recovering);
     }
-    // Read the promise before the digest: a later write under this ballot also goes to the home that fetches.
+    // Read the promise before the digest: a later write under this ballot also goes to the replica that fetches.
     let promised = shared.store.promised(partition);
     let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
     let mut cursor = None;

@@ -1,6 +1,4 @@
-//! Pages of a partition for a home that copies it, until the values that are on disk have been read.
-//!
-//! Must not know why somebody copies a partition.
+//! Holds the pages that another replica fetches until their values have been read from disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +11,11 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
 use crate::store::{DiskRead, LoadOutcome, MissingValue};
 
-/// The most pages that wait. Each home asks for one at a time; further ones ask again.
+/// The most pages that wait. Each replica requests one at a time; further requests are refused and retried.
 const PAGES_MAX: usize = 64;
 
-/// When the disk was late for all pages of this time, they go without its values: a disk that hangs must not keep other homes
-/// incomplete.
+/// If the disk has been late for every page for this long, pages are sent without its values: a disk that hangs must
+/// not keep other replicas incomplete.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
 struct PendingPage {
@@ -30,7 +28,7 @@ struct PendingPage {
     is_late: bool,
 }
 
-/// See the top of the file.
+/// The fetch replies that wait for disk reads.
 #[derive(Default)]
 pub(crate) struct PendingPages {
     pages: BTreeMap<u64, PendingPage>,

@@ -1,7 +1,7 @@
-//! Refuses stamps and ballots from peers that are far ahead of this node's clock.
+//! Rejects stamps and ballots from peers that are far ahead of this node's clock.
 //!
-//! Clocks only rise. A broken or hostile peer that named the highest stamp would leave every clock that it reaches no
-//! room above. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
+//! Hybrid clocks only rise. A broken or hostile peer that sent the highest stamp would exhaust every clock that it
+//! reaches. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
@@ -15,7 +15,7 @@ use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The time to judge by.
+/// The latest time that is still plausible.
 #[derive(Clone, Copy)]
 struct Horizon {
     latest_ms: u64,

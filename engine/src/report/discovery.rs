@@ -1,7 +1,7 @@
-//! What `config get` tells clients of the cluster: which nodes they can ask, and the ring for clients that place keys
+//! The answers to `config get` for discovery: the nodes that clients can use, and the ring for clients that place keys
 //! themselves.
 //!
-//! Must not know how a client chooses. Clients get addresses, because names on the ring need not be in any DNS.
+//! Clients get addresses, because names on the ring need not be in any DNS.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;

@@ -1,7 +1,7 @@
 //! Pages of the items that this node holds, for `lru_crawler metadump` and `mgdump`.
 //!
-//! Each page is one read between requests, and the reader may take any time between pages. A page holds whole
-//! partitions, so an item costs the same in any store. Must not know how a page is sent.
+//! Each page is read in one go between requests, and the reader may take any time between pages. A page holds entire
+//! partitions, so an item costs the same in a store of any size.
 
 use memring_protocol::key::Partition;
 
@@ -18,9 +18,9 @@ pub struct DumpCursor {
     partition: usize,
 }
 
-/// The next items of this node's whole store, with copies that belong to other homes too: about `items_wanted`, up to
-/// the end of a partition, and where to continue; `None` at the end. Items that are written meanwhile may be missing.
-/// No value is copied and no read is counted.
+/// The next items of this node's whole store, with copies that belong to other replicas too: about `items_wanted`, up
+/// to the end of a partition, and where to continue; `None` at the end. Items that are written meanwhile may be
+/// missing. No value is copied and no read is counted.
 pub fn dump(
     shared: &Shared,
     now: Now,

@@ -1,7 +1,7 @@
-//! What a node tells of itself: `stats`, figures for metrics, the view of the cluster, lists of nodes for clients.
+//! What a node reports about itself: `stats`, values for metrics, its view of the cluster, and node lists for clients.
 //!
-//! Plain functions over the shared state. Must not ask other nodes, and must not change anything except what `stats`
-//! resets.
+//! These are plain functions over the shared state. Must not query other nodes, and must not change anything except
+//! what `stats reset` clears.
 
 pub(crate) mod discovery;
 mod dump;

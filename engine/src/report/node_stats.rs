@@ -1,7 +1,6 @@
-//! A node's figures for metrics, gathered when somebody asks.
+//! Collects a snapshot of a node's statistics on demand, for `/metrics`.
 //!
-//! Must not know metric names or how a figure is shown. A scrape takes each lock for a moment and looks at every
-//! partition once: some hundred microseconds.
+//! A snapshot takes each lock briefly and visits every partition once, which takes some hundred microseconds.
 
 use std::sync::atomic::Ordering;
 
@@ -17,28 +16,28 @@ use crate::store::{DiskStats, HotKey, StoreStats};
 /// The states that a member can be in: those of [`MemberRow::state`](super::MemberRow::state).
 const MEMBER_STATES: [&str; 6] = ["alive", "suspect", "failed", "joining", "leaving", "restarting"];
 
-/// All figures of one moment. Parts of them may be slightly apart.
+/// A snapshot of a node's statistics. Its parts may be read at slightly different times.
 #[derive(Debug)]
 pub struct NodeStats {
-    /// What clients' commands and the cluster came to.
+    /// The counters of client commands and cluster events, summed over all threads.
     pub counters: Counters,
-    /// The store.
+    /// The store's statistics.
     pub store: StoreStats,
     /// Disks for values, if there are any.
     pub disks: Option<DiskStats>,
     /// The process, as the server last reported it.
     pub process: ProcessStats,
-    /// Writes kept for homes that have missed them.
+    /// Writes kept for replicas that have missed them.
     pub hints: HintStats,
-    /// The entries that wait to go to homes that lack them, their bytes, and the limit for these.
+    /// The repair queue: its entries, its bytes, and its byte limit.
     pub repairs: (usize, usize, usize),
-    /// Partitions that wait for a comparison with a reason, or that differ.
+    /// Partitions that are due for a comparison because of a known risk, or that differ.
     pub repairs_pending: usize,
     /// The ring config's number; 0 before there is one.
     pub epoch: u64,
     /// How many other rings `--join` leads to.
     pub other_rings: usize,
-    /// N; 0 before there is a ring.
+    /// The number of replicas (N); 0 before there is a ring.
     pub replica_count: u8,
     /// Whether this node is in a ring whose majority it does not see.
     pub is_in_minority: bool,
@@ -46,17 +45,17 @@ pub struct NodeStats {
     pub partitions_without_quorum: usize,
     /// How many members are in each state; every state is there.
     pub members: Vec<(&'static str, usize)>,
-    /// Partitions that this node is a home of, with complete copies and with incomplete ones.
+    /// Partitions that this node is a replica of, with complete copies and with incomplete ones.
     pub partitions: (usize, usize),
     /// Partitions whose writes it orders.
     pub partitions_led: usize,
-    /// How far it is with leaving the ring.
+    /// This node's progress in leaving the ring.
     pub drain: DrainView,
     /// Whether clients may use it.
     pub is_ready: bool,
     /// The other members, by name.
     pub peers: Vec<PeerStats>,
-    /// How often it began to avoid a peer.
+    /// How often a peer's circuit breaker has opened.
     pub breaker_trips: u64,
     /// Reads by namespace.
     pub namespaces: Vec<NamespaceReport>,
@@ -75,31 +74,31 @@ pub struct HintStats {
     pub limit_bytes: (u64, u64),
     /// The age in milliseconds of the oldest write that some member still lacks.
     pub oldest_age_ms: u64,
-    /// Hints dropped since the start, because they found no room or the disk lost them.
+    /// Hints dropped since the start, because they exceeded the limits or the disk lost them.
     pub dropped: u64,
     /// Files of hints whose content was damaged.
     pub bad_segments: u64,
 }
 
-/// What this node's own traffic shows of another member.
+/// Another member's health, as seen in this node's own traffic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerStats {
     /// Its name.
     pub name: String,
-    /// Its address for peers, if gossip has told it.
+    /// Its peer address, if gossip knows it.
     pub address: Option<std::net::SocketAddr>,
     /// The circuit breaker's state: closed, doubted or silent.
     pub breaker: &'static str,
     /// Whether it answers much later than the others.
     pub is_slow: bool,
-    /// The number of its replies that show how fast it is.
+    /// The number of its replies whose latency was measured.
     pub replies: u64,
     /// Their total time in microseconds.
     pub replies_took_us: u64,
 }
 
 impl PeerStats {
-    /// The states that [`PeerFigures::breaker`] can have.
+    /// The states that [`PeerStats::breaker`] can have.
     pub const BREAKERS: [&str; 3] = ["closed", "doubted", "silent"];
 }
 
@@ -108,13 +107,13 @@ pub fn hot_keys(shared: &Shared, keys_max: usize) -> Vec<HotKey> {
     shared.store.hot_keys(keys_max)
 }
 
-/// Keys read that were found, keys that were not, and the store's statistics: a part of [`figures`] that costs little.
+/// Returns get hits, get misses and the store's statistics: a cheap subset of [`node_stats`].
 pub fn reads_and_store_stats(shared: &Shared) -> (u64, u64, StoreStats) {
     let counters = shared.counters.sums();
     (counters.get_hits.value(), counters.get_misses.value(), shared.store.stats())
 }
 
-/// The present figures.
+/// Takes a snapshot of the node's statistics.
 pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let topology = shared.topology();
     let counters = shared.counters.sums();

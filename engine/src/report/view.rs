@@ -38,7 +38,7 @@ pub struct ClusterView {
     pub epoch: u64,
     /// How many partitions a ring has.
     pub partitions: u16,
-    /// N.
+    /// The number of replicas (N).
     pub replicas: u8,
     /// The number of replicas that the ring is changing to.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,11 +46,11 @@ pub struct ClusterView {
     /// This node's `--replicas`, if it was given and the ring has another number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wanted_replicas: Option<u8>,
-    /// What the ring can do with the members that are up.
+    /// Which operations the ring can serve with the members that are up.
     pub health: Availability,
     /// The node that answers.
     pub node: String,
-    /// How many copies this node's reads ask and its writes wait for.
+    /// This node's read and write levels.
     pub levels: LevelsView,
     /// What this node waits for while it has no ring.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,15 +81,15 @@ pub struct MemberRow {
     pub admin: String,
     /// The part of its partitions whose copies are complete.
     pub synced: f64,
-    /// When its process started, in milliseconds since 1970; 0 if it has not been heard.
+    /// When its process started, in milliseconds since 1970; 0 if no ping has reported it.
     #[serde(skip)]
     pub started_at_ms: u64,
-    /// Its load, if it was asked.
+    /// Its load, if that was queried.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub load: Option<MemberLoad>,
 }
 
-/// What a member holds, and what its clients have asked since its start.
+/// What a member holds, and its clients' requests since its start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct MemberLoad {
     /// Items.
@@ -143,7 +143,7 @@ pub struct StatusView {
     pub drain: DrainView,
 }
 
-/// Writes a status. The server decides that clients get it as JSON.
+/// Formats the answer to `config get status`. The server supplies it, and writes JSON.
 pub type StatusFormatter = Arc<dyn Fn(&Shared, StatusView) -> Option<String> + Send + Sync>;
 
 /// The content of `/api/cluster`.

@@ -1,16 +1,15 @@
-//! Which process has which name. Only the links of that process are served.
+//! Records which process, by address, owns each node name. Only the links of that process are served.
 //!
-//! Two processes may believe that they are the same node: a frozen machine wakes beside its replacement. The questions,
-//! orders and promises of the earlier process must not count once the later one has copied from this node. So the
-//! control thread notes here who has the name before it answers the later process. Each link checks it before each
-//! message, with one relaxed load.
+//! Two processes may believe that they are the same node, as when a frozen machine wakes beside its replacement. The
+//! requests and promises of the earlier process must not count once the later one has copied from this node. So the
+//! control thread records the name's owner here before it answers the later process. Each link checks that before each
+//! message, with one atomic load. Membership decides who owns a name.
 //!
 //! Links stay within one ring, because an address may pass to a node of another cluster with the same names.
 //!
-//! A process that was stopped for long may itself have been replaced. It answers no client from its own copies, and
-//! these do not count, until enough members have answered it. The first thread to run after a long sleep finds that the
-//! control thread has not confirmed for too long that it is awake, and all threads see that in their view. Must not
-//! know how a name is won: membership does.
+//! A process that was paused for long may itself have been replaced. It answers no client from its own copies, and
+//! these do not count in quorums, until enough members have answered it. The first thread to run after a long pause
+//! notices that the control thread's heartbeat is overdue, and marks the topology for all threads.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -32,10 +31,10 @@ use crate::now::Mono;
 /// (`cluster::membership`).
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// Without other nodes a process always counts as awake.
+/// A process without peers never counts as paused.
 pub(crate) const ALWAYS: u64 = u64::MAX;
 
-/// Shared by the threads of one process.
+/// The address of the process that owns each node name, and this node's ring. Shared by all threads.
 #[derive(Debug, Default)]
 pub struct PeerAddresses {
     changes: AtomicU64,
@@ -96,7 +95,7 @@ impl PeerAddresses {
         known.is_none() || address.is_none() || known == address
     }
 
-    /// The pass for the link of an admitted process.
+    /// Returns the permit for a link from an admitted process.
     pub fn permit(self: &Arc<Self>, name: NodeName, address: Option<SocketAddr>) -> LinkPermit {
         let rings_left = self.rings_left();
         LinkPermit { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
@@ -111,21 +110,21 @@ impl PeerAddresses {
     }
 }
 
-/// Allows a link as long as its process has its name.
+/// Permits a link as long as the process behind it owns its name.
 #[derive(Debug)]
 pub struct LinkPermit {
     addresses: Arc<PeerAddresses>,
     name: NodeName,
     address: Option<SocketAddr>,
     ring: Option<LinkRing>,
-    /// [`Whereabouts::rings_left`] when the link began.
+    /// [`PeerAddresses::rings_left`] when the link began.
     rings_left: u64,
     /// The number of changes at the last check that succeeded.
     checked_at: Cell<Option<u64>>,
 }
 
 impl LinkPermit {
-    /// The same pass for a link that names this ring.
+    /// Returns the same permit for a link that names this ring.
     #[must_use]
     pub fn in_ring(self, ring: Option<LinkRing>) -> Self {
         Self { ring, ..self }
@@ -158,13 +157,13 @@ impl LinkPermit {
 }
 
 impl Shared {
-    /// Whether this process has run recently. Ask this before using a view.
+    /// Whether this process has run recently. Check this before using a topology.
     #[inline]
     pub(crate) fn has_run_recently(&self, now: Mono) -> bool {
         now.0 <= self.running_until.load(Ordering::Relaxed)
     }
 
-    /// The process has slept: from now on the view says so.
+    /// Marks the topology, because this process has been paused.
     #[cold]
     pub(crate) fn note_pause(&self) {
         if !self.topology().was_paused() {
@@ -172,13 +171,13 @@ impl Shared {
         }
     }
 
-    /// The control thread has run.
+    /// Records a heartbeat of the control thread.
     pub(crate) fn note_running(&self, now: Mono, has_others: bool) {
         let until = if has_others { now.after(PAUSE_THRESHOLD).0 } else { ALWAYS };
         self.running_until.store(until, Ordering::Relaxed);
     }
 
-    /// Whether this node's copy of a partition is complete, and counts.
+    /// Whether this node's copy of a partition counts in quorums: it is complete, and the process was not paused.
     #[inline]
     pub(crate) fn counts_in_quorum(&self, topology: &Topology, partition: Partition) -> bool {
         !topology.was_paused() && self.roles.is_synced(partition)

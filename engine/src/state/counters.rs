@@ -48,12 +48,12 @@ macro_rules! counters {
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// One more.
+    /// Adds one.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Adds `count`.
     pub fn add(&self, count: u64) {
         self.0.store(self.value() + count, Ordering::Relaxed);
     }
@@ -74,7 +74,7 @@ counters! {
     Counters {
         /// `me` commands.
         cmd_meta,
-        /// Keys asked for by get, gets and mg.
+        /// Keys requested by get, gets and mg.
         cmd_get,
         /// Values accepted for reading by storage commands.
         cmd_set,
@@ -115,11 +115,11 @@ counters! {
     } kept {
         /// Reads that too few replicas could answer.
         reads_unmet,
-        /// Keys read for clients that this node is no home of.
+        /// Keys read for clients that this node is no replica of.
         reads_forwarded,
-        /// Reads that asked one more replica than they needed, since those that were asked took long.
+        /// Reads that queried one more replica than they needed, because the first ones were slow.
         hedged_reads,
-        /// Reads that did not ask one more replica because too many had done so.
+        /// Reads that were not hedged because the hedging budget was used up.
         hedges_refused,
         /// Requests to peers that became silent. They were given up or sent elsewhere.
         calls_rerouted,
@@ -129,43 +129,43 @@ counters! {
         read_repairs,
         /// Partitions that this node took over as their leader.
         takeovers,
-        /// Partitions declared complete although too few homes could give them.
+        /// Partitions declared complete although too few replicas could give them.
         partitions_refounded,
         /// Gossip packets of other rings that were ignored.
         foreign_packets,
         /// Hints replayed.
         hints_replayed,
-        /// Partitions whose digests were compared with another home's.
+        /// Partitions whose digests were compared with another replica's.
         partitions_compared,
         /// Those of them that were then compared entry by entry.
         partitions_differing,
-        /// Copies emptied after a return, because others had dropped tombstones for want of room.
+        /// Copies emptied after a return, because others had dropped tombstones for lack of memory.
         partitions_emptied,
-        /// Bytes of keys and values that were copied from other homes.
+        /// Bytes of keys and values that were copied from other replicas.
         recovery_bytes,
-        /// Entries sent to homes that were found to lack them.
+        /// Entries sent to replicas that were found to lack them.
         repairs_sent,
         /// Bytes of their keys and values.
         repair_bytes,
-        /// Messages with reads that this node has sent to homes as coordinator.
+        /// Messages with reads that this node has sent to replicas as coordinator.
         hops_read,
-        /// Messages with versions for homes to compare.
+        /// Messages with versions for replicas to compare.
         hops_compare,
-        /// Questions of a new leader for a key's newest version on a majority.
+        /// Quorum lookups of a key's newest version by a leader.
         hops_look,
         /// Writes sent to their leader.
         hops_forward,
-        /// Writes that this node has sent to other homes as leader.
+        /// Writes that this node has sent to other replicas as leader.
         hops_replicate,
-        /// Promises asked for in a takeover.
+        /// Promises requested in a takeover.
         hops_promise,
-        /// Questions about flushes to homes, before the first write after a pause.
+        /// Queries of replicas' flush state, before the first write after an idle period.
         hops_touch,
-        /// Questions and orders of a flush.
+        /// Probes and commits of a flush.
         hops_flush,
-        /// Questions of `stats cluster`.
+        /// Queries for `stats cluster`.
         hops_stats,
-        /// Hints and repairs sent to homes that had missed something.
+        /// Hints and repairs sent to replicas that had missed something.
         hops_replay,
     } beside {
         /// By size class, from class 1 on.

@@ -1,7 +1,7 @@
-//! Which partitions clients want most. A node that is still copying its share counts the reads that it passes on, and
-//! copies those partitions first.
+//! Measures the recent demand for each partition. A node that is still recovering counts the reads that it forwards,
+//! and copies the most requested partitions first.
 //!
-//! Each look halves the counts, so they show recent demand. Must not know how copies are made.
+//! Each sample halves the counts, so that they decay.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -25,7 +25,7 @@ impl PartitionDemand {
         self.counting.store(counting, Ordering::Relaxed);
     }
 
-    /// A client's read of the partition is passed on.
+    /// Counts a client's read that is forwarded to other replicas.
     #[inline]
     pub(crate) fn note(&self, partition: Partition) {
         if self.counting.load(Ordering::Relaxed) {

@@ -36,21 +36,21 @@ impl DetailStats {
         self.on.load(Ordering::Relaxed)
     }
 
-    /// A storage command for a key.
+    /// Counts a storage command.
     pub(crate) fn note_store(&self, key: &[u8]) {
         if self.is_on() {
             count(&mut self.prefixes.lock(), key, |counts| counts.sets += 1);
         }
     }
 
-    /// A delete of a key, whether it is there or not.
+    /// Counts a delete, whether the key exists or not.
     pub(crate) fn note_delete(&self, key: &[u8]) {
         if self.is_on() {
             count(&mut self.prefixes.lock(), key, |counts| counts.deletes += 1);
         }
     }
 
-    /// Reads of keys, and whether they found something.
+    /// Counts reads, each with whether it was a hit.
     pub(crate) fn note_reads<'k>(&self, reads: impl Iterator<Item = (&'k Key, bool)>) {
         if !self.is_on() {
             return;
@@ -69,7 +69,7 @@ impl DetailStats {
         self.prefixes.lock().clear();
     }
 
-    /// Counts from now on, or no longer.
+    /// Switches counting on or off.
     pub(crate) fn set_on(&self, on: bool) {
         self.on.store(on, Ordering::Relaxed);
     }

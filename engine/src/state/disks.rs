@@ -1,6 +1,4 @@
-//! Disks for values, as the server sees them.
-//!
-//! Must not know how values get there.
+//! The disk operations that the server and the simulator need.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,12 +12,12 @@ use crate::store::disk::Stub;
 use crate::store::{DiskConfig, DiskTier};
 
 impl Shared {
-    /// Has values that memory has no room for go to these disks, 1 to 16, once their writers have started.
+    /// Makes the store evict values to these disks, 1 to 16, once their writers have started.
     pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
         self.store.use_disks(configs)
     }
 
-    /// Leaves on disk what is in memory, as far as the disks take it: simulated nodes hold too little to evict.
+    /// Moves the values in memory to disk, as far as the disks take them: simulated nodes hold too little to evict.
     pub fn move_to_disk(&self, now: UnixMillis) {
         self.store.demote_all(now);
     }

@@ -1,4 +1,4 @@
-//! How far this node is with leaving the ring, and whether it can leave.
+//! This node's progress in leaving the ring, and whether it can leave.
 
 use memring_protocol::level::majority;
 use memring_protocol::ring::MemberState;
@@ -10,14 +10,14 @@ use super::{Shared, Topology};
 /// The most members that a refusal names: it is one line of the text protocol.
 const NAMED_MAX: usize = 3;
 
-/// How far a node is with leaving the ring: the JSON of `/api/drain`.
+/// A node's progress in leaving the ring: the JSON of `/api/drain`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct DrainView {
     /// Whether it leaves.
     pub state: DrainState,
     /// How many partitions it had to hand over.
     pub partitions_total: usize,
-    /// How many of them their new homes do not have completely.
+    /// How many of them their new replicas do not have completely.
     pub partitions_left: usize,
     /// Why the node cannot leave.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,7 +55,7 @@ impl DrainView {
 }
 
 impl Shared {
-    /// How far this node is with leaving the ring.
+    /// Returns this node's progress in leaving the ring.
     pub fn drain_view(&self) -> DrainView {
         self.departure.lock().0.clone()
     }

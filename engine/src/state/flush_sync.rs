@@ -1,12 +1,13 @@
-//! Contact: which members have just told this node the flushes that they know.
+//! Tracks which members have recently sent this node their flush state.
 //!
-//! A flush is acknowledged once a majority of the homes of every partition has it, and the other homes are silent
-//! (`flush`). A home orders writes only while a majority of the partition's homes, itself included, has answered within
-//! [`IN_TOUCH`]. So a home that was cut off never orders a write on top of flushed data. A read needs no such care: at
-//! quorum it meets a home that knows the flush, and then asks the leader.
+//! A flush is acknowledged once a majority of the replicas of every partition has it, and the other replicas have been
+//! silent for longer than [`FLUSH_SYNC_TTL`]. A replica orders writes only while a majority of the partition's
+//! replicas, itself included, has answered within that time. So a replica that was cut off never orders a write on top
+//! of flushed data. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the
+//! leader.
 //!
-//! Homes in use are pinged that often. After a pause the first write asks the homes itself (`worker::write::contact`).
-//! Must not send pings: the control thread does.
+//! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself
+//! (`worker::write::flush_sync`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,13 +19,14 @@ use memring_protocol::version::{SLOTS_MAX, Slot};
 use super::{Shared, Topology};
 use crate::now::Mono;
 
-/// How long a question that was answered keeps a member in touch. Nine pings in a row to a member in use may get lost.
+/// How long a member's flush state stays fresh, from when it was queried. Nine pings in a row to a member in use may
+/// get lost.
 pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
 
-/// Until when each member is in touch, on this process's monotonic clock.
+/// Until when each member's flush state is fresh, on this process's monotonic clock.
 #[derive(Debug)]
 pub(crate) struct FlushSync {
-    /// Until when all members are in touch, so that most writes check one number.
+    /// The minimum over all members, so that most writes check one number.
     all: AtomicU64,
     each: Box<[AtomicU64]>,
 }
@@ -34,7 +36,7 @@ impl FlushSync {
         Self { all: AtomicU64::new(0), each: (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// A member has told its flushes, in answer to a question sent at `sent`.
+    /// Records that a member has sent its flush state, in reply to a query sent at `sent`.
     pub(crate) fn note(&self, slot: Slot, sent: Mono) {
         self.each[slot.index()].fetch_max(sent.after(FLUSH_SYNC_TTL).0, Ordering::Relaxed);
     }
@@ -57,7 +59,8 @@ impl FlushSync {
 }
 
 impl Shared {
-    /// Whether this node is in touch with a majority of the partition's homes. It must be a home itself.
+    /// Whether this node has a fresh flush state from a majority of the partition's replicas. It must be a replica
+    /// itself.
     #[inline]
     pub(crate) fn is_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
         now.0 <= self.flush_sync.all.load(Ordering::Relaxed) || self.is_majority_flush_synced(now, topology, partition)

@@ -1,7 +1,8 @@
-//! What only this node can know about a missing key: its failed writes, and the tombstones that it has made unasked.
+//! What only this node can know about a missing key: its failed writes, and the tombstones that it wrote without a
+//! client's delete.
 //!
-//! Replicas cannot tell a client's delete from two other tombstones. The coordinator of a set that is too large deletes the old value,
-//! and a leader deletes a key whose newest version may have been evicted.
+//! Replicas cannot distinguish a client's delete from two other tombstones. The coordinator of a set that is too large
+//! deletes the old value, and a leader deletes a key whose newest version may have been evicted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,6 +1,5 @@
-//! The level for a key: that of its namespace, else the node's, else the default.
-//!
-//! Must not know requests: a level that a request asks for comes before all of these.
+//! Resolves the consistency level for a key: that of its namespace, else the node's, else the default. A level in the
+//! request itself overrides all of these.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,11 +18,11 @@ use crate::cluster::mutation::is_unordered_at_one;
 /// The levels of a node, as `/api/cluster` shows them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct LevelsView {
-    /// How many copies a read asks.
+    /// How many copies a read queries.
     pub read: String,
     /// How many copies a write waits for.
     pub write: String,
-    /// What a read answers when too few copies can be asked: miss or error.
+    /// What a read answers when too few replicas respond: miss or error.
     pub unmet: &'static str,
     /// Whether hints count as copies of sets and deletes.
     pub sloppy: bool,
@@ -68,8 +67,9 @@ impl Shared {
         self.levels.read(key).unwrap_or_else(|| default_level(topology))
     }
 
-    /// Whether this node may read the key alone: one copy is enough, its own copy is complete, and it stays a home
-    /// after any move under way. If that move has already ended, later writes need not reach a home that goes.
+    /// Whether the local copy alone can answer a read: one copy is enough, it is complete, and this node stays a
+    /// replica after any move under way. If that move has already ended, later writes need not reach a departing
+    /// replica.
     #[inline(always)]
     pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
@@ -87,9 +87,9 @@ impl Shared {
         self.levels.write(key).unwrap_or_else(|| default_level(topology))
     }
 
-    /// How many copies a write waits for. More than there are homes means that the level can never be met. If hints
-    /// count as copies and too few homes can be asked, one copy is enough for a write that needs no order: the other
-    /// homes get hints.
+    /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.
+    /// With sloppy quorums and too few usable replicas, one copy is enough for a write that needs no order, and the
+    /// other replicas get hints.
     pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
@@ -108,7 +108,7 @@ impl Shared {
         self.store.namespace_of(key).checked_sub(1)
     }
 
-    /// Whether all reads and writes are at level one, unless a request asks for more.
+    /// Whether all reads and writes are at level one, unless a request specifies more.
     pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
         let levels = self.levels();
         let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);

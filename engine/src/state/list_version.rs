@@ -1,4 +1,4 @@
-//! The last list of nodes that this node gave to clients, with its version: see `config get cluster`.
+//! The version of the last node list that this node advertised to clients: see `config get cluster`.
 
 use crate::now::Mono;
 
@@ -6,7 +6,8 @@ use crate::now::Mono;
 pub(crate) const VERSION: &str = "cluster_list_version";
 pub(crate) const DIGEST: &str = "cluster_list_digest";
 
-/// A list with its version. Version 0 means none. Clients read versions as signed numbers of at least 32 bits.
+/// The version and digest of a node list. Version 0 means none. Clients parse versions as signed numbers of at least 32
+/// bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ListVersion {
     pub(crate) version: u32,
@@ -14,16 +15,17 @@ pub(crate) struct ListVersion {
     pub(crate) digest: u64,
 }
 
-/// The last list.
+/// The last node list that this node advertised.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AdvertisedList {
     pub(crate) list: ListVersion,
-    /// When all other nodes had been asked about it.
+    /// When all other nodes last answered a query for their versions.
     pub(crate) queried_at: Mono,
 }
 
 impl ListVersion {
-    /// What another node's counts say of its list. Nothing if it has given none, or is of an earlier release.
+    /// Extracts the list version from another node's statistics. `None` if it has advertised none, or runs an earlier
+    /// release.
     pub(crate) fn from_counts(counts: &[(String, u64)]) -> Option<Self> {
         let count = |key: &str| counts.iter().find(|(name, _)| name == key).map(|(_, count)| *count);
         let version = u32::try_from(count(VERSION)?).ok().filter(|version| (1..i32::MAX as u32).contains(version))?;

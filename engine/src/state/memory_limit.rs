@@ -1,6 +1,4 @@
-//! Changes of the memory limit while the node serves.
-//!
-//! Must not know who asks for them.
+//! Changes the memory limit while the node serves.
 
 use memring_protocol::entry::UnixMillis;
 

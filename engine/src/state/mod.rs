@@ -1,4 +1,4 @@
-//! What all threads of a process share: store, clock, topology, terms, hints, counters.
+//! The state that all threads of a process share: store, clock, topology, terms, hints and counters.
 //!
 //! A thread holds at most one of these locks at a time, and calls nothing else while it holds it.
 
@@ -79,22 +79,22 @@ use crate::store::{Store, StoreConfig};
 /// A map between threads with the same order in every run.
 pub(crate) type SharedMap<K, V> = DashMap<K, V, std::hash::BuildHasherDefault<std::hash::DefaultHasher>>;
 
-/// The most memory for entries that other homes lack: some 100,000 short keys. Later comparisons find what has no room.
+/// The memory limit of the repair queue: some 100,000 short keys. Later comparisons find again what did not fit.
 pub(crate) const REPAIR_QUEUE_BYTES_MAX: usize = 16 << 20;
 
-/// What the control thread has heard of a node in pings.
+/// What a node has reported about itself in its last ping.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PingReport {
     /// Its start, in unix milliseconds.
     pub(crate) generation: u64,
-    /// The ring config that its other figures refer to.
+    /// The ring config that `synced_permille` refers to.
     pub(crate) epoch: Epoch,
     pub(crate) synced_permille: u16,
     pub(crate) client_port: u16,
     pub(crate) admin_port: u16,
 }
 
-/// Shared by the threads of one process.
+/// The state that the workers and the control thread of one process share.
 pub struct Shared {
     settings: Settings,
     pub(crate) levels: LiveLevels,
@@ -106,33 +106,33 @@ pub struct Shared {
     pub(crate) prefix_support: PrefixSupport,
     pub(crate) demand: PartitionDemand,
     pub(crate) hints: Mutex<Hints>,
-    /// What other homes were found to lack. These entries are kept and sent like hints, but at their own pace, and an
-    /// evicted entry is dropped.
+    /// What other replicas were found to lack. These entries are kept and sent like hints, but at their own pace, and
+    /// an evicted entry is dropped.
     pub(crate) repairs: Mutex<Hints>,
-    /// Partitions in which a home has missed a write whose hint found no room.
+    /// The replicas and partitions for which a hint was dropped, and which anti-entropy must therefore compare.
     pub(crate) hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
-    /// Up to which stamp other homes agree with this one.
+    /// Up to which stamp other replicas agree with this one.
     pub(crate) agreements: Mutex<Agreements>,
-    /// Partitions that wait for a comparison with a reason, or that differ.
+    /// Partitions that are due for a comparison because of a known risk, or that differ.
     pub(crate) repairs_pending: AtomicUsize,
     pub(crate) counters: CounterSets,
     pub(crate) namespace_reads: NamespaceSets,
     topology: Arc<ArcSwap<Topology>>,
-    /// The mark of the topology, to check an older view against.
+    /// The version of the current topology, which [`Shared::is_current`] compares with a thread's cached one.
     topology_version: AtomicU64,
-    /// What each namespace is entitled to, as it was last read.
+    /// Each namespace's configured memory share, as last loaded.
     shares: Mutex<Vec<ShareConfig>>,
     addresses: Arc<PeerAddresses>,
-    /// Until when this process counts as awake, on the monotonic clock.
+    /// Until when this process is known not to have been paused, on the monotonic clock.
     pub(crate) running_until: AtomicU64,
-    /// What this node's own traffic says of its peers.
+    /// The health of peers, as seen in this node's own traffic.
     pub(crate) peers: PeerHealth,
-    /// By name.
+    /// The last ping report of each node, by name.
     pub(crate) ping_reports: SharedMap<String, PingReport>,
-    /// The last list of nodes that clients were told.
+    /// The version of the last node list that clients were given.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
     pub(crate) process: ArcSwap<ProcessStats>,
-    /// The facts at the last `stats reset`: their counts start there.
+    /// The process's statistics at the last `stats reset`, which later values are relative to.
     pub(crate) process_at_reset: ArcSwap<ProcessStats>,
     pub(crate) details: DetailStats,
     pub(crate) failed_writes: FailedWrites,
@@ -141,12 +141,12 @@ pub struct Shared {
     pub(crate) crawler_enabled: AtomicBool,
     /// Whether a client's crawl is running.
     pub(crate) crawling: AtomicBool,
-    /// Crawls that clients have asked for.
+    /// The number of crawls that clients have started.
     pub(crate) crawls: AtomicU64,
     pub(crate) stopping: AtomicBool,
     departure: Mutex<(DrainView, bool)>,
     availability: ArcSwap<Availability>,
-    /// A client has asked this node to leave the ring; the control thread has not begun yet.
+    /// A client has requested a drain, and the control thread has not started it yet.
     pub(crate) drain_requested: AtomicBool,
     /// How far the clients' wall clock is ahead of cluster time: see `wall`.
     pub(crate) wall_ahead_ms: AtomicI64,
@@ -159,7 +159,7 @@ pub struct Shared {
     pub(crate) other_rings: Mutex<Vec<OtherRing>>,
     /// Bits of the kinds of events that somebody watches.
     watched: AtomicU8,
-    /// Whether the log has said that values can be too large.
+    /// Whether the warning about values that are too large has been logged.
     logged_too_large: AtomicBool,
     /// Whether the store has items of the process's last run.
     pub(crate) restored: AtomicBool,
@@ -237,35 +237,37 @@ impl Shared {
         &self.settings
     }
 
-    /// Which process has which name.
+    /// Returns the record of which process owns each node name.
     pub fn addresses(&self) -> &Arc<PeerAddresses> {
         &self.addresses
     }
 
-    /// The current view.
+    /// Returns the current topology.
     pub fn topology(&self) -> Guard<Arc<Topology>> {
         self.topology.load()
     }
 
-    /// The current view for one thread, which follows later changes.
+    /// Returns a per-thread cache of the topology, which follows later changes.
     pub(crate) fn follow_topology(&self) -> TopologyCache {
         Cache::new(Arc::clone(&self.topology))
     }
 
     pub(crate) fn set_topology(&self, topology: Topology) {
-        // Store the mark first: writers with an older view must see it before any node copies from here by the new one.
+        // Store the version first: writers with an older topology must see it before any node copies from here by the
+        // new one.
         self.topology_version.store(topology.version(), Ordering::Release);
         self.topology.store(Arc::new(topology));
     }
 
-    /// Any thread may call this while the control thread makes a new view. The new view keeps it.
+    /// Marks the topology as that of a process that was paused. Any thread may call this while the control thread
+    /// builds a new topology, which keeps the mark.
     pub(crate) fn mark_paused(&self) {
         self.topology.rcu(|topology| topology.with_paused(true));
     }
 
-    /// Whether this view still has the right homes, and the same processes behind them. Ask this after storing an
-    /// entry: if a new home has copied the partition before that, the entry must reach it by the new view. The shard's
-    /// lock orders the two.
+    /// Whether this topology still has the right replicas, and the same processes behind them. Check this after storing
+    /// an entry: if a new replica has copied the partition before that, the entry must be sent to it with the new
+    /// topology. The shard's lock orders the two.
     #[inline]
     pub(crate) fn is_current(&self, topology: &Topology) -> bool {
         self.topology_version.load(Ordering::Acquire) == topology.version()
@@ -276,7 +278,7 @@ impl Shared {
         Topology::epoch_of(self.topology_version.load(Ordering::Acquire))
     }
 
-    /// Takes in the server's figures of the process, for `stats`.
+    /// Publishes the server's statistics of the process, for `stats`.
     pub fn set_process_stats(&self, stats: ProcessStats) {
         self.process.store(Arc::new(stats));
     }
@@ -313,7 +315,7 @@ impl Shared {
         self.topology().me().is_some() && !self.stopping.load(Ordering::Relaxed)
     }
 
-    /// Notes that a home has missed a write: with a hint, or, without room for one, by marking the partition for
+    /// Records that a replica has missed a write: with a hint or, if the hints are full, by marking the partition for
     /// comparison.
     pub(crate) fn keep_hint(&self, target: Slot, key: &Key, version: Version) {
         let kept = self.hints.lock().keep(target, key, version);
@@ -322,13 +324,13 @@ impl Shared {
         }
     }
 
-    /// Whether some hints are only in memory although the disk has room: see
+    /// Whether some hints are only in memory although the disk has space: see
     /// [`Control::save_hints`](crate::control::Control::save_hints).
     pub fn has_unsaved_hints(&self) -> bool {
         self.hints.lock().is_unsaved()
     }
 
-    /// Another home has everything that this one has of a partition, up to a stamp.
+    /// Records that another replica has all of this node's entries of a partition, up to a stamp.
     pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
         // Held until the store has the result: two threads must not report in the wrong order.
         let mut agreements = self.agreements.lock();
@@ -337,14 +339,14 @@ impl Shared {
         }
     }
 
-    /// Whether something of a partition is still to be sent to that home.
+    /// Whether any hint or repair of a partition is queued for `target`.
     pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
         let repairs = self.repairs.lock().has_any(target, partition);
         repairs || self.hints.lock().has_any(target, partition)
     }
 
-    /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a home. Complete
-    /// copies with the same entries have the same digest.
+    /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
+    /// Complete copies with the same entries have the same digest.
     pub fn digest(&self, partition: Partition) -> Option<u64> {
         let topology = self.topology();
         let (layout, me) = (topology.layout()?, topology.me()?);
@@ -382,7 +384,7 @@ impl Shared {
         self.store.flush()
     }
 
-    /// Takes in another node's flushes. Later stamps of this node are above them.
+    /// Merges another node's flush state. Later stamps of this node are above its flushes.
     pub(crate) fn merge_flush(&self, flush: FlushState) {
         self.clock.observe(flush.latest());
         self.store.merge_flush(flush);

@@ -1,7 +1,7 @@
-//! What each configured namespace reads, holds and is entitled to.
+//! The read counters and memory shares of the configured namespaces.
 //!
-//! Without namespaces nothing is counted here, because the node's own counters cover all reads. There is one series for
-//! each configured prefix, and one for other keys. Must not know levels or requests.
+//! Namespaces are numbered from 1, and 0 stands for all other keys. Without namespaces nothing is counted here, because
+//! the node's own counters cover all reads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::portion::MemoryPortion;
 use super::settings::Namespace;
 use crate::store::{MemoryShare, NamespaceStats};
 
-/// The least and the most of the memory that a namespace is given.
+/// The configured minimum and maximum memory of a namespace.
 pub(super) type ShareConfig = (Option<MemoryPortion>, Option<MemoryPortion>);
 
 /// Keys that were read in one namespace.
@@ -24,7 +24,7 @@ struct HitCounts {
     misses: Counter,
 }
 
-/// The reads of one worker by namespace. The first place is for keys without one. Empty if no namespace is configured.
+/// One worker's reads, by namespace number. Empty if no namespace is configured.
 #[derive(Debug, Default)]
 pub(crate) struct NamespaceReads {
     each: Box<[HitCounts]>,
@@ -42,7 +42,7 @@ impl NamespaceReads {
         self.each.is_empty()
     }
 
-    /// Counts a read in this place. Only the worker's own thread may call it.
+    /// Counts a read in the namespace with this number. Only the worker's own thread may call it.
     pub(crate) fn count(&self, number: usize, is_hit: bool) {
         if let Some(reads) = self.each.get(number) {
             if is_hit { reads.hits.increment() } else { reads.misses.increment() }
@@ -67,7 +67,7 @@ impl NamespaceSets {
         Arc::clone(workers.entry(worker).or_insert_with(|| Arc::new(NamespaceReads::new(self.namespaces))))
     }
 
-    /// Hits and misses of a place.
+    /// Returns a namespace's hits and misses over all workers.
     fn sums(&self, number: usize) -> (u64, u64) {
         let workers = self.workers.lock();
         let reads = workers.values().filter_map(|reads| reads.each.get(number));
@@ -75,7 +75,7 @@ impl NamespaceSets {
     }
 }
 
-/// The figures of one namespace.
+/// The statistics of one namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NamespaceReport {
     /// Its prefix; `None` for keys without a namespace.
@@ -84,20 +84,20 @@ pub struct NamespaceReport {
     pub hits: u64,
     /// Keys that were not.
     pub misses: u64,
-    /// What is held and was evicted.
+    /// Its items, bytes and evictions.
     pub held: NamespaceStats,
-    /// What it is entitled to.
+    /// Its memory share.
     pub share: MemoryShare,
 }
 
 impl Shared {
-    /// The place that counts a key's reads.
+    /// Returns the number of a key's namespace, or 0 if it has none.
     pub(crate) fn namespace_number(&self, key: &[u8]) -> usize {
         self.namespace_index(key).map_or(0, |index| index + 1)
     }
 
-    /// Replaces the shares of the namespaces that the node was started with. Those that `read` lacks lose their share.
-    /// Other prefixes are ignored, because the store has not counted their items.
+    /// Replaces the shares of the namespaces that the node was started with. Those that `configs` lacks lose their
+    /// share. Other prefixes are ignored, because the store has not counted their items.
     pub fn reload_shares(&self, configs: &[Namespace]) {
         let own = &self.settings().namespaces;
         let share_config = |namespace: &Namespace| {
@@ -108,7 +108,7 @@ impl Shared {
         self.apply_shares();
     }
 
-    /// Tells the store what the shares come to under its present limit.
+    /// Converts the shares to bytes under the current memory limit, and passes them to the store.
     pub(crate) fn apply_shares(&self) {
         self.store.set_shares(&self.shares());
     }
@@ -122,8 +122,8 @@ impl Shared {
         self.shares.lock().iter().map(share).collect()
     }
 
-    /// The figures of all namespaces, those of the keys without one first. `total` are the node's hits and misses, for a node
-    /// without namespaces.
+    /// Returns the statistics of all namespaces, starting with the keys that have none. `total` holds the node's hits
+    /// and misses, which are used if there are no namespaces.
     pub(crate) fn namespace_reports(&self, total: (u64, u64)) -> Vec<NamespaceReport> {
         let namespaces = &self.settings().namespaces;
         let (held, shares) = (self.store.namespace_stats(), self.shares());

@@ -1,7 +1,8 @@
-//! What this process's own traffic shows of its peers: whom to avoid, who is slow, and how fast each peer answers.
+//! The health of peers as seen in this process's own traffic: which to avoid, which are slow, and how fast each
+//! answers.
 //!
-//! Workers note what they see, and the control thread judges it once a tick (`cluster::health`, `cluster::pace`). So a
-//! request that stays on its node pays nothing for it. Must not judge, and must not know gossip.
+//! Workers record what they see, and the control thread evaluates it once per tick (`cluster::health`,
+//! `cluster::slow_peers`). So a request that stays on its node pays nothing for it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,7 +24,7 @@ use crate::now::Mono;
 /// A request without an answer counts as lost after this time. No operation waits longer.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A set of peers that every request checks, and that is nearly always empty.
+/// The peers that are not trusted. Every request checks this map, and it is nearly always empty.
 #[derive(Debug, Default)]
 struct TrustMap {
     peers: SharedMap<SocketAddr, Trust>,
@@ -63,7 +64,7 @@ impl TrustMap {
     }
 }
 
-/// Shared by the threads of one process.
+/// The circuit breakers and latency measurements of all peers, shared by the threads of a process.
 #[derive(Debug, Default)]
 pub(crate) struct PeerHealth {
     doubted: TrustMap,
@@ -134,12 +135,12 @@ impl PeerHealth {
         Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(ReplyStats::new())))
     }
 
-    /// Since when a member has answered no question of any worker: the longest wait.
+    /// Returns the start of the longest time for which any worker has waited for a reply from a member.
     pub(crate) fn waiting_since(&self, slot: Slot) -> Option<Mono> {
         self.replies.lock().values().filter_map(|replies| replies.of(slot).waiting_since()).min()
     }
 
-    /// When any worker last asked a member something that an operation waits for.
+    /// Returns when any worker last sent a member a request that an operation waits for.
     pub(crate) fn used_at(&self, slot: Slot) -> Option<Mono> {
         self.replies.lock().values().filter_map(|replies| replies.of(slot).used_at()).max()
     }
@@ -154,24 +155,24 @@ impl PeerHealth {
     }
 }
 
-/// How one worker's peers answer the questions that they could answer at once, by slot.
+/// One worker's reply statistics for each member, covering the requests that a peer can answer without other nodes.
 #[derive(Debug)]
 pub(crate) struct ReplyStats {
     each: Box<[PeerReplyStats]>,
 }
 
-/// No open question. Links keep their order: if the latest question has an answer, an earlier one without was lost on
-/// the way, and says nothing of silence.
+/// No request is outstanding. Links keep their order: if the latest request was answered, an earlier one without a
+/// reply was lost, and is no sign of silence.
 const NOT_WAITING: u64 = u64::MAX;
 
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
 struct PeerReplyStats {
     waiting: AtomicU64,
-    /// When the oldest open question since the last answer was asked, or [`NOTHING`].
+    /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
     since: AtomicU64,
     last_sent: AtomicU64,
-    /// When the member was last asked something that it cannot answer alone.
+    /// When the member was last sent a request that it cannot answer alone.
     relied_on: AtomicU64,
     count: AtomicU64,
     took_us: AtomicU64,
@@ -202,7 +203,7 @@ impl ReplyStats {
         &self.each[slot.index()]
     }
 
-    /// The member was asked something.
+    /// Records a request that the member can answer at once.
     #[inline]
     pub(crate) fn on_sent(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
@@ -213,13 +214,13 @@ impl ReplyStats {
         add(&of.waiting, 1);
     }
 
-    /// The member was asked something that needs other nodes too. The time of the answer says nothing about the member.
+    /// Records a request that needs other nodes too, so that its latency does not reflect on the member.
     #[inline]
     pub(crate) fn on_relied_on(&self, slot: Slot, now: Mono) {
         self.of(slot).relied_on.store(now.0, Ordering::Relaxed);
     }
 
-    /// The member has answered a question of `asked`. `counts`: the time of this answer shows how fast it is.
+    /// Records the reply to a request from `sent_at`, and its latency if `measures_latency` is set.
     #[inline]
     pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, measures_latency: bool) {
         self.on_abandoned(slot);
@@ -232,7 +233,7 @@ impl ReplyStats {
         }
     }
 
-    /// A part of a large message has moved to or from the member.
+    /// Records that part of a large message was transferred to or from the member.
     #[inline]
     pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
         let of = self.of(slot);
@@ -241,7 +242,7 @@ impl ReplyStats {
         }
     }
 
-    /// Nobody waits for the member's answers any more.
+    /// Records that one request to the member is no longer awaited.
     #[inline]
     pub(crate) fn on_abandoned(&self, slot: Slot) {
         let of = self.of(slot);
@@ -250,20 +251,20 @@ impl ReplyStats {
 }
 
 impl Shared {
-    /// Whether to ask a member: gossip has it as up, and this node does not avoid it.
+    /// Whether a member is a first choice for requests: gossip has it as up, and its circuit breaker is closed.
     pub(crate) fn is_usable(&self, topology: &Topology, slot: Slot) -> bool {
         Some(slot) == topology.me()
             || (topology.is_up(slot)
                 && topology.peer(slot).is_some_and(|peer| self.peers.trust_of(peer.address) == Trust::Trusted))
     }
 
-    /// Whether a member may be asked as the last choice. Silent and failed members may not, because nobody must wait
-    /// for them.
+    /// Whether a member may be queried as a last choice. Silent and failed members may not, because no operation should
+    /// wait for them.
     pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
         Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_unreachable(topology, slot))
     }
 
-    /// Whether a member may be asked and gossip has it as up, so that an answer is likely.
+    /// Whether a member may be queried and gossip has it as up, so that a reply is likely.
     pub(crate) fn can_answer(&self, topology: &Topology, slot: Slot) -> bool {
         topology.is_up(slot) && self.may_query(topology, slot)
     }
@@ -275,7 +276,7 @@ impl Shared {
             .is_some_and(|peer| peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent)
     }
 
-    /// Whether no home of a partition will answer soon.
+    /// Whether no replica of a partition will answer soon.
     pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         topology.has_lost(partition)
@@ -287,15 +288,15 @@ impl Shared {
         !self.peers.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.peers.is_slow(peer.address))
     }
 
-    /// Whether to read a partition from the home that takes its writes. While other homes may lack its last write, this
-    /// holds even if it is slow or far.
+    /// Whether to read a partition from the replica that takes its writes. While other replicas may lack its last
+    /// write, this holds even if it is slow or far.
     pub(crate) fn prefers_writer(&self, topology: &Topology, writer: LastWriter, now: Mono) -> bool {
         let is_near = || !topology.is_far(writer.slot) && !self.is_slow(topology, writer.slot);
         self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
     }
 
-    /// The average time of a member's replies since `before`, if there are at least `least`, and the present sums of
-    /// [`Peers::paces`].
+    /// Returns the mean latency of a member's replies since the sums `before`, if there were at least `least`, and the
+    /// current sums of [`PeerHealth::latency_sums`].
     pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
         let after = self.peers.latency_sums(slot);
         let (count, took_us) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));

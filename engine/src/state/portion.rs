@@ -1,22 +1,20 @@
-//! A part of the memory limit: what a namespace is entitled to, as people write it.
-//!
-//! Must not know namespaces or the store.
+//! A part of the memory limit, as configured for a namespace.
 
 use std::fmt;
 
 const UNITS: [(u64, char); 3] = [(1 << 30, 'g'), (1 << 20, 'm'), (1 << 10, 'k')];
 
-/// See the top of the file.
+/// An amount of memory, in bytes or as a percentage of the memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemoryPortion {
-    /// So much, whatever the limit is.
+    /// A fixed number of bytes.
     Bytes(u64),
-    /// So many hundredths of the limit.
+    /// A percentage of the limit.
     Percent(u8),
 }
 
 impl MemoryPortion {
-    /// What that is under a limit, in bytes.
+    /// Returns the amount in bytes under this memory limit.
     pub fn of(self, limit_bytes: usize) -> usize {
         match self {
             Self::Bytes(bytes) => usize::try_from(bytes).unwrap_or(usize::MAX),

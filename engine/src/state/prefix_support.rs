@@ -1,6 +1,4 @@
-//! Which members support prefix flushes.
-//!
-//! Must not know what follows if one does not.
+//! Tracks which members support prefix flushes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +6,7 @@ use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
-/// Whether each member supports prefix flushes, by its last answer to a ping. It is kept while the member is away.
+/// Whether each member supports prefix flushes, by its last answer to a ping. It is kept while the member is down.
 #[derive(Debug, Default)]
 pub(crate) struct PrefixSupport(Mutex<BTreeMap<NodeName, bool>>);
 

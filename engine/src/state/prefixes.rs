@@ -1,6 +1,4 @@
-//! A node's prefix flushes as its threads and its peers see them.
-//!
-//! Must not know how a flush is agreed on, nor when it ends.
+//! Reads, merges and exchanges a node's table of prefix flushes.
 
 use std::sync::Arc;
 
@@ -27,7 +25,7 @@ impl Shared {
         self.store.merge_prefixes(table);
     }
 
-    /// A request that gives a peer these flushes, and asks for the peer's table if it differs from this node's.
+    /// Builds a request that gives a peer these flushes, and returns the peer's table if it differs from this node's.
     pub(crate) fn prefix_request(&self, table: PrefixTable) -> Request {
         Request::Prefixes(Box::new(PrefixRequest { table, digest: self.store.prefixes().digest() }))
     }

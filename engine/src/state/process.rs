@@ -1,9 +1,9 @@
-//! The server's figures of its process, for statistics. No decision depends on them.
+//! The statistics that the server collects about its process. No decision depends on them.
 
-/// The figures.
+/// A snapshot of the process's resource use and client connections.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProcessStats {
-    /// The process's number.
+    /// The process id.
     pub pid: u32,
     /// Seconds since its start.
     pub uptime_s: u64,
@@ -17,7 +17,7 @@ pub struct ProcessStats {
     pub threads: u16,
     /// Open client connections.
     pub curr_connections: u64,
-    /// The most there may be.
+    /// The limit for open client connections.
     pub max_connections: u64,
     /// Accepted since the start.
     pub total_connections: u64,
@@ -29,7 +29,7 @@ pub struct ProcessStats {
     pub idle_kicks: u64,
     /// Logins tried.
     pub auth_cmds: u64,
-    /// Logins tried in vain.
+    /// Logins that failed.
     pub auth_errors: u64,
     /// Logins that had to wait.
     pub logins_delayed: u64,
@@ -42,7 +42,7 @@ pub struct ProcessStats {
     pub accepting: bool,
     /// How often a listener could not accept.
     pub listen_disabled_num: u64,
-    /// For how long, in microseconds.
+    /// How long listeners could not accept, in microseconds.
     pub listen_disabled_us: u64,
     /// Bytes read from clients.
     pub bytes_read: u64,

@@ -1,7 +1,5 @@
-//! This node's role in each partition: whether its copy is complete, which term it leads, and which home takes its
+//! This node's role in each partition: whether its copy is complete, which term it leads, and which replica takes its
 //! writes.
-//!
-//! Must not decide any of these.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,8 +13,7 @@ use crate::now::Mono;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
-    /// Whether this node's copy equalled those of a majority when the term began. If so, no key needs a look at other
-    /// homes.
+    /// Whether this node's copy equalled those of a majority when the term began. If so, no key needs a quorum lookup.
     pub(crate) digests_match: bool,
 }
 
@@ -28,14 +25,14 @@ pub(crate) struct PartitionRoles {
     ballots: Box<[AtomicU64]>,
     digests_match: Box<[AtomicBool]>,
     taking_over: Box<[AtomicBool]>,
-    /// The home that answered the last write of this node's clients, and when: see [`Writer`].
+    /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
     writer: Box<[AtomicU64]>,
     /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
     changes_begun: Box<[AtomicU32]>,
     changes_ended: Box<[AtomicU32]>,
 }
 
-/// The home that takes a partition's writes, as far as this node knows, and when it last answered one.
+/// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LastWriter {
     pub(crate) slot: Slot,
@@ -43,14 +40,14 @@ pub(crate) struct LastWriter {
 }
 
 impl LastWriter {
-    /// Whether it has just answered a write of this node's clients, which other homes may not have yet. Reads at level
-    /// one go there then, even if another home is nearer or faster. Asking homes for writes on their way would cost
-    /// every get a message.
+    /// Whether the replica has just answered a write of this node's clients, which other replicas may not have yet.
+    /// Reads at level one go there then, even if another replica is nearer or faster. Querying replicas for writes in
+    /// flight would cost every get a message.
     pub(crate) fn is_ahead(&self, now: Mono) -> bool {
         self.answered != Mono(0) && now.since(self.answered) < AHEAD_FOR
     }
 
-    /// Its number, below the time.
+    /// Packs the time into the upper bits and the slot's number into the lower ones.
     fn pack(self) -> u64 {
         self.answered.0 << SLOT_BITS | u64::from(self.slot.number())
     }
@@ -66,7 +63,7 @@ const SLOT_BITS: u32 = 16;
 
 const NO_WRITER: u64 = u16::MAX as u64;
 
-/// How long other homes may lack a write: far longer than one message takes, and short beside the time between two
+/// How long other replicas may lack a write: far longer than one message takes, and short beside the time between two
 /// writes of a partition.
 const AHEAD_FOR: Duration = Duration::from_millis(250);
 
@@ -113,8 +110,8 @@ impl PartitionRoles {
         (ballot != Ballot::NONE).then_some(Term { ballot, digests_match })
     }
 
-    /// A reader may see the old ballot with the new `whole`. That does no harm: the store has promised the new ballot
-    /// by then, and refuses the old one.
+    /// Starts a term. A reader may see the old ballot with the new `digests_match`. That does no harm: the store has
+    /// promised the new ballot by then, and refuses the old one.
     pub(crate) fn set_term(&self, partition: Partition, term: Term) {
         self.digests_match[partition.index()].store(term.digests_match, Ordering::Release);
         self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
@@ -126,7 +123,7 @@ impl PartitionRoles {
         let _ = lead.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// This node is no longer a home of the partition, and leads no term of it.
+    /// This node is no longer a replica of the partition, and leads no term of it.
     pub(crate) fn forget(&self, partition: Partition) {
         self.ballots[partition.index()].store(Ballot::NONE.0, Ordering::Release);
         self.digests_match[partition.index()].store(false, Ordering::Release);
@@ -160,7 +157,8 @@ impl PartitionRoles {
         self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The number of changes that have ended. While [`Standings::changes_begun`] returns the same, none has been in flight since.
+    /// The number of changes that have ended. While [`PartitionRoles::changes_begun`] returns the same, none has been
+    /// in flight since.
     pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
         self.changes_ended[partition.index()].load(Ordering::SeqCst)
     }
@@ -170,17 +168,17 @@ impl PartitionRoles {
         self.changes_begun[partition.index()].load(Ordering::SeqCst)
     }
 
-    /// The home that took the partition's writes when this node last heard: its leader, if there is one.
+    /// The replica that took the partition's writes when this node last heard: its leader, if there is one.
     pub(crate) fn writer(&self, partition: Partition) -> Option<LastWriter> {
         LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
     }
 
-    /// Another home names this one.
+    /// Records the leader that a redirect has named.
     pub(crate) fn set_writer(&self, partition: Partition, slot: Slot) {
         self.note_written(partition, slot, Mono(0));
     }
 
-    /// This home has just answered a write.
+    /// Records the replica that has just answered a write.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
         self.writer[partition.index()].store(LastWriter { slot, answered: now }.pack(), Ordering::Relaxed);
     }

@@ -1,15 +1,15 @@
-//! What a member of a ring saves at a planned stop, in sections, and how its next run loads them.
+//! The sections that a ring member saves at a planned stop, and loads in its next run.
 //!
 //! ```text
 //! section     tag u8, body. A reader that does not know a tag must not use any of the sections.
 //! 1 stop      the first section: codec of SavedCopies
 //! 2 entries   one after another: kind u8 (0 item, 1 tombstone, 2 item whose value is in the file of values), ballot u64, and
-//!             an item as in `snapshot`, with its moments in cluster time
+//!             an item as in `snapshot`, with its times in cluster time
 //! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
 //! ```
 //!
-//! All numbers are little-endian. A copy is only a witness if it is whole, so nothing is used if a section is missing. An entry that
-//! finds no room counts as evicted.
+//! All numbers are little-endian. Only a complete copy can be a witness in recovery, so nothing is used if a section is
+//! missing. An entry that does not fit into memory counts as evicted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -50,7 +50,7 @@ pub enum LoadError {
     /// A section that this release would not write.
     #[error("it has a section that this release cannot read")]
     Section,
-    /// The name in the first section.
+    /// The sections were saved by the node with this name.
     #[error("it belongs to the node {0}")]
     Owner(NodeName),
     /// Sections are missing.
@@ -254,8 +254,8 @@ impl<'a> SectionLoader<'a> {
         }
     }
 
-    /// Hands the copies to the node's [`Control`](crate::control::Control), which must be made afterwards, or clears them.
-    /// `is_whole`: every section was loaded.
+    /// Hands the copies to the node's [`Control`](crate::control::Control), which must be created afterwards, or clears
+    /// them if they are unusable. `is_complete` means that every section was loaded.
     pub fn finish(self, is_complete: bool) -> Result<(), LoadError> {
         let Self { shared, saved, marks, on_disk, lost_on_disk } = self;
         let (on_disk, lost) = (on_disk.into_inner(), lost_on_disk.into_inner());

@@ -13,13 +13,13 @@ use crate::cluster::prefix_retention::PREFIX_RETENTION;
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnmetPolicy {
-    /// A miss: the client then asks the source of the data.
+    /// A miss: the client then goes to the source of the data.
     Miss,
     /// SERVER_ERROR.
     Error,
 }
 
-/// What holds for the keys that begin with a prefix.
+/// The settings for keys that begin with a prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Namespace {
     /// The keys' prefix; the longest that matches wins.
@@ -28,13 +28,13 @@ pub struct Namespace {
     pub read: Option<Level>,
     /// Instead of the node's write level.
     pub write: Option<Level>,
-    /// While they hold less memory, others give way to them.
+    /// While the namespace holds less memory than this, other items are evicted first.
     pub memory_min: Option<MemoryPortion>,
-    /// While they hold more, they give way to others.
+    /// While the namespace holds more memory than this, its items are evicted first.
     pub memory_max: Option<MemoryPortion>,
 }
 
-/// Arguments of memcached that `stats settings` repeats. No decision of the engine depends on them.
+/// memcached's options that `stats settings` reports. No decision of the engine depends on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemcachedCompatSettings {
     /// Whether items have cas values (not `-C`).
@@ -51,7 +51,7 @@ impl Default for MemcachedCompatSettings {
     }
 }
 
-/// TLS on the client port, as `stats settings` repeats it.
+/// The TLS settings of the client port, for `stats settings`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TlsSettings {
     /// The file of the certificate; `None` without TLS.
@@ -60,7 +60,7 @@ pub struct TlsSettings {
     pub key: Option<String>,
     /// The file of the clients' CAs.
     pub ca: Option<String>,
-    /// OpenSSL's flags: 1 asks clients for a certificate, and 2 refuses those without one.
+    /// OpenSSL's verify flags: 1 requests a client certificate, and 2 refuses clients without one.
     pub verify_flags: u8,
     /// The cipher suites of TLS 1.2 by OpenSSL's names, if they were chosen.
     pub ciphers: Option<String>,
@@ -68,7 +68,7 @@ pub struct TlsSettings {
     pub requires_v1_3: bool,
 }
 
-/// All settings.
+/// The settings of a node's engine.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Settings {
     /// Its name on the ring.
@@ -79,7 +79,7 @@ pub struct Settings {
     pub zone: String,
     /// Its share of the ring in hundredths.
     pub weight: u32,
-    /// N, when it founds a ring.
+    /// The number of replicas (N), if this node founds a ring.
     pub replicas: u8,
     /// Whether `replicas` is not merely the default. A ring changes to a number that all its members were given.
     pub is_replicas_given: bool,
@@ -95,7 +95,7 @@ pub struct Settings {
     pub namespaces: Vec<Namespace>,
     /// What a read answers when too few copies can.
     pub unmet: UnmetPolicy,
-    /// Whether hints count as copies where a set or delete finds too few homes.
+    /// Whether hints count as copies where a set or delete finds too few replicas.
     pub sloppy: bool,
     /// `-m`, in bytes.
     pub memory_limit_bytes: usize,
@@ -111,7 +111,7 @@ pub struct Settings {
     pub nodes_total: Option<usize>,
     /// `--rejoin-empty`.
     pub rejoin_empty: bool,
-    /// How long other homes wait for a failed one before the complete copies that are left count as the truth.
+    /// How long other replicas wait for a failed one before the complete copies that are left count as the truth.
     pub refound_after: Duration,
     /// How long a prefix flush is kept after every member has it: [`PREFIX_RETENTION`], except in simulations.
     pub prefix_retention: Duration,
@@ -119,9 +119,9 @@ pub struct Settings {
     pub remove_after: Option<Duration>,
     /// The most memory for hints.
     pub hint_memory_bytes: usize,
-    /// The most bytes on disk for hints without room in memory; 0 without a disk.
+    /// The most bytes on disk for hints that do not fit into memory; 0 without a disk.
     pub hint_disk_bytes: u64,
-    /// How many bytes of missed values each home gets in a second.
+    /// How many bytes of missed values each replica gets in a second.
     pub hint_rate_bytes: u64,
     /// The smallest value that goes to a disk, for `stats settings`.
     pub disk_value_bytes_min: usize,
@@ -147,21 +147,21 @@ pub struct Settings {
     pub socket_mode: u32,
     /// The file with the users who may log in; `None`: no login is needed.
     pub auth_file: Option<String>,
-    /// What `stats settings` only repeats.
+    /// memcached's options that are only reported in `stats settings`.
     pub compat: MemcachedCompatSettings,
-    /// The same about TLS.
+    /// The TLS settings, also only for `stats settings`.
     pub tls: TlsSettings,
     /// The address at which peers reach this node.
     pub peer: SocketAddr,
     /// The TCP port for clients; 0 if there is none.
     pub client_port: u16,
-    /// The port for clients that others are told, at the address of `peer`; 0 if clients cannot use it.
+    /// The client port that is advertised with the address of `peer`; 0 if clients cannot use it.
     pub advertised_client_port: u16,
     /// Whether clients may come from other hosts. If so, the addresses that they get must work there too.
     pub serves_other_hosts: bool,
     /// The port of its admin HTTP.
     pub admin_port: u16,
-    /// The admin port that others are told, at the address of `peer`.
+    /// The admin port that is advertised with the address of `peer`.
     pub advertised_admin_port: u16,
     /// The time of its start in unix milliseconds, which rises from run to run.
     pub generation: u64,

@@ -1,9 +1,9 @@
-//! The items of a ring's only member, page by page, to keep while its process is down and to load at its next start.
+//! Saves the items of a ring's only member page by page, and restores them at its next start.
 //!
-//! A member of a larger ring saves more than its items: see `saved`. Must not know where pages are kept.
+//! A member of a larger ring saves more than its items: see `saved`.
 //!
 //! ```text
-//! page: items, one after another; all numbers little-endian, all moments the wall clock's, which the next life begins with
+//! page: items, one after another; all numbers little-endian, all times by the wall clock, which the next run begins with
 //! item: key length u8, reads u8 (bits 0-1 how often, 2 fetched, 3 proven), marks u8, 0 u8, value length u32, flags u32,
 //!       last access u32 (unix seconds), stamp u64, cas token u64, expiry u64 (unix milliseconds; 0: never), key, value
 //! ```
@@ -38,18 +38,18 @@ const FREQUENCY: u8 = 0b11;
 const FETCHED: u8 = 1 << 2;
 const PROVEN: u8 = 1 << 3;
 
-/// Some items in the form in which they are kept.
+/// A page of encoded items.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SnapshotPage {
-    /// Their number.
+    /// The number of items.
     pub items: u64,
-    /// Their bytes …
+    /// The encoded items.
     pub bytes: BytesMut,
-    /// … followed by the last one's value, if it is large: it is not copied.
+    /// The last item's value if it is large, to avoid a copy. It follows `bytes` in the file.
     pub value: Bytes,
 }
 
-/// How far a snapshot is.
+/// The position of a snapshot that is being written.
 #[derive(Debug, Default)]
 pub struct SnapshotCursor {
     handover: Handover,
@@ -57,14 +57,14 @@ pub struct SnapshotCursor {
     page: SnapshotPage,
 }
 
-/// What happened to the kept items.
+/// Counts what happened to the items of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RestoreStats {
-    /// Their number.
+    /// The number of items read.
     pub items: u64,
-    /// They have expired or were flushed.
+    /// Items that had expired or were flushed.
     pub expired: u64,
-    /// They exceed the present item limit.
+    /// Items that exceed the current size limit.
     pub too_large: u64,
 }
 
@@ -85,7 +85,7 @@ impl Shared {
         self.store.stats().curr_items.saturating_sub(self.store.disk_stats().map_or(0, |disks| disks.items))
     }
 
-    /// The same, with the items whose values are on disk.
+    /// The number of items held, including those whose values are on disk.
     pub fn keys_held(&self) -> u64 {
         self.store.stats().curr_items
     }

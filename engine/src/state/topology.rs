@@ -1,7 +1,5 @@
-//! Topology: the ring config, the placement, and who can be asked, at one moment. It never changes: a new view replaces
-//! it whole.
-//!
-//! Must not decide anything.
+//! The topology: an immutable snapshot of the ring config, the placement and the members' liveness. A change replaces
+//! it entirely.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,11 +18,11 @@ pub struct TopologyPeer {
     pub name: NodeName,
     /// Where it listens for peers.
     pub address: SocketAddr,
-    /// What gossip says of it.
+    /// Its state in gossip.
     pub state: MemberState,
 }
 
-/// The homes of all partitions in one ring config. A request looks into an array.
+/// The replicas of all partitions in one ring config, precomputed so that a request only indexes an array.
 pub struct Layout {
     /// The config.
     pub config: Arc<RingConfig>,
@@ -46,17 +44,17 @@ impl Layout {
         Self { config, current, next }
     }
 
-    /// How many homes a partition has: N, or fewer in a smaller ring.
+    /// Returns how many replicas a partition has: N, or fewer in a smaller ring.
     pub fn replica_count(&self) -> usize {
         self.current.replicas()
     }
 
-    /// The home replicas that reads ask and that writes must reach.
+    /// Returns the replicas that reads query and that writes must reach.
     pub fn replicas(&self, partition: Partition) -> &[Slot] {
         self.current.replicas_of(partition)
     }
 
-    /// The homes after the move under way, if it changes them.
+    /// The replicas after the move under way, if it changes them.
     pub fn next_replicas(&self, partition: Partition) -> Option<&[Slot]> {
         let next = self.next.as_ref()?.replicas_of(partition);
         (next != self.replicas(partition)).then_some(next)
@@ -67,7 +65,7 @@ impl Layout {
         self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == MemberStatus::Leaving)
     }
 
-    /// Current and next homes, each once.
+    /// Current and next replicas, each once.
     pub fn all_replicas(&self, partition: Partition) -> Slots {
         let mut all: Slots = self.replicas(partition).into();
         for slot in self.next_replicas(partition).unwrap_or_default() {
@@ -84,11 +82,11 @@ impl Layout {
     }
 }
 
-/// The view of one thread, which follows the shared one. While nothing changes a look costs one load, and leaves the
-/// shared count of references alone.
+/// A thread's cached topology, which follows the shared one. While nothing changes, an access costs one load and does
+/// not touch the shared reference count.
 pub(crate) type TopologyCache = Cache<Arc<ArcSwap<Topology>>, Arc<Topology>>;
 
-/// The view. A change of liveness alone makes a new one cheaply.
+/// A node's current view of the cluster. A change of liveness alone makes a new one cheaply.
 #[derive(Clone, Debug, Default)]
 pub struct Topology {
     layout: Option<Arc<Layout>>,
@@ -100,12 +98,12 @@ pub struct Topology {
     peers: Arc<[Option<TopologyPeer>]>,
     /// How often a member's name has gone to another process.
     address_changes: u16,
-    /// Whether this process was stopped for long, and has heard too few members since.
+    /// Whether this process was paused for long, and has heard from too few members since.
     was_paused: bool,
 }
 
 impl Topology {
-    /// The view after a change of placement. It remembers the last one, to tell which partitions have moved.
+    /// Returns the topology with a new placement. It keeps the previous one, to find out which partitions have moved.
     pub fn with_layout(&self, layout: Arc<Layout>, me: &NodeName) -> Self {
         let me = layout.config.member_named(me).map(|member| member.slot);
         let far = far_from(&layout.config, me).into();
@@ -133,12 +131,12 @@ impl Topology {
         Self { peers: by_slot.into(), address_changes, ..self.clone() }
     }
 
-    /// The same view for a process that was stopped for long, or that counts again.
+    /// Returns the same topology with [`Topology::was_paused`] set or cleared.
     pub(crate) fn with_paused(&self, was_paused: bool) -> Self {
         Self { was_paused, ..self.clone() }
     }
 
-    /// Whether this process was stopped for long, and has heard too few members since.
+    /// Whether this process was paused for long, and has heard from too few members since.
     #[inline]
     pub(crate) fn was_paused(&self) -> bool {
         self.was_paused
@@ -159,8 +157,8 @@ impl Topology {
         self.layout.as_ref().map_or(Epoch(0), |layout| layout.config.epoch)
     }
 
-    /// Differs between two views if one home may lack what another holds: if the epoch or a process behind a name
-    /// differs.
+    /// Returns a number that changes with the epoch, and when a name passes to another process: whenever one replica
+    /// may lack what another holds.
     pub(crate) fn version(&self) -> u64 {
         self.epoch().0 << u16::BITS | u64::from(self.address_changes)
     }
@@ -191,8 +189,8 @@ impl Topology {
         self.layout.as_ref().is_some_and(|layout| layout.config.members.iter().any(|member| self.is_up(member.slot)))
     }
 
-    /// Whether gossip counts all homes of a partition as failed, and no move gives it new ones. Then nobody can order
-    /// its writes until a home is back.
+    /// Whether gossip counts all replicas of a partition as failed, and no move gives it new ones. Then nobody can
+    /// order its writes until a replica is back.
     pub fn has_lost(&self, partition: Partition) -> bool {
         self.layout.as_ref().is_some_and(|layout| {
             layout.next_replicas(partition).is_none()
@@ -210,7 +208,7 @@ impl Topology {
         self.far.get(slot.index()).is_some_and(|far| *far)
     }
 
-    /// Whether the sender of a request, whose config is `epoch`, has this partition on the same homes.
+    /// Whether the sender of a request, whose config is `epoch`, has this partition on the same replicas.
     pub fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {
         let Some(layout) = &self.layout else { return false };
         let previous = self.previous.as_ref().filter(|previous| previous.config.epoch == epoch);

@@ -1,8 +1,8 @@
-//! The wall clock for clients: how to read the times that they name, and how to show them times.
+//! Converts between cluster time and the wall clock in which clients give and see times.
 //!
-//! Cluster time runs evenly even if a wall clock is corrected; otherwise items that should last an hour would end early
-//! or late. The control thread agrees with the other nodes how far the wall clock is from it (`control/clocks`), so a
-//! date means the same through every node. Must not know which clock is right.
+//! Cluster time runs evenly even if a wall clock is corrected; otherwise items that should last an hour would expire
+//! early or late. The control thread agrees with the other nodes on the wall clock's offset from it (`control/clocks`),
+//! so a date means the same through every node.
 
 use std::sync::atomic::Ordering;
 
@@ -16,7 +16,7 @@ impl Shared {
         WallOffset(self.wall_ahead_ms.load(Ordering::Relaxed))
     }
 
-    /// Reads exptimes that clients name now.
+    /// Returns a function that converts the exptimes that clients send at `now`.
     pub(crate) fn exptimes(&self, now: UnixMillis) -> impl Fn(i64) -> Expiry + Copy + use<> {
         let ahead = self.wall_ahead();
         move |exptime| Expiry::from_exptime(exptime, now, ahead)

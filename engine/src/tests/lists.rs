@@ -1,4 +1,4 @@
-//! What a node alone tells clients of where it is.
+//! The addresses that a single node advertises to clients.
 
 use bytes::BytesMut;
 

@@ -1,5 +1,5 @@
-//! A ring config that is adopted in the middle of a worker's turn: what the turn writes by the view it began with must not be
-//! lost to a home to come, which may have copied the partition already.
+//! A ring config that is adopted in the middle of a worker's step: a write made with the older topology must still
+//! reach a new replica, which may have copied the partition already.
 
 use std::sync::Arc;
 

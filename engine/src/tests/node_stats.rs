@@ -1,4 +1,4 @@
-//! What a node tells of itself for metrics, and of the commands it answers alone.
+//! The statistics that a node reports for metrics, including those of commands on the fast path.
 
 use bytes::BytesMut;
 use memring_protocol::level::Level;
@@ -21,7 +21,7 @@ fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
 }
 
 impl SingleNode {
-    /// Has these commands answered together: how many were, and what is told of them.
+    /// Answers these commands as a batch. Returns how many were answered, and what was reported about them.
     fn together(&mut self, lines: &[&str]) -> (usize, Vec<FastAnswer>) {
         let command = |line: &&'static str| match parse(line.as_bytes(), &LIMITS) {
             ParseStep::Command { command, .. } => command,

@@ -1,4 +1,4 @@
-//! What a home does with an entry that a peer sends, and a leader with what homes say.
+//! What a replica does with an entry that a peer sends, and a leader with what replicas say.
 
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;

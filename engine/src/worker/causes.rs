@@ -1,6 +1,6 @@
-//! For whom a peer was asked: what ties a request's way over the nodes together, for those who trace it.
+//! Finds the request that caused a call to a peer, so that tracing can link spans across nodes.
 //!
-//! Nothing is noted for it when a question is asked: the operations that wait know it. Must not know what a trace is.
+//! Nothing is recorded when a call is made: the cause is derived from the operations that wait for the reply.
 
 use memring_protocol::message::RequestId;
 use smallvec::SmallVec;
@@ -13,7 +13,7 @@ use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::write::leader::WriteOrigin;
 use crate::effect::{LinkId, Ticket};
 
-/// Who waits in the end for what a peer is asked.
+/// The request on whose behalf a peer was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     /// A client's request.
@@ -22,11 +22,12 @@ pub enum Cause {
     Peer(LinkId, RequestId),
 }
 
-/// One, but for questions that share a message.
+/// The causes of one call. There are several only if batched reads share a message.
 pub type Causes = SmallVec<[Cause; 2]>;
 
 impl Worker {
-    /// For whom this question was asked. Empty if nobody waits for its answer any more, or if it is the node's own business.
+    /// Returns the requests that wait for the call `id`. Empty if none does any more, or if the call is background
+    /// work.
     pub fn causes(&self, id: RequestId) -> Causes {
         let commands = &self.dispatcher.commands;
         let found = match self.calls.purpose(id) {
@@ -47,7 +48,7 @@ impl Worker {
         found.into_iter().collect()
     }
 
-    /// Whether the answer to this question is still to come.
+    /// Whether the call `id` still waits for its reply.
     pub fn is_awaited(&self, id: RequestId) -> bool {
         self.calls.purpose(id).is_some()
     }

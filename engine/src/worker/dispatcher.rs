@@ -1,7 +1,8 @@
-//! All operations of one worker, and the way from their results to those who wait.
+//! Routes replies, timers and disk reads to a worker's operations, and their results to the operations that wait for
+//! them.
 //!
-//! An operation never calls who waits for it. It returns its result or puts it into a queue, and this machine passes it
-//! on before the turn ends.
+//! An operation never calls its parent. It returns its result or queues it, and the dispatcher passes it on before the
+//! step ends.
 
 use std::time::Duration;
 
@@ -26,10 +27,10 @@ use super::write::replay::Replays;
 use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
 
-/// A read whose large value has stopped for this long asks one more home.
+/// A read queries one more replica when the transfer of its large value has stalled for this long.
 const HEDGE_STALLED_AFTER: Duration = Duration::from_millis(500);
 
-/// What a worker has under way.
+/// Owns all operations that a worker has in flight.
 pub(super) struct Dispatcher {
     pub(super) commands: Commands,
     pub(super) replays: Replays,
@@ -40,7 +41,7 @@ impl Dispatcher {
         Self { commands: Commands::new(), replays: Replays::default() }
     }
 
-    /// Passes results on until nothing is left to do at once.
+    /// Passes queued results on until no operation can make progress without a new input.
     pub(super) fn drain_results(&mut self, ctx: &mut Context<'_>) {
         let Self { commands, replays } = self;
         loop {
@@ -72,7 +73,7 @@ impl Dispatcher {
         }
     }
 
-    /// A value is here again, or will not come: whoever waits goes on.
+    /// Resumes the operations that wait for a disk read, whether it succeeded or not.
     pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &LoadOutcome) {
         let Some((key, waiters)) = ctx.loads.end(read) else { return };
         if let LoadOutcome::Value(value) = loaded
@@ -81,7 +82,8 @@ impl Dispatcher {
         {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
-        // A write cannot ask another home instead: rather than fail, it finds the item evicted.
+        // A write cannot use another replica instead. If the disk is late, it treats the item as evicted rather than
+        // fail.
         let stays_on_disk = matches!(loaded, LoadOutcome::TimedOut)
             && !waiters.iter().any(|waiter| matches!(waiter, Waiter::LeaderWrite(_)));
         if !stays_on_disk {
@@ -89,7 +91,7 @@ impl Dispatcher {
             ctx.shared.store.load_value(ctx.cluster_time(), &key, read, value);
         }
         for waiter in waiters {
-            // The value may have moved meanwhile, or a newer one have gone there.
+            // Load again if needed: the value may have moved on disk, or a newer value may have been written there.
             if stays_on_disk || !ctx.load(&key, waiter.clone()) {
                 self.resume(ctx, waiter, &key, None);
             }
@@ -106,7 +108,7 @@ impl Dispatcher {
         }
     }
 
-    /// Continues what has waited for a value. `from_disk` is its entry, if the value was not brought back to memory.
+    /// Resumes one waiter. `from_disk` is the key's entry if the value was not brought back into memory.
     fn resume(&mut self, ctx: &mut Context<'_>, waiter: Waiter, key: &Key, from_disk: Option<&(Entry, AccessInfo)>) {
         match waiter {
             Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
@@ -124,7 +126,7 @@ impl Dispatcher {
         {
             self.on_due(ctx, timer);
         }
-        // If a peer has become silent or has failed since it was asked, those who wait ask elsewhere.
+        // If a peer has become silent or has failed since it was called, its calls are retried elsewhere.
         for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
             if ctx.shared.may_query(ctx.topology, slot) {
                 continue;
@@ -160,7 +162,7 @@ impl Dispatcher {
         }
     }
 
-    /// The answer to a call; `None` when it is lost.
+    /// Passes the reply to a call to its operation. `reply` is `None` if the call was lost.
     pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: PeerCall, reply: Option<Reply>) {
         let Self { commands, replays } = self;
         let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
@@ -194,8 +196,8 @@ impl Dispatcher {
         }
     }
 
-    /// A part of a large request or answer has moved, so those who wait for it wait longer. A transfer that stops runs
-    /// into the usual deadlines.
+    /// Extends the deadlines of the operations behind a large request or reply that has made progress. A stalled
+    /// transfer runs into the usual timeouts.
     pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
@@ -228,7 +230,7 @@ impl Dispatcher {
         }
     }
 
-    /// The leader tells the coordinator that a large write goes on: the coordinator cannot see it.
+    /// Extends the leader's deadline for a large write, and notifies the coordinator, which cannot see this progress.
     fn on_leader_progress(&mut self, ctx: &mut Context<'_>, id: OpId) {
         match self.commands.writes.leader.on_progress(ctx, id) {
             Some((WriteOrigin::Local(attempt), _)) => {

@@ -1,21 +1,22 @@
-//! One client's request from start to end: one request, message or timer in, effects out.
+//! The request logic of one worker thread, as a state machine: commands, peer messages and timers go in, effects come
+//! out.
 //!
-//! `Node` is the machine of one worker thread. It coordinates its clients' requests, answers peers as a home, and
-//! orders the writes that peers send. Clients and peers share the workers, because separate threads would cost every
-//! request two hand-overs. Turns and limits keep them fair: a link or connection yields after its part, and long gets
-//! run in parts. Must not perform anything: the server does, or a simulator.
+//! A [`Worker`] coordinates its clients' requests, answers peers as a replica, and orders writes as a leader. Clients
+//! and peers share the workers, because separate threads would cost every request two hand-overs. Limits keep this
+//! fair: a link or connection yields after its time slice, and long gets run in parts. This layer performs no I/O: the
+//! server or the simulator executes its effects.
 //!
 //! ```text
-//! command/  what clients ask: from the grammar to reads and writes, and back to responses       alone/  what needs no other node
+//! command/  turns commands into reads and writes, and results into responses     fast_path/  needs no other node
 //!    │
-//! read/     asks homes, weighs their answers
-//!    │ a key whose homes differ
-//! write/    finds the leader; orders, spreads; takes partitions over; replays what homes have missed
+//! read/     queries replicas and compares their answers
+//!    │ a key whose replicas differ
+//! write/    finds the leader; orders and replicates writes; takes over partitions; replays missed writes
 //!    │
-//! runtime/  operations by number, calls to peers, timers, counts
+//! runtime/  operation tables, calls to peers, timers, counters
 //! ```
 //!
-//! Imports go down only. Results go up through `machine`, which hands them to those who wait.
+//! Imports go down only. Results go up through `dispatcher`, which passes them to the operations that wait for them.
 
 mod causes;
 mod command;
@@ -54,13 +55,14 @@ use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
-/// The machine of one worker.
+/// The state machine of one worker thread. Each input is processed in one *step*, which appends its effects to a
+/// vector.
 pub struct Worker {
     shared: Arc<Shared>,
-    /// This worker's own.
+    /// This worker's counters. No other thread writes to them.
     counters: Arc<Counters>,
     namespace_reads: Arc<NamespaceReads>,
-    /// The view between two turns; `None` before the first.
+    /// This thread's cached topology; `None` before the first step.
     topology: Option<TopologyCache>,
     number: u16,
     timers: Timers,
@@ -70,7 +72,8 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Makes the machine of worker number `worker`. There must be only one of each number.
+    /// Creates the worker with this number, which must be unique in the process. Worker 0 also replays hints and
+    /// repairs.
     pub fn new(shared: Arc<Shared>, number: u16) -> Self {
         let mut timers = Timers::new();
         if number == 0 {
@@ -89,17 +92,17 @@ impl Worker {
         }
     }
 
-    /// Sets what writes the answer to `config get status`. Without it the command is unknown.
+    /// Sets the function that formats the answer to `config get status`. Without one, the command is unknown.
     pub fn set_status_formatter(&mut self, formatter: StatusFormatter) {
         self.dispatcher.commands.status_formatter = Some(formatter);
     }
 
-    /// One turn: the step itself, then everything that follows at once.
+    /// Runs `step` with a fresh context, and then all work that its results make ready.
     fn run_step(&mut self, now: Now, effects: &mut Vec<Effect>, step: impl FnOnce(&mut Dispatcher, &mut Context<'_>)) {
         self.run_step_with_frame(now, None, effects, step);
     }
 
-    /// A turn for a command that was read from `frame`.
+    /// Like [`Worker::run_step`], for a command whose value is borrowed from `frame`.
     fn run_step_with_frame(
         &mut self,
         now: Now,
@@ -138,7 +141,8 @@ impl Worker {
         Tracer::new(self.shared.settings(), Some(self.number))
     }
 
-    /// A client's command. Gives exactly one [`Effect::Respond`] for the ticket, now or later, and none for quit.
+    /// Starts a client's command. Produces exactly one [`Effect::Respond`] for the ticket, now or later, and none for
+    /// `quit`.
     pub fn on_request(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) {
         if trace::is_on() {
             self.tracer().command(ticket, command);
@@ -146,7 +150,7 @@ impl Worker {
         self.run_step(now, effects, |machine, ctx| machine.commands.start(ctx, ticket, command));
     }
 
-    /// Like [`Node::on_request`], for a command with a large value in `frame`. The node keeps the value as a part of
+    /// Like [`Worker::on_request`], for a command with a large value in `frame`. The node keeps the value as a part of
     /// the frame and never copies it.
     ///
     /// # Panics
@@ -168,7 +172,8 @@ impl Worker {
         });
     }
 
-    /// A client's storage command whose value is not received, with the reason. It is answered like a request.
+    /// Answers a storage command whose value the server has discarded for `reason`. If `removes` is set, the key's old
+    /// value is deleted.
     pub fn on_rejected_value(
         &mut self,
         now: Now,
@@ -181,30 +186,32 @@ impl Worker {
         self.run_step(now, effects, |machine, ctx| machine.commands.refuse_value(ctx, ticket, key, removes, reason));
     }
 
-    /// What has come of a read from a disk.
+    /// Resumes the operations that wait for a disk read.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.run_step(now, effects, |machine, ctx| machine.on_disk_read(ctx, read, loaded));
     }
 
     /// Runs the timers that are due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        // If a caller forgot to release the questions, clients must not wait for ever.
+        // Clients must not wait for ever if the caller forgot `release_queries`.
         self.dispatcher.commands.reads.hold_queries(false);
         self.run_step(now, effects, Dispatcher::run_timers);
     }
 
-    /// When [`Node::on_timer`] wants the next call. The timer may have been cancelled since.
+    /// Returns when [`Worker::on_timer`] must be called next. The timer may have been cancelled since.
     pub fn next_deadline(&self) -> Option<Mono> {
         self.timers.next_deadline().into_iter().chain(self.calls.next_deadline()).min()
     }
 
-    /// How many operations are under way, for tests that wait until all is quiet.
+    /// Returns the number of operations in flight. Tests use it to wait until the worker is idle.
     pub fn operations(&self) -> usize {
         self.dispatcher.commands.len()
     }
 
-    /// A client's get with so many keys that the answer could exceed what one request may keep ready. True: it is
-    /// answered as by [`Node::on_request`], because the values here are small. False: nothing was done.
+    /// Tries to start a get with so many keys that its reply could exceed the buffer limit of one request.
+    ///
+    /// Returns true if the local values are small, and the get will be answered as by [`Worker::on_request`]. Returns
+    /// false if nothing was started.
     pub fn on_long_get(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) -> bool {
         let Command::Get { keys, with_cas } = command else { return false };
         let mut started = false;
@@ -216,13 +223,13 @@ impl Worker {
         started
     }
 
-    /// Holds back questions to peers until [`Node::release_asks`]. Call that before the thread waits for anything: no
-    /// peer is asked before. From 4096 questions on a turn sends them anyway, and [`Node::on_timer`] ends the holding.
+    /// Holds back read queries to peers, so that they share messages. Call [`Worker::release_queries`] before the
+    /// thread blocks. A step sends the queries anyway once 4096 are held, and [`Worker::on_timer`] also releases them.
     pub fn hold_queries(&mut self) {
         self.dispatcher.commands.reads.hold_queries(true);
     }
 
-    /// Sends the questions held back since [`Node::hold_asks`], similar ones to one peer in one message.
+    /// Sends the queries held back since [`Worker::hold_queries`]. Similar queries to one peer share a message.
     pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.dispatcher.commands.reads.hold_queries(false);
         if self.dispatcher.commands.reads.are_queries_due() {
@@ -230,12 +237,12 @@ impl Worker {
         }
     }
 
-    /// Answers commands that came together, as far as no other node is needed. Appends their replies to `out` in order,
-    /// and returns how many commands it has answered from the first on. The next one was not begun: pass it to
-    /// [`Node::on_request`].
+    /// Answers a batch of commands on the fast path, up to the first one that needs another node. Appends the replies
+    /// to `out` in order and returns their number. The next command was not started: pass it to [`Worker::on_request`].
     ///
-    /// `known` is the key of the only command, if it has been hashed: by [`Node::look_ahead`]. Declines a reply of several
-    /// values above `reply_bytes_max`, and every command once `out` holds more. `told` hears of each answered command.
+    /// `hashed_key` is the key of a single command that was already hashed for [`Worker::prefetch`]. A reply of several
+    /// values above `reply_bytes_max` is declined, and so is every command once `out` holds more than that.
+    /// `on_answered` is called for each answered command.
     pub fn answer_batch<'c>(
         &mut self,
         now: Now,
@@ -248,12 +255,13 @@ impl Worker {
         self.fast_path(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, hashed_key, out, on_answered))
     }
 
-    /// The same for one request of the binary protocol, whose answer is appended to `out`; `None` if it was not begun.
+    /// Answers one binary request on the fast path and appends the reply to `out`. Returns `None` if it was not
+    /// started.
     pub fn answer_binary(&mut self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.fast_path(now, usize::MAX)?.answer_binary(request, out)
     }
 
-    /// What answers from this node's own copies; `None` where every request must take the long way.
+    /// Returns the fast path, or `None` if every request must take the general path.
     #[inline(always)]
     fn fast_path(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
         // A trace must show each request.
@@ -270,18 +278,18 @@ impl Worker {
         is_available(shared, topology).then_some(fast_path)
     }
 
-    /// Has the processor fetch what is needed to answer these keys soon: all of them are waited for together.
+    /// Prefetches these keys' data into the CPU cache, so that their cache misses overlap.
     pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
         self.shared.store.prefetch(keys);
     }
 
-    /// Whether this node answers any commands alone. If not, callers need not try.
+    /// Whether the fast path can answer any command with the current topology and levels.
     pub fn has_fast_path(&mut self) -> bool {
         let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
         is_available(&self.shared, view.load())
     }
 
-    /// Like [`Node::on_request`], with a step of a test between taking the view and the request.
+    /// Like [`Worker::on_request`], but runs `interleave` after loading the topology and before starting the command.
     #[cfg(test)]
     pub(crate) fn on_request_after(
         &mut self,
@@ -296,7 +304,7 @@ impl Worker {
         });
     }
 
-    /// Like [`Node::answer_together`] for one command, with a view that may be old.
+    /// Like [`Worker::answer_batch`] for one command, with a topology that may be stale.
     #[cfg(test)]
     pub(crate) fn answers_with_topology(
         &self,
@@ -311,7 +319,8 @@ impl Worker {
         alone.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
     }
 
-    /// The data block of a storage command did not end where its length said. It still counts as a set.
+    /// Counts a storage command whose data block did not match its declared length. As in memcached, it counts as a
+    /// set.
     pub fn on_bad_chunk(&self) {
         self.counters.cmd_set.increment();
     }

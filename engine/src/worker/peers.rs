@@ -1,6 +1,6 @@
-//! What peers ask and answer, and that they are gone.
+//! A worker's entry points for requests and replies from peers, and for lost links.
 //!
-//! What no honest peer says is refused here, before anything looks at it.
+//! Messages with implausible stamps or ballots are rejected here, before any operation sees them.
 
 use std::net::SocketAddr;
 
@@ -19,7 +19,7 @@ use crate::report::stats;
 use crate::trace::{self, Tracer};
 
 impl Worker {
-    /// A peer's request, from a link that the peer dialled.
+    /// Handles a request that arrived on a link that the peer dialled.
     pub fn on_peer_request(
         &mut self,
         now: Now,
@@ -46,7 +46,7 @@ impl Worker {
         });
     }
 
-    /// A peer's reply, from the link that this thread dialled to `from`.
+    /// Handles a reply that arrived on the link that this thread dialled to `from`.
     pub fn on_peer_reply(
         &mut self,
         now: Now,
@@ -69,7 +69,7 @@ impl Worker {
         });
     }
 
-    /// A part of a large request has gone to `from`, or a part of a large reply has come from there.
+    /// Records that part of a large request was sent to `from`, or part of a large reply was received from it.
     pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
         self.run_step(now, effects, |machine, ctx| {
             if let Some((slot, purpose)) = ctx.calls.on_progress(ctx.mono(), from, id) {
@@ -78,7 +78,7 @@ impl Worker {
         });
     }
 
-    /// This thread's link to `peer` was refused, was reset or has ended: its open questions stay unanswered.
+    /// Fails all open calls to `peer`, because this thread's link to it was refused, reset or closed.
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
         self.shared.peers.on_link_lost(peer, now.mono);
         self.run_step(now, effects, |machine, ctx| {
@@ -88,7 +88,7 @@ impl Worker {
         });
     }
 
-    /// Acknowledgements that came together over the link that this thread dialled to `from`.
+    /// Handles a batch of acknowledgements from the link that this thread dialled to `from`.
     pub fn on_peer_acknowledgements(
         &mut self,
         now: Now,

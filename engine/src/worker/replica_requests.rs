@@ -1,4 +1,4 @@
-//! Requests of peers to this worker as a home, with keys and values still in the link's buffer.
+//! Serves peers' requests to this node as a replica. Keys and values may still be borrowed from the link's buffer.
 
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
@@ -19,7 +19,7 @@ use crate::replica::plausible::is_plausible_replicate;
 use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_replicate};
 use crate::trace;
 
-/// Answers a request from what this node holds.
+/// Answers a request from this node's own copy.
 pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: Request) {
     if let (Request::Read(read), true) = (&request, ctx.shared.store.has_disks()) {
         return answer_with_disks(ctx, link, id, read);
@@ -29,7 +29,9 @@ pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 }
 
-/// The keys of a message are those of many clients. So what memory can answer goes at once, and the rest is asked for again.
+/// Answers a read on a node with disks. One message carries the keys of many clients, so values in memory are returned
+/// at once and the others are marked `Later`, which makes the peer query them again. Only a message without any other
+/// result waits for the disk.
 #[inline(never)]
 fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
     let mut results = replica::answer_read(ctx.shared, ctx.topology, ctx.cluster_time(), request);
@@ -54,7 +56,8 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     }
 }
 
-/// One value of a peer's read is here, or will not come. It is taken at once: the next ones may push it out again.
+/// Fills in one result of a peer's read after its disk read has finished. The value is read at once, because later
+/// loads may evict it again.
 pub(super) fn on_loaded(
     ctx: &mut Context<'_>,
     number: u64,
@@ -74,7 +77,7 @@ pub(super) fn on_loaded(
 }
 
 impl Worker {
-    /// Like [`Node::on_peer_request`] for a replicate. Key and value may lie in the link's buffer.
+    /// Like [`Worker::on_peer_request`] for a replicate. Key and value may lie in the link's buffer.
     pub fn on_peer_replicate(
         &mut self,
         now: Now,
@@ -102,7 +105,7 @@ impl Worker {
         }
     }
 
-    /// Like [`Node::on_peer_request`] for a comparison. The keys may lie in the link's buffer.
+    /// Like [`Worker::on_peer_request`] for a comparison. The keys may lie in the link's buffer.
     pub fn on_peer_compare<'k>(
         &mut self,
         now: Now,

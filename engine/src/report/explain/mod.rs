@@ -1,7 +1,7 @@
 //! Explains a key: what each replica holds, and why a read misses.
 //!
-//! The caller collects the reports of the members, over the links between nodes or from their admin ports. Members that are no
-//! replicas are asked too, because only the coordinator of a write knows that it has failed.
+//! The caller collects the members' reports, over peer links or from their admin ports. Members that are not replicas
+//! are queried too, because only the coordinator of a write knows that it has failed.
 
 mod verdict;
 
@@ -19,7 +19,7 @@ use serde::Serialize;
 use self::verdict::Evidence;
 use crate::state::{Shared, Topology};
 
-/// What came of asking a member about a key.
+/// The result of querying a member about a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberAnswer {
     /// Its report.

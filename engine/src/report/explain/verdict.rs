@@ -72,8 +72,8 @@ impl Evidence<'_> {
     }
 
     fn latest_event(&self) -> Option<MissReason> {
-        // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has asked for. The
-        // leader says so, unless it has forgotten.
+        // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has
+        // requested. The leader reports that, unless it has forgotten.
         let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
         let removals = self.reports().filter_map(|(_, report)| report.removal);
         let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted));

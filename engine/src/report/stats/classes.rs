@@ -1,7 +1,6 @@
 //! `stats items`, `stats slabs` and `stats cachedump`: the store by size class.
 //!
-//! Must not know how the store keeps its items. A class has no pages of its own, so its chunks are its items and none
-//! is free.
+//! A class has no pages of its own, so its chunks are its items and none is free.
 
 use std::borrow::Cow;
 
@@ -13,7 +12,7 @@ use super::ReportLines;
 use crate::state::Shared;
 use crate::store::{CLASSES, ClassStats, class_bytes};
 
-/// The size of a page in memcached's figures, in bytes.
+/// The page size that memcached's statistics assume, in bytes.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The highest class number in memcached.

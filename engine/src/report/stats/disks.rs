@@ -1,12 +1,11 @@
-//! `stats`: figures of disks for values, under the names of memcached's extstore. Only with disks, as there.
-//!
-//! Its pages are our segments. Must not know how values get to a disk.
+//! The disk lines of `stats`, under the names of memcached's extstore, whose pages are memring's segments. As in
+//! memcached, they only appear with disks.
 
 use super::{ReportLines, put};
 use crate::state::Shared;
 use crate::store::DiskStats;
 
-/// Behind the other figures of gets.
+/// Appends the lines that follow the other statistics of gets.
 pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
     let Some(DiskStats { reads, moved, late_reads, failed_reads, damaged, .. }) = shared.store.disk_stats() else {
         return;

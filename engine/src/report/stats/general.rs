@@ -1,6 +1,6 @@
-//! Plain `stats`.
+//! The plain `stats` command.
 //!
-//! Must not count anything itself. Figures of features that memring lacks are 0: docs/statistics.md lists them.
+//! The statistics of features that memring lacks are 0: docs/statistics.md lists them.
 
 use std::sync::atomic::Ordering;
 
@@ -47,7 +47,7 @@ const THREADS: &[&str] = &[
 /// memcached's counts of connections that it could not give to a thread by their network queue, all 0 here.
 const NETWORK_QUEUES: &[&str] = &["unexpected_napi_ids", "round_robin_fallback"];
 
-/// Figures that `stats cluster` does not add up: those that are no counts, and some that are always 0.
+/// The statistics that `stats cluster` does not sum: those that are not counts, and some that are always 0.
 const NOT_SUMMED: &[&str] = &[
     "pid",
     "uptime",
@@ -81,7 +81,7 @@ const NOT_SUMMED: &[&str] = &[
     "flush_prefixes",
 ];
 
-/// Whether `stats cluster` adds a figure up over the nodes.
+/// Whether `stats cluster` sums a statistic over the nodes.
 pub(super) fn is_summed(name: &str) -> bool {
     ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
 }
@@ -180,7 +180,7 @@ fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     put(lines, "hash_is_expanding", 0);
 }
 
-/// Figures of features that memring lacks, and of the crawler.
+/// Appends the statistics of features that memring lacks, and of the crawler.
 fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
     for &name in SLAB_MOVES {
         put(lines, name, 0);
@@ -222,7 +222,7 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
         ("moves_to_cold", 0),
         ("moves_to_warm", store.moves_to_main),
         ("moves_within_lru", store.moves - store.moves_to_main),
-        // The write that needs the room removes the items.
+        // The write that needs the memory removes the items.
         ("direct_reclaims", store.evictions + store.reclaimed_by_eviction),
         ("lru_bumps_dropped", 0),
     ] {
@@ -239,7 +239,7 @@ fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut ReportLines) {
     put(lines, "flush_prefixes", shared.store.prefixes().table().len());
 }
 
-/// memring's own figures.
+/// Appends the statistics that only memring has.
 fn own_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     let counters = shared.counters.sums();
     put(lines, "clock_offset_ms", shared.clock_offset_ms.load(Ordering::Relaxed));

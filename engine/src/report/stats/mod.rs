@@ -1,14 +1,7 @@
-//! `stats`: all parts that one node can answer alone.
+//! The forms of `stats` that one node can answer alone.
 //!
-//! Must not know connections (the server answers `stats conns`), and must not ask other nodes (`sum` does). Names,
-//! order and form are those of memcached 1.6.45. memring's own names follow them and have no colon, because exporters
-//! stumble over it.
-//!
-//! ```text
-//! general   stats              classes   stats items, slabs, sizes, cachedump
-//! settings  stats settings     detail    stats detail
-//! namespaces  stats namespaces
-//! ```
+//! The server answers `stats conns`, and the worker `stats cluster`. Names, order and format are those of memcached
+//! 1.6.45. memring's own names follow them and have no colon, because exporters stumble over it.
 
 mod classes;
 mod detail;
@@ -65,7 +58,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
     }
 }
 
-/// The figures that `stats` gives for these arguments, as names and values. Empty if it gives none.
+/// Returns the names and values that `stats` gives for these arguments; empty if it gives none.
 pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow<'static, str>, String)> {
     match respond(shared, now, arguments.as_bytes()) {
         Response::Stats(lines) => lines,
@@ -80,7 +73,7 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     counts.filter_map(|(name, value)| Some((name.into_owned(), value.parse().ok()?))).collect()
 }
 
-/// What this node gives another node that adds counts up, or that asks for the version of its list of nodes.
+/// Returns the statistics that this node sends to a peer, for `stats cluster` or for the version of the node list.
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
     let ListVersion { version, digest } = shared.advertised_list.lock().list;
@@ -90,7 +83,7 @@ pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     counts
 }
 
-/// Starts the counts at zero. Figures of what the node holds, and of the cluster, stay.
+/// Resets the counters to zero. Gauges and the statistics of the cluster stay.
 fn reset(shared: &Shared) {
     shared.counters.reset();
     shared.store.reset_stats();

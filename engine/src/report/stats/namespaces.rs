@@ -1,6 +1,5 @@
-//! What each namespace reads, holds and loses: `stats namespaces`, and the counts that nodes add up for `config get status`.
-//!
-//! Must not know how it is shown.
+//! The reads, items and evictions of each namespace: `stats namespaces`, and the sums over all nodes for
+//! `config get status`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,10 +10,10 @@ use super::ReportLines;
 use crate::state::{NamespaceReport, Shared};
 use crate::store::MemoryShare;
 
-/// How the names of counts begin that nodes tell each other.
+/// The prefix of these statistics' names in messages between nodes.
 const NAME_PREFIX: &str = "namespace:";
 
-/// The figure that is a maximum over the nodes, and no sum.
+/// The one statistic that is combined over nodes as a maximum, not a sum.
 const AGE: &str = "evicted_age";
 
 /// A namespace over all nodes that answer.
@@ -36,7 +35,7 @@ fn prefix_of(namespace: &NamespaceReport) -> String {
     namespace.prefix.as_ref().map_or_else(String::new, |prefix| prefix.escape_ascii().to_string())
 }
 
-/// A share is there only where one is given.
+/// Returns a namespace's statistics. The memory limits appear only if they are configured.
 fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
     let (held, share) = (namespace.held, namespace.share);
     let min = (share.min != MemoryShare::NONE.min).then_some(("memory_min", share.min as u64));
@@ -52,7 +51,7 @@ fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str,
     counts.into_iter().chain(min).chain(max)
 }
 
-/// `stats namespaces`: numbered from 0, the keys without a namespace, on, as `stats items` numbers its classes.
+/// `stats namespaces`. Namespaces are numbered as `stats items` numbers its classes; 0 is for keys without one.
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let stats = namespace_stats(shared);
     let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
@@ -64,7 +63,7 @@ pub(super) fn lines(shared: &Shared) -> ReportLines {
     lines.collect()
 }
 
-/// What this node gives to the sum over all; nothing without namespaces.
+/// Returns this node's contribution to the cluster's sums; nothing without namespaces.
 pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     if shared.settings().namespaces.is_empty() {
         return Vec::new();

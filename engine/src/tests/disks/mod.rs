@@ -22,7 +22,7 @@ use crate::state::{Settings, Shared};
 use crate::store::{DiskConfig, DiskStats, DiskTier, LoadOutcome};
 use crate::worker::Worker;
 
-/// Room for about 1,800 values, below a memory for 150.
+/// Disk space for about 1,800 values, and memory for 150.
 const CONFIG: DiskConfig = DiskConfig {
     segment_bytes: 128 << 10,
     segments: 64,

@@ -1,4 +1,4 @@
-//! `stats` of a node alone, as the grammar and the node give it, beside what memcached 1.6.45 told when it was asked.
+//! `stats` of a single node, through the parser and the worker, compared with the output of memcached 1.6.45.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! Commands for operators: stats, the crawler, the memory limit, the cluster's members.
+//! Commands for operators: stats, the crawler, the memory limit and cluster membership.
 //!
-//! Must not hold a thread for long: work on the whole store runs in short steps with a timer between them.
+//! Work on the whole store runs in short steps with a timer between them, so that it never blocks the thread for long.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::state::DrainState;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 
-/// Places that one step of a crawl looks at: well under a millisecond of work.
+/// The index slots that one step of a crawl visits: well under a millisecond of work.
 const CRAWL_STEP: usize = 4096;
 
 /// The pause between two steps, in which clients are served.
@@ -25,14 +25,14 @@ const STEP_AFTER: Duration = Duration::from_millis(1);
 /// Work on the whole store that runs in steps.
 #[derive(Debug)]
 pub(crate) enum StoreTask {
-    /// A crawl, with the number of places left.
+    /// A crawl, with the number of index slots left.
     Crawl(usize),
     /// The store shrinks to a smaller limit.
     Shrink,
 }
 
 impl Commands {
-    /// Answers at once, unless other nodes must be asked.
+    /// Answers an operator's command, at once unless other nodes must be queried.
     pub(crate) fn administer(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let response = match command {
             Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::SumOp),
@@ -83,7 +83,7 @@ impl Commands {
         self.step_task(ctx, id);
     }
 
-    /// Runs the next step of a chore, and ends the chore after its last.
+    /// Runs the next step of a task, and closes the task after its last step.
     pub(crate) fn step_task(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let (store, now) = (&ctx.shared.store, ctx.cluster_time());
         let done = match self.tasks.get_mut(id) {
@@ -108,7 +108,7 @@ impl Commands {
     }
 }
 
-/// A client asks this node to leave the ring.
+/// Handles `config drain`, which makes this node leave the ring.
 fn request_drain(ctx: &Context<'_>) -> Response {
     if !ctx.shared.settings().drain_enabled {
         return Response::ServerError("drain is disabled on this node".into());

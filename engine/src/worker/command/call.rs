@@ -1,4 +1,4 @@
-//! A meta command that waits for its result, with what its answer needs.
+//! The state of a meta command in flight.
 
 use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
@@ -7,40 +7,40 @@ use memring_protocol::text::{EchoFlags, MetaRequest};
 use crate::effect::Ticket;
 use crate::store::MissReason;
 
-/// A meta command that waits for its result.
+/// A meta command that waits for its result, with the flags that its response depends on.
 #[derive(Clone, Debug)]
 pub(crate) struct MetaCall {
     pub(super) ticket: Ticket,
     pub(super) kind: MetaKind,
     pub(super) echo: EchoFlags,
     pub(super) quiet: bool,
-    /// `v`.
+    /// Flag `v`: return the value.
     pub(super) wants_value: bool,
     /// `C` of mg: the value is not sent again if it still has this token.
     pub(super) known_token: Option<u64>,
-    /// `T`.
+    /// Flag `T`: the item's new expiry.
     pub(super) touched: Option<Expiry>,
-    /// `N`.
+    /// Flag `N`: the expiry of an item that is created on a miss.
     pub(super) vivified: Option<Expiry>,
-    /// `u`.
+    /// Flag `u`: the read does not count as an access of the item.
     pub(super) unnoticed: bool,
     /// Whether the client may have a lease.
     pub(super) takes_lease: bool,
-    /// `L`.
+    /// Flag `L`: the consistency level of this request.
     pub(super) level: Option<Level>,
-    /// Why the read found nothing, if somebody watches.
+    /// Why the read found nothing. Only determined while a client watches fetches.
     pub(super) missing: MissReason,
-    /// How the item had been read, if it was read before the leader was asked for a lease.
+    /// The item's access state from the first read, if the leader was called for a lease afterwards.
     pub(super) seen: Option<AccessInfo>,
 }
 
-/// The meta command, with what its answer needs.
+/// Which meta command a [`MetaCall`] is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetaKind {
     Get,
-    /// The number of bytes sent.
+    /// `ms`, with the length of the value.
     Set(usize),
-    /// Whether to mark the item stale instead.
+    /// `md`, and whether it marks the item stale instead of deleting it.
     Delete(bool),
     Arithmetic,
     Debug,
@@ -71,7 +71,7 @@ impl MetaCall {
         }
     }
 
-    /// Who asked.
+    /// Returns the ticket of the client's request.
     pub(crate) fn ticket(&self) -> Ticket {
         self.ticket
     }
@@ -81,7 +81,7 @@ impl MetaCall {
         matches!(self.kind, MetaKind::Get | MetaKind::Debug)
     }
 
-    /// Whether copies count this read.
+    /// Whether this read counts as an access of the item.
     pub(crate) fn is_noticed(&self) -> bool {
         !self.unnoticed && self.kind != MetaKind::Debug
     }

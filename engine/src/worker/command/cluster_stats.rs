@@ -1,6 +1,6 @@
-//! `stats cluster`: the sum of all members' counts. `config get status`: the counts of each member, with its state.
+//! `stats cluster`, which sums the statistics of all members, and `config get status`, which lists them by member.
 //!
-//! Must not wait for long: late members are left out, and the answer gives the number of those that are in.
+//! Members that answer late are left out, and the response gives the number of those that are included.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use crate::worker::runtime::purpose::Purpose;
 /// After this time the answer goes out without the missing members.
 const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// The kind of answer.
+/// Which command the statistics are collected for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SumFormat {
     /// The sum of all counts.
@@ -31,7 +31,7 @@ pub(crate) enum SumFormat {
     Status,
 }
 
-/// A sum on its way.
+/// A query of all members' statistics in flight.
 #[derive(Debug)]
 pub(crate) struct SumOp {
     ticket: Ticket,
@@ -76,7 +76,8 @@ impl Commands {
         self.check_sum(ctx, id);
     }
 
-    /// The counts of a member; `None` when they are lost. Names that this node does not add up are left out.
+    /// Adds a member's statistics to the sum, except names that this node does not sum. `reply` is `None` if it was
+    /// lost.
     pub(crate) fn on_stats_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(sum) = self.sums.get_mut(id) else { return };
         if !sum.waiting.contains(&from) {

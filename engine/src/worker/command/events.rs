@@ -1,4 +1,4 @@
-//! Tells watchers how clients' writes ended.
+//! Emits the `watch` events for clients' writes.
 
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
@@ -14,7 +14,7 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watch::{PriorState, class};
 use crate::worker::write::{WriteOp, WriteResult};
 
-/// Tells how a client's write ended. Nothing is told of a write in doubt.
+/// Emits the events for a finished write. A write in doubt emits none.
 pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
@@ -82,7 +82,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
     }
 }
 
-/// Tells of a value that was not received.
+/// Emits the event for a storage command whose value was discarded.
 pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, verb: StoreCommand) {
     if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
         let stored = Event::Stored {

@@ -1,4 +1,5 @@
-//! `stats explain`: asks all members about a key, and answers with what `report` makes of their replies.
+//! `stats explain`: queries all members about a key, and answers with the explanation that `report` derives from their
+//! replies.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::worker::runtime::timers::Timer;
 /// After this time, members without an answer count as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The requests of one worker that wait for other members.
+/// A worker's `stats explain` commands that wait for other members.
 #[derive(Debug)]
 pub(crate) struct ExplainOps {
     pub(super) ops: Ops<ExplainOp>,
@@ -27,7 +28,7 @@ pub(crate) struct ExplainOps {
 pub(super) struct ExplainOp {
     ticket: Ticket,
     key: Key,
-    /// The members that have been asked and have not answered, with their names.
+    /// The members whose replies are outstanding, with their names.
     waiting: Vec<(Slot, String)>,
     answers: Vec<(String, MemberAnswer)>,
 }

@@ -1,11 +1,12 @@
-//! A flush of all keys or of a prefix for the whole cluster, in two rounds.
+//! Flushes all keys, or those with a prefix, on the whole cluster, in two rounds.
 //!
-//! The first round finds the highest stamp of a majority of the ring's members. The second sends the new flush state to
-//! everyone. OK means that every member that is up has it or has been silent for over a second, and that a majority of
-//! the homes of every partition has it. A member that is away learns of the flush from its first ping or page
-//! (`control`).
+//! The *probe* round finds the highest stamp on a majority of the ring's members. The *commit* round sends everyone the
+//! new flush state, with a stamp above that. OK means that every member that is up has the flush or has been silent for
+//! over a second, and that a majority of the replicas of every partition has it. A member that is down learns of the
+//! flush from its first ping or page (`control`).
 //!
-//! The first round of a prefix flush also collects the members' tables, and finds out whether all members support it.
+//! The probe round of a prefix flush also collects the members' prefix tables, and checks that all members support
+//! prefix flushes.
 
 use std::time::Duration;
 
@@ -32,11 +33,11 @@ use crate::worker::runtime::purpose::Purpose;
 /// How long the first round waits for silent members if it lacks a majority.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long the second round waits after the last answer. A home that does not hear of the flush stops ordering writes
-/// before that (`contact`).
+/// How long the commit round waits after the last answer. A replica that misses the flush stops ordering writes before
+/// that (`state::flush_sync`).
 const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
 
-/// When a flush happens.
+/// When a flush takes effect, and on which keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FlushSchedule {
     Now,
@@ -47,7 +48,7 @@ pub(crate) enum FlushSchedule {
     Prefix(Bytes, Option<UnixMillis>),
 }
 
-/// A flush on its way.
+/// A flush in flight.
 #[derive(Debug)]
 pub(crate) struct FlushOp {
     ticket: Ticket,
@@ -106,7 +107,7 @@ impl Commands {
         self.check_flush(ctx, id);
     }
 
-    /// The answer of a member; `None` when it is lost.
+    /// Handles a member's reply in the probe or commit round. `reply` is `None` if it was lost.
     pub(crate) fn on_flush_reply(
         &mut self,
         ctx: &mut Context<'_>,
@@ -153,7 +154,7 @@ impl Commands {
         }
     }
 
-    /// The members that were waited for have answered, or are silent.
+    /// Ends the current round, after all replies or at its timeout: starts the commit round, or answers the client.
     pub(crate) fn end_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.get_mut(id) else { return };
         if let Some(refusal) = ctx.topology.layout().and_then(|layout| flush.unsupported(layout)) {
@@ -210,7 +211,7 @@ impl Commands {
 }
 
 impl FlushOp {
-    /// Why the members cannot apply this flush, at the end of its first round.
+    /// Returns why the members cannot apply this prefix flush, at the end of its probe round.
     fn unsupported(&self, layout: &Layout) -> Option<String> {
         if self.committing || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
             return None;
@@ -246,8 +247,8 @@ fn others_up(ctx: &Context<'_>, layout: &Layout, me: Slot) -> Slots {
     members.filter(|slot| *slot != me && ctx.topology.is_up(*slot)).collect()
 }
 
-/// Whether these nodes include a majority of the homes of every partition. A majority of the ring is not enough: in a
-/// larger cluster a partition's homes may all be among the others.
+/// Whether these nodes include a majority of the replicas of every partition. A majority of the ring is not enough: in
+/// a larger cluster a partition's replicas may all be among the others.
 fn is_on_each_majority(layout: &Layout, acked: &[Slot]) -> bool {
     let mut has_acked = vec![false; usize::from(SLOTS_MAX)];
     acked.iter().for_each(|slot| has_acked[slot.index()] = true);

@@ -11,7 +11,7 @@ use memring_protocol::version::Slot;
 /// What the first round of a prefix flush has found out about the members.
 #[derive(Debug, Default)]
 pub(super) struct SupportCheck {
-    /// Whether each member supports prefix flushes, by the word of others.
+    /// Whether each member supports prefix flushes, as reported by the nodes that have pinged it.
     reported: BTreeMap<Slot, bool>,
     refused: BTreeSet<Slot>,
 }
@@ -28,7 +28,7 @@ impl SupportCheck {
         self.refused.insert(member);
     }
 
-    /// Names a member of an earlier release among those that have not `answered`.
+    /// Returns an error message if a member that has not `answered` runs an earlier release.
     pub(super) fn earlier_release(&self, config: &RingConfig, answered: &[Slot]) -> Option<String> {
         let is_earlier = |slot: &Slot| self.refused.contains(slot) || self.reported.get(slot) == Some(&false);
         let member =
@@ -36,7 +36,7 @@ impl SupportCheck {
         Some(format!("cannot flush a prefix: {} runs an earlier release; upgrade all nodes first", member.name))
     }
 
-    /// Names a member that has not `answered`, and of which nobody knows the release.
+    /// Returns an error message if no node knows the release of a member that has not `answered`.
     pub(super) fn unknown_release(&self, config: &RingConfig, answered: &[Slot]) -> Option<String> {
         let is_unknown = |slot: &Slot| !answered.contains(slot) && !self.reported.contains_key(slot);
         let member = config.members.iter().find(|member| is_unknown(&member.slot))?;

@@ -1,8 +1,7 @@
-//! Meta commands: from their flags to reads and mutations, and from the results to answers.
+//! Translates meta commands into reads and mutations, and counts and answers their results.
 //!
-//! An mg that cannot change the item is an ordinary read. Any other mg runs at the leader. So of all clients, through
-//! any nodes, exactly one is told to fetch a value again. Must not know connections, nor how lines are read or written
-//! (`meta_answers`).
+//! An `mg` that cannot change the item is an ordinary read. Any other `mg` runs at the leader, so exactly one client in
+//! the whole cluster wins the lease to recompute a value. `meta_answers` formats the responses.
 
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
@@ -83,7 +82,7 @@ impl Commands {
         }
     }
 
-    /// The result of a read; `Err` when too few homes could answer.
+    /// Continues a meta command after its read. `found` is `Err` if too few replicas answered.
     pub(crate) fn end_meta_read(
         &mut self,
         ctx: &mut Context<'_>,

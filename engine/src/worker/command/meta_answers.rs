@@ -1,6 +1,4 @@
-//! The answers of meta commands: from their results to the fields of a line.
-//!
-//! Must not know how an item was found or changed (`meta`).
+//! Formats the responses to meta commands.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};

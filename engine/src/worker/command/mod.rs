@@ -1,6 +1,6 @@
-//! Client commands: from the parsed command to operations, and from their results to responses and counters.
+//! Turns parsed client commands into operations, and their results into responses and counters.
 //!
-//! Must not know connections: a ticket names the place of the answer.
+//! Connections are unknown here: a [`Ticket`] identifies the request that a response belongs to.
 
 mod admin;
 mod call;
@@ -52,7 +52,7 @@ pub(crate) struct Commands {
     lists: Ops<NodeListOp>,
     pub(crate) explains: ExplainOps,
     tasks: Ops<StoreTask>,
-    /// Writes the answer to `config get status`. Without it the command is unknown.
+    /// Formats the answer to `config get status`. Without it the command is unknown.
     pub(crate) status_formatter: Option<StatusFormatter>,
 }
 
@@ -70,13 +70,13 @@ impl Commands {
         }
     }
 
-    /// How many operations are under way.
+    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.tasks.len();
         own + self.reads.len() + self.writes.len() + self.explains.ops.len()
     }
 
-    /// Whether a timer still counts. Only operations cancel their timers.
+    /// Whether a timer entry is still valid. Takeover and replay timers are never cancelled.
     pub(crate) fn is_timer_live(&self, timer: Timer, at: Mono) -> bool {
         let wake_at = match timer {
             Timer::Gather(_) | Timer::Compare(_) => return self.reads.wakes_at(timer, at),
@@ -91,7 +91,7 @@ impl Commands {
         wake_at == Some(at)
     }
 
-    /// A timer has gone off.
+    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),
@@ -118,7 +118,7 @@ impl Commands {
         self.writes.start(ctx, target, mutation, WriteParent { requester, before }, deadline);
     }
 
-    /// Tells a client how its write ended, or a read what its leader has found.
+    /// Passes the result of a write to its requester: a client, or a read that needed the leader.
     pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: WriteOp<WriteParent>, end: WriteResult) {
         if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.requester, &end)
         {
@@ -281,8 +281,8 @@ impl Commands {
         }
     }
 
-    /// A value that was not received. set and ms remove the old value, so that no client reads stale data. The other
-    /// commands keep it (protocol.txt, "Storage commands").
+    /// Answers a storage command whose value was discarded. `set` and `ms` also remove the old value, so that no client
+    /// reads stale data. The other commands keep it (memcached's protocol.txt, "Storage commands").
     pub(crate) fn refuse_value(
         &mut self,
         ctx: &mut Context<'_>,

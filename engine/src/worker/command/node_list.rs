@@ -1,10 +1,10 @@
-//! `config get cluster`: the list of nodes, with a version that tells clients of ElastiCache which list is newer.
+//! `config get cluster`: the node list, with the version number by which ElastiCache clients recognise a newer list.
 //!
-//! Such a client keeps its list until it sees a higher version, on any node. Versions have 32 bits. The ring's number
-//! and the members' start times do not show when a member went away, so nodes cannot compute a version alone. A node
-//! with a new list asks the others which versions they have told, and takes the version of this list or the next free
-//! one. The versions travel among the counts that nodes give each other anyway, which earlier releases ignore. Must not
-//! know who is in the list: see `discovery`.
+//! Such a client keeps its list until it sees a higher version, on any node. Versions have 32 bits. The epoch and the
+//! members' start times do not show when a member went down, so a node cannot compute a version alone. A node with a
+//! new list queries the versions that the others have advertised, and takes this list's version or the next free one.
+//! Versions travel with the statistics that nodes exchange anyway, where earlier releases ignore them.
+//! `report::discovery` builds the list.
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// After this time the answer goes out without the missing ones.
+/// After this time the command is answered without the missing replies.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How often the others are asked again about an unchanged list: they may have told of another one since.
+/// How often the others are queried about an unchanged list: they may have advertised another list since.
 const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A list that waits for its version.
@@ -71,7 +71,7 @@ impl Commands {
         self.check_node_list(ctx, id);
     }
 
-    /// The version that another node has told; `None` if its answer is lost.
+    /// Records the version that another node has advertised. `reply` is `None` if it was lost.
     pub(crate) fn on_list_version(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(op) = self.lists.get_mut(id) else { return };
         op.waiting.retain(|slot| *slot != from);
@@ -92,7 +92,7 @@ impl Commands {
         let Some(NodeListOp { ticket, list, min_version, others, waiting }) = self.lists.close(id, ctx) else { return };
         let mut last = ctx.shared.advertised_list.lock();
         let advertised = next_version(digest_of(&list), min_version, last.list, &others);
-        // If an answer is missing, ask again next time.
+        // If a reply is missing, query again next time.
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
         *last = AdvertisedList { list: advertised, queried_at };
         drop(last);
@@ -100,7 +100,8 @@ impl Commands {
     }
 }
 
-/// The highest version that any node has told, if it belongs to this list alone. Otherwise the next one.
+/// Returns the highest version that any node has advertised if it belongs to this list alone, and otherwise the next
+/// one.
 fn next_version(digest: u64, min_version: u32, own: ListVersion, others: &[ListVersion]) -> ListVersion {
     let all = || others.iter().copied().chain([own]);
     let highest = all().map(|advertised| advertised.version).max().unwrap_or_default();
@@ -135,17 +136,17 @@ mod tests {
     fn a_list_has_one_version_and_the_next_list_a_higher_one() {
         let none = ListVersion::default();
         for (own, others, version) in [
-            // The first of a ring, and nodes that are asked at the same moment.
+            // The first list of a ring, and nodes that are queried at the same moment.
             (none, &[][..], 900),
             (none, &[none, none], 900),
-            // Somebody has told it.
+            // Some node has advertised it.
             (none, &[advertised(950, 1)], 950),
             (advertised(950, 1), &[advertised(950, 1), none], 950),
             (advertised(940, 7), &[advertised(950, 1)], 950),
             // It is another one.
             (advertised(950, 7), &[advertised(950, 7)], 951),
             (advertised(10, 7), &[], 900),
-            // It was told before another one, and is told again.
+            // It was advertised before another one, and is advertised again.
             (advertised(950, 1), &[advertised(951, 7)], 952),
             // Two lists have met under one number.
             (advertised(950, 1), &[advertised(950, 7)], 951),

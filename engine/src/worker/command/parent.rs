@@ -1,11 +1,11 @@
-//! Who waits for a write.
+//! The requester that waits for a write.
 
 use super::call::MetaCall;
 use crate::effect::Ticket;
 use crate::worker::runtime::purpose::{KeyReadId, MissedWrite};
 use crate::worker::runtime::watch::PriorState;
 
-/// Why a value was not received.
+/// Why the server discarded the value of a storage command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RejectReason {
     /// It exceeds the item limit.
@@ -14,32 +14,32 @@ pub enum RejectReason {
     NoMemory,
 }
 
-/// Who waits, and what the key held when the write came, if somebody watches.
+/// The requester of a write, and the key's state before it, which only `watch` needs.
 #[derive(Debug)]
 pub(crate) struct WriteParent {
     pub(crate) requester: Requester,
     pub(crate) before: PriorState,
 }
 
-/// Who waits for a write.
+/// The client or operation that waits for a write.
 #[derive(Clone, Debug)]
 pub(crate) enum Requester {
     /// A client's command.
     Client(Ticket),
     /// A client's meta command.
     Meta(MetaCall),
-    /// A client's value that was not received: the old value goes, and the answer gives the reason.
+    /// A client's value was discarded: the write deletes the old value, and the response gives the reason.
     Refused(Ticket, RejectReason),
     /// One key of a gat.
     Gather(KeyReadId),
-    /// A key of a read whose homes differ.
+    /// A key of a read whose replicas differ.
     Read(KeyReadId),
-    /// An entry that a home has missed, in a partition with a later term.
+    /// An entry that a replica has missed, in a partition with a later term.
     Replay(Box<MissedWrite>),
 }
 
 impl Requester {
-    /// The client's request; `None` if the write is only a part or a result of one.
+    /// Returns the client's ticket; `None` if the write is only one part of a request, or background work.
     pub(crate) fn ticket(&self) -> Option<Ticket> {
         match self {
             Self::Client(ticket) | Self::Refused(ticket, _) => Some(*ticket),

@@ -1,6 +1,4 @@
-//! Requests of the binary protocol that this node answers alone: a get, and a set that compares nothing.
-//!
-//! Must not know when a read or a write may be answered alone: `alone` does.
+//! The fast path for the binary protocol: get, and set without a cas token.
 
 use bytes::BytesMut;
 use memring_protocol::binary::{FastGet, FastRequest, FastSet};
@@ -11,7 +9,7 @@ use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, is_only_copy};
 use crate::store::{ItemLookup, ItemView};
 
 impl FastPath<'_> {
-    /// Appends the answer to `out`. `None` if the request must take the long way.
+    /// Appends the answer to `out`. Returns `None` if the request needs the general path.
     pub(crate) fn answer_binary(&self, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         match request {
             FastRequest::Get(get) => self.get_binary(get, out),
@@ -56,7 +54,7 @@ impl FastPath<'_> {
         let level = self.shared.write_level(self.topology, set.key);
         let expiry = self.shared.exptimes(self.now)(set.exptime);
         let new = BorrowedValue { value: set.value, flags: set.flags, expiry };
-        // An error takes the long way too, where it is found again.
+        // Errors take the general path too, which runs into them again and reports them.
         let cas = self.store_value(key, level, &new).ok()?;
         set.put_stored(cas, out);
         Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })

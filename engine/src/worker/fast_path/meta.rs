@@ -1,6 +1,4 @@
-//! Meta commands that this node answers alone: mg of a plain item, and ms as a plain set.
-//!
-//! Must not know when a read or a write may be answered alone: `alone` does.
+//! The fast path for meta commands: `mg` of an item without a lease or stale mark, and `ms` as a plain set.
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::entry::{Expiry, ItemMarks};

@@ -1,9 +1,9 @@
-//! Commands that this node answers alone: from the store straight into the bytes of the reply.
+//! The fast path: commands that need no other node are answered from the store straight into the reply buffer.
 //!
-//! These are reads for which one copy is enough and is here, and plain sets of a key with no other home. A single node,
-//! or a cluster at level `one`, gets hardly anything else. So they create no operation, no owned key or value, and no
-//! response that is encoded later. Rarer commands are declined and take the long way, which gives the same answers.
-//! Must not wait for another node.
+//! It serves reads for which this node's copy is enough, and plain sets of keys that have no other replica. That is
+//! nearly all traffic of a single node or of a cluster at level `one`. The fast path creates no operation, no owned key
+//! or value, and no response to encode later. It declines other commands, which take the general path and get the same
+//! answers there.
 
 mod binary;
 mod meta;
@@ -23,7 +23,7 @@ use super::runtime::tally::CommandCounters;
 use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
-/// What all commands that are answered together share.
+/// The state needed to answer a batch of commands on the fast path.
 pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
@@ -32,7 +32,7 @@ pub(crate) struct FastPath<'a> {
     pub(crate) reply_bytes_max: usize,
 }
 
-/// How an answered command ended.
+/// The outcome of a command that was answered on the fast path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AnswerStatus {
     /// It found or did something.
@@ -46,22 +46,22 @@ pub enum AnswerStatus {
 /// A command that was answered at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FastAnswer {
-    /// How it ended.
+    /// Whether it was a hit, a miss or an error.
     pub status: AnswerStatus,
     /// The level of the answer; `None` if the command has no level.
     pub level: Option<Level>,
 }
 
-/// A get on its way, with the results so far.
+/// A get whose reply is being written.
 struct PartialGet {
     with_cas: bool,
-    /// Where its reply begins.
+    /// The offset in the output at which its reply begins.
     start: usize,
     /// The level of all its keys, if they share one.
     level: Option<Level>,
     hits: u64,
     misses: u64,
-    /// For each key its place among the namespaces and whether it was found; empty without namespaces.
+    /// Each key's namespace index and whether it was found; empty without namespaces.
     namespace_hits: Vec<(usize, bool)>,
 }
 
@@ -75,13 +75,13 @@ struct BorrowedValue<'a> {
     expiry: Expiry,
 }
 
-/// Why a set was not done here.
+/// Why the fast path did not store a value: it declined the set, or the store refused it with an error for the client.
 enum SetError {
     Declined,
     Refused(ErrorReply),
 }
 
-/// Whether this node answers any commands alone in this view. If not, callers need not try.
+/// Whether the fast path can answer any command with this topology and the current levels.
 pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
     topology.layout().is_some_and(|layout| {
         let replicas = layout.replica_count();
@@ -90,7 +90,7 @@ pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
 }
 
 impl FastPath<'_> {
-    /// See [`Node::answer_together`](super::Node::answer_together).
+    /// Implements [`Worker::answer_batch`](super::Worker::answer_batch).
     pub(crate) fn answer_all<'c>(
         &self,
         commands: &[Command<'c>],
@@ -118,7 +118,7 @@ impl FastPath<'_> {
         answered
     }
 
-    /// Whether the command is answered.
+    /// Answers one command. Returns false if it was declined.
     #[inline(always)]
     fn answer_next<'c>(
         &self,
@@ -168,7 +168,7 @@ impl FastPath<'_> {
                 self.tally.count_hit(false, key.len(), value_len);
             }
         } else if !self.put_values(&mut get, keys, out) {
-            // The long way reads the first keys again.
+            // The general path reads the first keys again.
             out.truncate(start);
             return None;
         }
@@ -183,7 +183,7 @@ impl FastPath<'_> {
         })
     }
 
-    /// The values of a get of several keys. False if this node cannot answer all of them alone.
+    /// Appends the values of a multi-get. Returns false if any key needs the general path.
     #[inline(never)]
     fn put_values(&self, get: &mut PartialGet, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
         let (mut rest, mut found) = (keys.iter(), HitSizes::new());
@@ -205,7 +205,8 @@ impl FastPath<'_> {
         true
     }
 
-    /// Appends one value, unless it is a miss, and returns its length. `None` if this node cannot answer alone.
+    /// Appends one value and returns its length, or `Some(None)` for a miss. Returns `None` if the key needs the
+    /// general path.
     fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
         if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;
@@ -249,7 +250,7 @@ impl FastPath<'_> {
         Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
     }
 
-    /// Sets a value as a write at level one does, if this node is the key's only home. Returns the cas token.
+    /// Sets a value as a write at level one does, if this node is the key's only replica. Returns the cas token.
     fn store_value(&self, key: KeyRef<'_>, level: Level, new: &BorrowedValue<'_>) -> Result<u64, SetError> {
         let Self { topology, now, .. } = *self;
         let partition = key.partition();
@@ -270,7 +271,7 @@ impl FastPath<'_> {
             (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
         if !self.shared.is_current(topology) {
-            // A new home may have copied the partition before this set. The long way brings the set there.
+            // A new replica may have copied the partition before this set. The general path replicates the set to it.
             return Err(SetError::Declined);
         }
         self.tally.count_store(key.len(), new.value.len());
@@ -285,17 +286,17 @@ impl FastPath<'_> {
     }
 }
 
-/// Whether no other home has a copy of the partition. If so, a key that is missing here exists nowhere.
+/// Whether no other replica has a copy of the partition. If so, a key that is missing here exists nowhere.
 fn is_only_copy(topology: &Topology, partition: Partition) -> bool {
     topology.layout().is_some_and(|layout| layout.replicas(partition).len() == 1)
 }
 
-/// Whether this node is the partition's only home, now and after any move under way.
+/// Whether this node is the partition's only replica, now and after any move under way.
 fn is_only_replica(layout: &Layout, me: Slot, partition: Partition) -> bool {
     layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()
 }
 
-/// The key of a command with exactly one, if the node may answer it alone. A base64 key takes the long way.
+/// Returns the key of a single-key command that the fast path supports. Base64 keys take the general path.
 fn only_key<'a>(command: &Command<'a>) -> Option<&'a [u8]> {
     match command {
         Command::Get { keys, .. } if keys.count() == 1 => keys.iter().next(),

@@ -1,7 +1,7 @@
-//! Questions to homes on their way into messages: similar questions to one peer share a message.
+//! Batches read queries: those to the same peer with the same options share a message.
 //!
-//! A turn sends its questions when it ends. A caller that runs many commands at once holds them back until the last
-//! ([`Node::hold_asks`]), so that they share one message for each peer. Must not know what happens with answers.
+//! A step sends its queries when it ends. A caller that runs many commands at once holds them back until the last one
+//! ([`Worker::hold_queries`]), so that each peer gets one message.
 
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
@@ -13,7 +13,7 @@ use crate::replica::ReadOptions;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
 
-/// The most questions that are held back: a few messages' worth, and far more than one read of a socket brings.
+/// The most queries that are held back: a few messages' worth, and far more than one read of a socket brings.
 const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ struct QueryBatch {
     read_ids: KeyReadIds,
 }
 
-/// All questions that are not sent yet.
+/// The read queries that have not been sent yet.
 #[derive(Debug)]
 pub(crate) struct QueryBatches {
     batches: Vec<QueryBatch>,
@@ -38,7 +38,7 @@ impl QueryBatches {
         Self { batches: Vec::new(), waiting: 0, held: false }
     }
 
-    /// Whether questions must go out at the end of this turn.
+    /// Whether queries must be sent at the end of this step.
     pub(crate) fn are_due(&self) -> bool {
         self.waiting > 0 && (!self.held || self.waiting >= HELD_MAX)
     }
@@ -47,7 +47,8 @@ impl QueryBatches {
         self.add(slot, options, false, read_id, key);
     }
 
-    /// For a key that a home has put off. It shares no message with new ones, or it would be put off for these again.
+    /// Queues a key that a replica has answered with `Later`. It shares no message with new keys, or the replica would
+    /// defer it again in their favour.
     #[cold]
     pub(crate) fn push_retry(&mut self, slot: Slot, options: ReadOptions, read_id: KeyReadId, key: &Key) {
         self.add(slot, options, true, read_id, key);
@@ -76,12 +77,12 @@ impl QueryBatches {
 }
 
 impl<M> Reads<M> {
-    /// Holds questions back from now on, or no longer.
+    /// Starts or stops holding queries back.
     pub(crate) fn hold_queries(&mut self, held: bool) {
         self.queries.held = held;
     }
 
-    /// Whether questions must go out at the end of this turn.
+    /// Whether queries must be sent at the end of this step.
     pub(crate) fn are_queries_due(&self) -> bool {
         self.queries.are_due()
     }
@@ -99,7 +100,7 @@ impl<M> Reads<M> {
             }
         }
         if self.queries.batches.is_empty() {
-            // Keeps the memory for the next questions.
+            // Reuse the allocation for the next queries.
             self.queries.batches = batches;
         }
     }

@@ -1,10 +1,10 @@
-//! Compared gets: a get of several keys that this node all has. It writes the reply from its own copies at once, and
-//! asks the other homes only whether they hold the same versions. If they do, the reply goes out.
+//! Compared gets: a shortcut for a multi-get whose keys all have a copy on this node. The reply is built from the local
+//! copies at once, and is sent if the other replicas confirm that they hold the same versions.
 //!
-//! So a home confirms a hundred keys with one short message. Of each key this node keeps only its place in that
-//! message, and the key's token travels along, so that a key is hashed once in the cluster. Reading digests key by key
-//! took twice the instructions and thirty times the allocations. If a home differs, refuses or is slow, the get begins
-//! anew key by key in `reads`, which settles differences. Must not know how.
+//! A replica confirms a hundred keys with one short message. This node keeps only each key's offset in that message,
+//! and the key's token travels along, so that a key is hashed once in the cluster. Reading digests key by key took
+//! twice the instructions and thirty times the allocations. If a replica differs, refuses or is slow, the get falls
+//! back to reading each key separately, which resolves differences.
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef};
@@ -29,7 +29,7 @@ use crate::worker::runtime::purpose::Purpose;
 /// The most bytes of values that wait here; a larger get is read key by key.
 const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// A get with its reply ready, until the other homes agree.
+/// A get whose reply is ready and waits for the other replicas' confirmation.
 #[derive(Debug)]
 pub(crate) struct ComparedGet {
     ticket: Ticket,
@@ -56,12 +56,12 @@ struct ComparedKey {
     found: Option<u32>,
 }
 
-/// The questions to each home, in one or more messages.
+/// The compare requests to send: one or more for each replica.
 type CompareBatches = SmallVec<[(Slot, KeyVersions); 2]>;
 
 impl<M> Reads<M> {
-    /// Begins a compared get, if this node has complete copies of all keys and enough other homes can be asked. False:
-    /// nothing has happened.
+    /// Starts a compared get, if this node has complete copies of all keys and enough other replicas are usable.
+    /// Otherwise returns false and has no effect.
     pub(crate) fn start_comparing(
         &mut self,
         ctx: &mut Context<'_>,
@@ -105,7 +105,7 @@ impl<M> Reads<M> {
         true
     }
 
-    /// The answer of a home; `None` if it is lost.
+    /// Handles a replica's confirmation. `reply` is `None` if it was lost.
     pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(get) = self.comparisons.get_mut(id) else { return };
         if !matches!(reply, Some(Reply::Compare(true))) {
@@ -152,7 +152,7 @@ impl<M> Reads<M> {
     }
 }
 
-/// Reads the keys of a get from this node's store, and notes which home to ask about each.
+/// Reads the keys of a get from the local store, and chooses the replicas that must confirm each.
 struct LocalReader<'a, 't> {
     shared: &'a Shared,
     ctx: &'a Context<'t>,
@@ -175,7 +175,7 @@ impl LocalReader<'_, '_> {
             if batch.is_empty() {
                 return true;
             }
-            // In a large cluster most gets have a key with other homes. Find that out before any work.
+            // In a large cluster most gets have a key with other replicas. Find that out before any work.
             let (Some(layout), Some(me)) = (self.ctx.topology.layout(), self.ctx.topology.me()) else { return false };
             // While a member moves, each key must be read by itself.
             let is_here =
@@ -195,8 +195,7 @@ impl LocalReader<'_, '_> {
 
     fn read(&mut self, key: KeyRef<'_>, replicas: &[Slot], me: Slot) -> bool {
         let needed = self.shared.read_level(self.ctx.topology, key.as_bytes()).needed(replicas.len());
-        // If one copy is enough, there is nothing to compare, and this node has already declined to answer the get
-        // alone.
+        // If one copy is enough, there is nothing to compare, and the fast path has already declined this get.
         if needed < 2 || !self.shared.roles.is_synced(key.partition()) {
             return false;
         }
@@ -228,8 +227,8 @@ impl LocalReader<'_, '_> {
         }
     }
 
-    /// Notes a key for `count` other homes. Homes that are already asked come first, which keeps the number of messages
-    /// low.
+    /// Adds a key to the requests for `count` other replicas. Replicas that already get a request come first, which
+    /// keeps the number of messages low. Returns false if too few are usable.
     fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: KeyVersion<'_>) -> bool {
         let is_queried = |queried: &CompareBatches, slot| queried.iter().any(|(queried, _)| *queried == slot);
         let others = replicas.iter().copied().filter(|slot| *slot != me);

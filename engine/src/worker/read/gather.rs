@@ -1,6 +1,5 @@
-//! The keys of one client request, each on its way from home to home. `reads` answers the client with the results.
-//!
-//! Must not know clients, nor how questions get into messages.
+//! Reads each key of a client's request from its replicas. A *gather* is the operation that collects the results of one
+//! request.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::{Key, Partition};
@@ -24,22 +23,22 @@ use crate::worker::runtime::purpose::KeyReadId;
 /// The time of an event that must not happen.
 pub(super) const NEVER: Mono = Mono(u64::MAX);
 
-/// A key's item, and how the copy that answered had been read before.
+/// A key's live item, if any, with its access state on the replica that answered.
 pub(crate) type ReadHit = Option<(Item, AccessInfo)>;
 
-/// A client's read, with the results so far.
+/// A client's read request in flight, with the results so far.
 #[derive(Debug)]
 pub(crate) struct Gather<M> {
     pub(super) shape: ReplyShape<M>,
-    /// The level that the request itself asks for.
+    /// The level that the request specifies, if any.
     pub(super) level: Option<Level>,
     pub(super) noticed: bool,
     pub(super) reads: KeyReads,
-    /// Why missing keys are missing; empty if nobody watches.
+    /// Why each key would be missing. Empty unless a client watches fetches.
     pub(super) missing: Vec<MissReason>,
     pub(super) waiting: usize,
     pub(super) unmet: bool,
-    /// When other homes were asked.
+    /// When other replicas were first queried.
     pub(super) started_at: Option<Mono>,
     pub(super) deadline: Mono,
 }
@@ -51,7 +50,7 @@ pub(crate) type KeyReads = SmallVec<[KeyRead; 1]>;
 #[derive(Debug)]
 pub(crate) struct KeyRead {
     pub(super) key: Key,
-    /// When to ask one more home.
+    /// When to query one more replica.
     pub(super) hedge_at: Mono,
     pub(super) state: KeyReadState,
 }
@@ -61,10 +60,10 @@ pub(crate) enum KeyReadState {
     /// This node's own copy comes from disk.
     Loading,
     Querying(ReadOp),
-    /// The leader makes the homes agree. Holds the cas token of the newest value that they had, and how that copy had
-    /// been read: by now the homes have counted this read.
+    /// The replicas differ, and the leader is making them agree. Holds the cas token and the access state of the newest
+    /// value found, as it was before the replicas counted this read.
     Confirming(Option<(u64, AccessInfo)>),
-    /// A write gives the result.
+    /// The read has not started, or a write (`gat`) supplies its result.
     Written,
     Done(ReadHit),
 }
@@ -77,7 +76,7 @@ pub(super) enum NextStep {
     Unmet,
 }
 
-/// What a key's read needs of its node.
+/// Advances the read of one key, with the worker's state that this needs.
 pub(super) struct KeyReader<'a> {
     pub(super) shared: &'a Shared,
     pub(super) topology: &'a Topology,
@@ -120,7 +119,7 @@ impl KeyReader<'_> {
         let next = layout.and_then(|layout| layout.next_replicas(partition));
         let writer = if needed == 1 { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
-            // Another home may answer sooner, but may lack the last write.
+            // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
         read.state = KeyReadState::Querying(self.read_op(replicas, next, needed, writer));
@@ -135,7 +134,7 @@ impl KeyReader<'_> {
         }
     }
 
-    /// Takes the next steps of a key's read, until other homes must answer.
+    /// Advances a key's read until it is decided or must wait for other replicas.
     pub(super) fn advance(&mut self, read_id: KeyReadId, read: &mut KeyRead) -> NextStep {
         loop {
             let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
@@ -149,7 +148,7 @@ impl KeyReader<'_> {
                 }
                 Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
                 Some(ReadStep::Answer(found)) => {
-                    // This node's copy has no item. Another home may not know of a flush yet.
+                    // This node's copy has no item. Another replica may not know of a flush yet.
                     let is_flushed = |version: Version| {
                         op.has_missed() && self.shared.store.is_flushed(self.now.cluster, &read.key, version.stamp)
                     };
@@ -173,7 +172,7 @@ impl KeyReader<'_> {
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
         let options = ReadOptions { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
-            // Gossip counts the home as failed: it will not answer.
+            // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
             let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key);
@@ -188,7 +187,7 @@ impl KeyReader<'_> {
         }
     }
 
-    /// Asks one more home than the read needs, if one is left and the budget for such reads allows it.
+    /// Queries one more replica than the read needs, if one is left and the hedging budget allows it.
     pub(super) fn hedge(
         &mut self,
         read_id: KeyReadId,
@@ -212,8 +211,8 @@ impl KeyReader<'_> {
         self.advance(read_id, read)
     }
 
-    /// The read of a key from its homes. `writer`, the home that takes the writes, comes right after this node if its
-    /// copy may be ahead. While a member moves, homes that stay come first.
+    /// The read of a key from its replicas. `writer`, the replica that takes the writes, comes right after this node if
+    /// its copy may be ahead. While a member moves, replicas that stay come first.
     fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<LastWriter>) -> ReadOp {
         let mut candidates = self.candidates(replicas);
         if let Some(writer) = writer.filter(|writer| self.shared.prefers_writer(self.topology, *writer, self.now.mono))
@@ -230,8 +229,8 @@ impl KeyReader<'_> {
         if is_leave { op.with_successors(next) } else { op }
     }
 
-    /// The homes of a key, best first: this node, then usable homes with slow ones last, then doubtful ones. Silent and
-    /// failed homes are never asked, so that nobody waits for them.
+    /// Returns a key's replicas, best first: this node, then usable ones with slow ones last, then doubted ones. Silent
+    /// and failed replicas are left out, so that no read waits for them.
     fn candidates(&self, replicas: &[Slot]) -> Slots {
         let mut candidates = Slots::from_slice(replicas);
         if let Some(mine) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
@@ -256,8 +255,8 @@ impl KeyReader<'_> {
     }
 }
 
-/// The replica to ask first about a key that this node lacks and may have evicted. The leader's copy is proven even if it is the
-/// last one, while two other replicas that lack the key would agree on a miss.
+/// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is proven
+/// even if it is the last one, while two other replicas that lack the key would agree on a miss.
 #[cold]
 pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
     let leader = shared.store.leader_after_eviction(partition)?;
@@ -265,7 +264,7 @@ pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: 
 }
 
 impl KeyRead {
-    /// A key before any question.
+    /// Creates the read of a key, not started yet.
     pub(crate) fn of(key: Key) -> Self {
         Self { key, hedge_at: NEVER, state: KeyReadState::Written }
     }

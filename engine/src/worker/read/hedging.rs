@@ -1,12 +1,11 @@
-//! Hedged reads: when a slow read asks one more home than it needs, and how often that may happen (Dean and Barroso,
-//! "The Tail at Scale", 2013).
+//! Decides when a slow read queries one more replica than it needs (Dean and Barroso, "The Tail at Scale", 2013).
 //!
 //! A read is hedged when it has taken longer than 19 of 20 reads. A token bucket keeps hedged reads below one in
-//! [`READS_A_HEDGE`], so a cluster that is slow as a whole gets little extra load. Must not know homes or messages.
+//! [`READS_PER_HEDGE`], so a cluster that is slow as a whole gets little extra load.
 
 use std::time::Duration;
 
-/// The shortest wait before a hedge: one turn of a busy thread takes as long.
+/// The shortest wait before a hedge: one loop iteration of a busy thread takes as long.
 pub(super) const HEDGE_AFTER_MIN: Duration = Duration::from_millis(2);
 
 /// The longest wait before a hedge, and the wait until enough reads are measured.
@@ -27,12 +26,12 @@ const STEP_SHIFT: u32 = 4;
 /// The estimate counts in 256ths of a microsecond.
 const FRACTION_BITS: u32 = 8;
 
-/// The hedging of one thread.
+/// One thread's estimate of the 95th percentile of read latency, and its budget of hedges.
 #[derive(Debug)]
 pub(crate) struct Hedging {
     /// The estimate, in 256ths of a microsecond (stochastic approximation of a quantile: Robbins and Monro, 1951).
     after: u64,
-    /// Earned hedges, in [`READS_A_HEDGE`]ths.
+    /// Earned hedges, in [`READS_PER_HEDGE`]ths.
     earned: u32,
 }
 
@@ -50,14 +49,14 @@ impl Hedging {
         Duration::from_micros(self.after >> FRACTION_BITS)
     }
 
-    /// This node begins to read so many keys from others.
+    /// Earns hedging budget for this many keys that are read from other nodes.
     #[inline]
     pub(super) fn on_begun(&mut self, keys: usize) {
         let earned = u32::try_from(keys).unwrap_or(u32::MAX).saturating_add(self.earned);
         self.earned = earned.min(SAVED_HEDGES_MAX * READS_PER_HEDGE);
     }
 
-    /// A read has ended after this time.
+    /// Updates the latency estimate with a finished read.
     #[inline]
     pub(super) fn on_ended(&mut self, took: Duration) {
         let took = (took.as_micros() as u64) << FRACTION_BITS;

@@ -1,8 +1,8 @@
-//! Client reads: one operation for each request, however many keys it has, and one message for each peer.
+//! Coordinates client reads: one operation for each request, however many keys it has, and one message for each peer.
 //!
-//! This node's own copy answers at once, and `asks` batches the questions to other homes. If homes differ, the key's
-//! leader settles it with a confirmation, and not the reader by writing back. So only one way changes a copy, with one
-//! fence. Must not know how messages are made, nor how a key's answers are weighed (`cluster::read`).
+//! The local copy answers at once, and `batches` groups the queries to other replicas. `cluster::read` decides what a
+//! key's answers mean. If replicas differ, the reader does not write back: the key's leader resolves the difference
+//! with a confirmation. So copies change in only one way, fenced by the leader's ballot.
 
 mod batches;
 mod compare;
@@ -41,22 +41,22 @@ use crate::replica::{ReadOptions, prefetch};
 use crate::state::UnmetPolicy;
 use crate::store::PREFETCH_KEYS_MAX;
 
-/// A read that too few homes have answered after this time is unmet.
+/// A read that too few replicas have answered after this time is unmet.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// One request reads so many bytes from this node's disks, or an eighth of the memory limit: it holds them until it is answered.
 const LOADED_BYTES_MIN: usize = 64 << 20;
 
-/// The form of the answer.
+/// The kind of response that a read produces.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyShape<M> {
-    /// get, gets; gat and gats, which touch.
+    /// `get` and `gets`, or `gat` and `gats` if `touching` is set.
     Values { ticket: Ticket, with_cas: bool, touching: bool },
     /// One key of a meta command, which gets the result.
     Meta(M),
 }
 
-/// The homes of a key differ, or may differ: its leader must make them agree.
+/// The replicas of a key differ, or may differ: its leader must make them agree.
 #[derive(Debug)]
 pub(crate) struct DisputedRead {
     pub(crate) read_id: KeyReadId,
@@ -64,7 +64,7 @@ pub(crate) struct DisputedRead {
     pub(crate) deadline: Mono,
 }
 
-/// The result of a meta command's read; `Err` when too few homes could answer.
+/// The result of a meta command's read; `Err` when too few replicas could answer.
 pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ()>);
 
 /// The reads that a thread coordinates.
@@ -92,17 +92,17 @@ impl<M> Reads<M> {
         }
     }
 
-    /// How many operations are under way.
+    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.gathers.len() + self.comparisons.len()
     }
 
-    /// The form of the answer that a gather is for.
+    /// Returns the kind of response that a gather produces.
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
     }
 
-    /// Who waits for a comparison.
+    /// Returns the ticket of the client that waits for a compared get.
     pub(crate) fn compared_for(&self, id: OpId) -> Option<Ticket> {
         self.comparisons.get(id).map(ComparedGet::ticket)
     }
@@ -116,7 +116,7 @@ impl<M> Reads<M> {
         }
     }
 
-    /// A timer of an operation has gone off.
+    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Gather(id) => self.gathers.on_timer_fired(id),
@@ -125,7 +125,7 @@ impl<M> Reads<M> {
         }
     }
 
-    /// get and gets.
+    /// Starts a `get` or `gets`.
     pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
         if self.start_comparing(ctx, ticket, keys, with_cas) {
             return;
@@ -168,8 +168,8 @@ impl<M> Reads<M> {
             }
             match reader.begin(read_id, read, level, counters) {
                 NextStep::Wait => {}
-                // While a key moves away from its only home, that home has answered. Its leader knows whether it still
-                // is one.
+                // While a key moves away from its only replica, that replica has answered. Its leader knows whether it
+                // still is one.
                 NextStep::Confirm => disputed.push(read_id),
                 NextStep::Done => gather.waiting -= 1,
                 NextStep::Unmet => {
@@ -190,7 +190,7 @@ impl<M> Reads<M> {
         }
     }
 
-    /// A gather that gets its results from writes.
+    /// Opens a gather whose results are supplied by writes, through [`Reads::set_result`].
     pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: ReplyShape<M>, reads: KeyReads) -> OpId {
         let gather = self.new_gather(ctx, shape, reads, None, true);
         self.gathers.insert(gather)
@@ -211,7 +211,8 @@ impl<M> Reads<M> {
         Gather { shape, level, noticed, reads, missing, waiting, unmet: false, started_at: None, deadline }
     }
 
-    /// Reads this node's own copy if one copy is enough, and the copy is complete and has the item. `None`: ask others.
+    /// Reads the local copy if one copy is enough, and it is complete and has the item. After `None` the caller must
+    /// start a full read.
     pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, noticed: bool) -> ReadHit {
         let is_local = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
         if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, noticed) } else { None }
@@ -247,7 +248,8 @@ impl<M> Reads<M> {
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         let KeyReadState::Querying(op) = &mut read.state else { return };
         if result == ReadResult::Later {
-            // Other keys' values filled the reply, or were nearer than its disk. So the home is not slow.
+            // The replica deferred this key because other values filled the reply, or this one is on disk. It is not
+            // slow.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let options = ReadOptions { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
@@ -285,7 +287,7 @@ impl<M> Reads<M> {
         }
     }
 
-    /// The leader has made the homes agree, or could not.
+    /// Completes a disputed key with the leader's result. `outcome` is `None` if the confirmation failed.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
         let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
@@ -294,7 +296,7 @@ impl<M> Reads<M> {
         };
         let result = match outcome {
             Some(MutationOutcome::Item(fetched)) => {
-                // The homes have counted this read before the leader looked. A copy without the value had not been
+                // The replicas have counted this read before the leader looked. A copy without the value had not been
                 // read.
                 let seen = match before {
                     Some((cas, seen)) if cas == fetched.item.cas => seen,
@@ -308,7 +310,7 @@ impl<M> Reads<M> {
         self.set_result(ctx, read_id, result);
     }
 
-    /// The result of a key that a write has read; `Err` when too few homes could answer.
+    /// The result of a key that a write has read; `Err` when too few replicas could answer.
     pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ()>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };

@@ -1,4 +1,4 @@
-//! Reads that wait: for a disk, or for homes that are slow.
+//! Resumes reads that wait: when their timer fires, a large reply makes progress, or a disk read finishes.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::KeyReadId;
 
 impl<M> Reads<M> {
-    /// Asks one more home for slow keys, or gives up at the deadline.
+    /// Hedges the keys that are slow, or fails the remaining keys at the deadline.
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Self { gathers, queries, hedging, .. } = self;
         let (shared, counters) = (ctx.shared, ctx.counters);
@@ -48,7 +48,7 @@ impl<M> Reads<M> {
         }
     }
 
-    /// A part of a large answer has moved: wait longer, and ask no other home before `look_after`.
+    /// Extends the deadline because part of a large reply has arrived, and postpones any hedge by `hedge_after`.
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, hedge_after: Duration) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
@@ -64,7 +64,7 @@ impl<M> Reads<M> {
         self.gathers.get(read_id.gather).is_some_and(|gather| gather.noticed)
     }
 
-    /// A value is here again, or will not come: the key is read as if it had never been away.
+    /// Restarts a key's read after its disk read has finished, successfully or not.
     pub(crate) fn on_loaded(
         &mut self,
         ctx: &mut Context<'_>,

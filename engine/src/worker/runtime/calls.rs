@@ -1,7 +1,7 @@
-//! Requests to peers without an answer so far: whom this thread asked, and for which operation.
+//! Tracks this thread's *calls*: requests to peers that wait for a reply, each with the operation that sent it.
 //!
-//! When a peer becomes silent, its calls are given up at once and the operations ask elsewhere. A call without an
-//! answer within [`CALL_PATIENCE`] counts as lost. A large request or answer waits as long as it moves.
+//! When a peer becomes silent, its calls are abandoned at once and the operations retry elsewhere. A call without a
+//! reply within [`CALL_TIMEOUT`] counts as lost, unless its large request or reply is still making progress.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -28,13 +28,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Each thread has its own range of ids, so that no answer reaches the wrong thread.
 const THREAD_SHIFT: u32 = 48;
 
-/// Below the thread's number an id has a count, and then the call's place. In this order acknowledgements take two
-/// bytes each: one for the distance between counts, one for the distance between places. An id without a place would
-/// need a search for every reply.
+/// Below the thread's number, an id holds the call's slab generation and then its slab index. In this order
+/// acknowledgements take two bytes each: one for the difference between generations, one for that between indexes. An
+/// id without the index would need a search for every reply.
 const GENERATION_SHIFT: u32 = 20;
 const GENERATIONS: u32 = (1 << (THREAD_SHIFT - GENERATION_SHIFT)) - 1;
 
-/// How many open calls a thread may have: one for each place, and more than links hold.
+/// The most open calls of a thread: one for each slab index, and more than links hold.
 const CALLS_MAX: usize = 1 << GENERATION_SHIFT;
 
 /// Deadlines of answered calls are removed when there are more than this.
@@ -48,7 +48,7 @@ pub(crate) struct PeerCall {
     pub(crate) purpose: Purpose,
 }
 
-/// A call, when it was made, and whether anything of it has moved.
+/// A call with the time when it was sent, and whether its transfer has made progress since its deadline was set.
 #[derive(Debug)]
 struct OpenCall {
     call: PeerCall,
@@ -66,7 +66,7 @@ pub(crate) struct Calls {
     deadlines: VecDeque<(Mono, RequestId)>,
     /// When the waiting calls were last checked.
     checked_at: Mono,
-    /// What the control thread learns about peers' answers.
+    /// Reply statistics for the control thread, which derives each peer's health from them.
     replies: Arc<ReplyStats>,
 }
 
@@ -97,7 +97,7 @@ impl Calls {
         Ok(id)
     }
 
-    /// Takes out the call that this reply answers, if the reply comes from the peer that was asked.
+    /// Removes the call that this reply answers, if the reply comes from the peer that was called.
     pub(crate) fn answered(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<PeerCall> {
         self.find_mut(id).filter(|open| open.call.peer == from)?;
         let open = self.open.remove(slab_key(id))?;
@@ -108,12 +108,12 @@ impl Calls {
         Some(open.call)
     }
 
-    /// The call with this id, if it is still open. A later call in the same place has another id.
+    /// Returns the call with this id if it is still open. A later call in the same slab slot has another id.
     fn find_mut(&mut self, id: RequestId) -> Option<&mut OpenCall> {
         if id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT { self.open.get_mut(slab_key(id)) } else { None }
     }
 
-    /// Why a peer was asked; `None` if the answer is no longer awaited.
+    /// Returns the purpose of a call; `None` if it is no longer open.
     pub(crate) fn purpose(&self, id: RequestId) -> Option<&Purpose> {
         let is_own = id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT;
         self.open.get(slab_key(id)).filter(|_| is_own).map(|open| &open.call.purpose)
@@ -125,7 +125,8 @@ impl Calls {
         }
     }
 
-    /// A part of the request has gone to that peer, or a part of the answer has come. Returns the purpose of the call.
+    /// Records that part of a large request was sent, or part of its reply received. Returns the call's member and
+    /// purpose.
     pub(crate) fn on_progress(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<(Slot, Purpose)> {
         let open = self.find_mut(id).filter(|open| open.call.peer == from)?;
         (open.has_progressed, open.is_large) = (true, true);
@@ -140,8 +141,8 @@ impl Calls {
         self.abandon(lost)
     }
 
-    /// Takes out the calls to a silent peer for which others can be asked. A large message that has moved keeps its own
-    /// patience.
+    /// Removes the calls to a silent peer that another peer could answer. A large transfer that has made progress keeps
+    /// its own timeout.
     pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<PeerCall> {
         let is_reroutable =
             |open: &OpenCall| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
@@ -157,7 +158,7 @@ impl Calls {
         calls.into_iter().map(|open| open.call).collect()
     }
 
-    /// The peers of the calls that have waited for [`LOOK_AFTER`], each once.
+    /// The peers of the calls that have waited for [`CHECK_AFTER`], each once.
     pub(crate) fn overdue(&mut self, now: Mono) -> SmallVec<[(Slot, SocketAddr); 4]> {
         self.checked_at = now;
         let mut peers = SmallVec::new();
@@ -199,14 +200,14 @@ impl Context<'_> {
         self.try_call(slot, purpose, request).is_ok()
     }
 
-    /// Like [`Turn::call`], but gives the purpose back if nothing was sent.
+    /// Like [`Context::call`], but returns the purpose as the error if nothing was sent.
     pub(crate) fn try_call(&mut self, slot: Slot, purpose: Purpose, request: Request) -> Result<(), Purpose> {
         let (peer, id) = self.open_call(slot, purpose)?;
         self.effects.push(Effect::Send(peer, Message::Request(id, request)));
         Ok(())
     }
 
-    /// The same, for a request that the caller sends.
+    /// Opens a call whose request the caller sends itself. Returns the peer's address and the request id.
     pub(crate) fn open_call(&mut self, slot: Slot, purpose: Purpose) -> Result<(SocketAddr, RequestId), Purpose> {
         let Some(peer) = self.topology.peer(slot).map(|peer| peer.address) else { return Err(purpose) };
         let hops = hops_of(self.counters, &purpose);

@@ -1,4 +1,4 @@
-//! One turn of a worker: the time, the view, the thread's counters and calls, and its effects.
+//! The context in which a worker processes one input.
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
@@ -12,21 +12,22 @@ use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Counters, Shared, Topology};
 
-/// What all steps of one turn share.
+/// What operations use during one step of a worker: the time, the topology, the thread's counters, timers and calls,
+/// and the effects to return.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
     /// The thread's number.
     pub(crate) worker: u16,
-    /// This thread's own.
+    /// This thread's counters.
     pub(crate) counters: &'a Counters,
     pub(crate) tally: CommandCounters<'a>,
     pub(crate) timers: &'a mut Timers,
     pub(crate) calls: &'a mut Calls,
     pub(crate) loads: &'a mut DiskLoads,
     pub(crate) effects: &'a mut Vec<Effect>,
-    /// The bytes that hold this turn's command, if its value is kept as a part of them and not copied.
+    /// The buffer that holds this step's command, if its value is borrowed from there and not copied.
     pub(crate) frame: Option<&'a Bytes>,
 }
 
@@ -35,7 +36,8 @@ impl Context<'_> {
         self.now.mono
     }
 
-    /// Has the value of a key read from disk, if it is there alone. False: it is here or nowhere, or too many wait.
+    /// Starts to read a key's value if it is only on disk. Returns false if it is in memory or absent, or if too many
+    /// operations wait.
     pub(crate) fn load(&mut self, key: &Key, waiter: Waiter) -> bool {
         self.shared.store.has_disks() && self.load_from_disk(key, waiter)
     }

@@ -1,6 +1,6 @@
-//! What waits for a value from a disk: each value is read once for all who want it.
+//! Tracks the operations that wait for a value from disk. Each value is read once for all of them.
 //!
-//! Every read is answered in time, if only as late, so there are no timers here. Must not know what a value is for.
+//! There are no timers here, because every disk read is answered in time, if only with `Loaded::TimedOut`.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +14,19 @@ use crate::effect::{Effect, LinkId};
 use crate::replica::ReadOptions;
 use crate::store::DiskRead;
 
-/// The most that wait on one thread. For further ones the disk is late.
+/// The most waiters on one thread. Further operations proceed as if the disk were late.
 const WAITERS_MAX: usize = 16_384;
 
-/// Who waits for a value.
+/// An operation that waits for a value from disk.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A client's read.
     Read(KeyReadId),
-    /// A write that depends on what is there.
+    /// A write that depends on the old value.
     LeaderWrite(OpId),
-    /// A touch, for a home that lacks what was touched.
+    /// A touch, for a replica that lacks what was touched.
     Touch(OpId, Slot),
-    /// An entry for a home that lacks it.
+    /// An entry for a replica that lacks it.
     Replay(MissedWrite),
     /// One of the keys of a peer's read.
     Peer { read: u64, index: usize },
@@ -42,7 +42,7 @@ pub(crate) struct PeerRead {
     pub(crate) missing: usize,
 }
 
-/// See the top of the file.
+/// A thread's disk reads in flight, with their waiters.
 #[derive(Debug, Default)]
 pub(crate) struct DiskLoads {
     reads: BTreeMap<DiskRead, (Key, Vec<Waiter>)>,
@@ -51,7 +51,7 @@ pub(crate) struct DiskLoads {
 }
 
 impl DiskLoads {
-    /// Has a value read for somebody. False: too many wait.
+    /// Adds a waiter, and starts the disk read unless it is in flight. Returns false if too many wait.
     pub(crate) fn start(&mut self, read: DiskRead, key: &Key, waiter: Waiter, effects: &mut Vec<Effect>) -> bool {
         if self.waiters >= WAITERS_MAX {
             return false;
@@ -65,7 +65,7 @@ impl DiskLoads {
         true
     }
 
-    /// A read has ended: the key, and who waits.
+    /// Removes a finished read, and returns its key and waiters.
     pub(crate) fn end(&mut self, read: DiskRead) -> Option<(Key, Vec<Waiter>)> {
         self.reads.remove(&read).inspect(|(_, waiters)| self.waiters -= waiters.len())
     }

@@ -1,4 +1,4 @@
-//! What every operation of a worker needs: turns, timers, calls to peers, counts.
+//! The infrastructure of a worker's operations: the step's context, timers, calls to peers, disk reads and counters.
 //!
 //! Must not know what an operation does.
 

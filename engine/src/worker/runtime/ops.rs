@@ -1,16 +1,14 @@
-//! Operations that take more than one turn: found by number, each with one timer.
-//!
-//! Must not know what an operation does.
+//! Tables of operations that last longer than one step. Each operation has an id and at most one timer.
 
 use super::context::Context;
 use super::slab::{Slab, SlabKey};
 use super::timers::Timer;
 use crate::now::Mono;
 
-/// The number of an operation. It is not used again for the next operation in the same place.
+/// The id of an operation. The next operation in the same slab slot gets another id.
 pub(crate) type OpId = u64;
 
-/// The upper half of a number tells apart the operations of one place.
+/// The upper half of an id is the slab generation.
 const GENERATION_SHIFT: u32 = 32;
 
 #[derive(Debug)]
@@ -32,7 +30,7 @@ impl<T> Ops<T> {
         Self { running: Slab::new(u32::MAX), timer }
     }
 
-    /// How many are under way.
+    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.running.len()
     }
@@ -53,7 +51,7 @@ impl<T> Ops<T> {
         Some(op)
     }
 
-    /// Like [`Ops::close`], for an operation that nobody needs any more: it is dropped in place.
+    /// Like [`Ops::close`], but drops the operation without moving it.
     pub(crate) fn discard(&mut self, id: OpId, ctx: &mut Context<'_>) {
         self.clear_timer(id, ctx);
         self.running.discard(slab_key(id));
@@ -75,7 +73,7 @@ impl<T> Ops<T> {
         }
     }
 
-    /// Wakes an operation at `at`, and at no time set before.
+    /// Sets an operation's timer to `at`, replacing any earlier timer.
     pub(crate) fn set_timer(&mut self, at: Mono, id: OpId, ctx: &mut Context<'_>) {
         let Some(running) = self.running.get_mut(slab_key(id)) else { return };
         if let Some(at) = running.wake_at {
@@ -94,7 +92,7 @@ impl<T> Ops<T> {
         self.running.get(slab_key(id))?.wake_at
     }
 
-    /// The timer of an operation has gone off.
+    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, id: OpId) {
         if let Some(running) = self.running.get_mut(slab_key(id)) {
             running.wake_at = None;

@@ -1,4 +1,4 @@
-//! Why a peer was asked, and which operation waits for the answer.
+//! Identifies the operation that waits for the reply to a call.
 
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Slot, Version};
@@ -8,14 +8,14 @@ use super::ops::OpId;
 use crate::now::Mono;
 use crate::state::{Counter, Counters};
 
-/// Why a peer was asked.
+/// Why a peer was called, and which operation gets the reply.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
     Read(KeyReadIds),
-    /// Many keys' versions.
+    /// The versions of a compared get.
     Compare(OpId),
-    /// A look at one key, in this term.
+    /// A leader's quorum lookup of one key, in this term.
     Lookup(OpId, Ballot),
     Write(WriteAttempt),
     /// One key, for this node's own copy.
@@ -24,17 +24,17 @@ pub(crate) enum Purpose {
     /// A touch that goes without its value.
     Touch(OpId),
     Prepare(Partition, Ballot),
-    /// To renew the contact with a home, asked at this moment: see `contact`.
+    /// A query of a replica's flush state, sent at this time: see `write::flush_sync`.
     FlushSync(Mono),
     FlushProbe(OpId),
     FlushCommit(OpId),
-    /// Counts, to add up.
+    /// Statistics, for `stats cluster` or `config get status`.
     Sum(OpId),
-    /// Counts, for the version of the list of nodes.
+    /// Statistics, for the version of the node list.
     List(OpId),
     /// A report on a key.
     Explain(OpId),
-    /// With the number of bytes of the value.
+    /// A hint or repair, with the length of its value.
     Replay(Box<MissedWrite>, usize),
 }
 
@@ -45,17 +45,17 @@ pub(crate) struct WriteAttempt {
     pub(crate) number: u32,
 }
 
-/// Who waits for an answer: one key of a gather.
+/// Identifies one key of a client's read: its gather, and its index there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KeyReadId {
     pub(crate) gather: OpId,
     pub(crate) index: u32,
 }
 
-/// In the order of the keys in a message.
+/// The key reads behind one message, in the order of its keys.
 pub(crate) type KeyReadIds = SmallVec<[KeyReadId; 3]>;
 
-/// Why a home gets an entry.
+/// Why an entry is replayed to a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ReplayKind {
     /// It missed the write.
@@ -64,7 +64,7 @@ pub(crate) enum ReplayKind {
     Repair,
 }
 
-/// An entry that a home has missed, on its way there.
+/// A write that a replica has missed, and that is being replayed to it.
 #[derive(Clone, Debug)]
 pub(crate) struct MissedWrite {
     pub(crate) kind: ReplayKind,
@@ -97,7 +97,7 @@ impl Purpose {
         }
     }
 
-    /// Whether the operation should ask elsewhere when the peer becomes silent. A count over all members keeps waiting.
+    /// Whether the operation retries elsewhere when the peer becomes silent. Queries of all members keep waiting.
     pub(super) fn is_rerouted(&self) -> bool {
         !matches!(self, Self::FlushProbe(_) | Self::FlushCommit(_) | Self::Sum(_) | Self::List(_) | Self::Explain(_))
     }

@@ -1,7 +1,5 @@
-//! Buffers for replies, used again: a reply's bytes are given away, and the buffer comes back when nobody holds them
-//! any more.
-//!
-//! Must not know what the buffers hold.
+//! Reuses reply buffers. A reply's bytes are shared with the connection, and the buffer is reclaimed once they are
+//! dropped.
 
 use std::collections::VecDeque;
 
@@ -14,10 +12,10 @@ const KEPT_MAX: usize = 8;
 /// 4 MiB.
 const KEPT_BYTES_MAX: usize = 256 * 1024;
 
-/// Buffers whose bytes were given away.
+/// A pool of buffers whose bytes may still be in use.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyBuffers {
-    /// In the order in which they were given away.
+    /// The oldest first.
     kept: VecDeque<BytesMut>,
     /// The expected size of the next reply: that of the last one, rounded up to what its buffer may have.
     guess: usize,
@@ -37,7 +35,7 @@ impl ReplyBuffers {
         BytesMut::with_capacity(self.guess)
     }
 
-    /// Gives the buffer's bytes away, and keeps the buffer for later.
+    /// Splits off the buffer's contents as the reply, and keeps the buffer for reuse.
     pub(crate) fn freeze(&mut self, mut buffer: BytesMut) -> bytes::Bytes {
         self.guess = buffer.len().next_power_of_two().min(buffer.capacity()).min(KEPT_BYTES_MAX);
         let bytes = buffer.split().freeze();

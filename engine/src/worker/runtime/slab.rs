@@ -1,17 +1,15 @@
-//! Storage for things that come and go by the thousand: each has a number, and no number finds a later thing in the
-//! same place.
+//! A generational slab for short-lived values: a stale key never finds a later value in the same slot.
 //!
-//! Places lie in chunks. A chunk gives its memory back when it is empty, but one chunk stays for the next things. Must
-//! not know what it holds.
+//! Slots are allocated in chunks. An empty chunk frees its memory, except for one that is kept for the next values.
 
-/// Places of a chunk: one for each bit of a word.
+/// Slots per chunk: one for each bit of a word.
 const CHUNK_SLOTS: usize = 64;
 
-/// A place, and which of all things that were there it means.
+/// The key of a value: its slot's index, and the generation that distinguishes it from other values in that slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SlabKey {
     pub(crate) index: u32,
-    /// As many bits as the slab was made for.
+    /// Limited to the slab's generation mask.
     pub(crate) generation: u32,
 }
 
@@ -23,20 +21,20 @@ struct SlabSlot<T> {
 
 #[derive(Debug)]
 struct Chunk<T> {
-    /// A bit for each free place.
+    /// A bit for each free slot.
     vacant: u64,
-    /// Empty if the memory was given back.
+    /// Empty if the chunk's memory was freed.
     slots: Vec<SlabSlot<T>>,
 }
 
-/// Things by their places.
+/// Values addressed by [`SlabKey`].
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
-    /// Chunks with a free place; the last one is filled first.
+    /// Chunks with a free slot; the last one is filled first.
     non_full: Vec<u32>,
     len: usize,
-    /// Counts everything that was ever held. So a number comes back only when the count wraps around.
+    /// Counts all insertions, so a key repeats only when this wraps around.
     generation: u32,
     generation_mask: u32,
     /// The empty chunk that keeps its memory.
@@ -44,13 +42,13 @@ pub(crate) struct Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// `generations` is the highest generation: a number whose bits are all set.
+    /// Creates a slab. `generation_mask` is the highest generation, and must be a power of two minus one.
     pub(crate) fn new(generation_mask: u32) -> Self {
         assert!((generation_mask & generation_mask.wrapping_add(1)) == 0, "a mask: {generation_mask:x}");
         Self { chunks: Vec::new(), non_full: Vec::new(), len: 0, generation: 0, generation_mask, spare: None }
     }
 
-    /// How many things are held.
+    /// Returns the number of values.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -105,7 +103,7 @@ impl<T> Slab<T> {
         value
     }
 
-    /// Drops a thing in place, because moving a large one costs time. False if it is gone.
+    /// Drops a value without moving it, which is slow for a large one. Returns false if the key is stale.
     pub(crate) fn discard(&mut self, key: SlabKey) -> bool {
         let Some(value) = self.find_mut(key) else { return false };
         *value = None;
@@ -113,7 +111,7 @@ impl<T> Slab<T> {
         true
     }
 
-    /// The thing, if it is still there.
+    /// Returns the value's slot, unless the key is stale.
     fn find_mut(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
         let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
         let slot = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
@@ -136,7 +134,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Takes out all things that `wanted` selects, in the order of their places.
+    /// Removes all values that match `predicate`, in slot order.
     pub(crate) fn remove_where(&mut self, predicate: impl Fn(&T) -> bool) -> Vec<T> {
         let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {

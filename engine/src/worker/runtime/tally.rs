@@ -1,7 +1,7 @@
 //! Counts clients' commands and their outcomes by memcached's rules.
 //!
-//! Must not know the answers. The node that takes a command counts it. Only the node that orders a write knows the size
-//! class of the old item, so it counts those hits.
+//! The coordinator counts a command. Only the leader of a write knows the size class of the old item, so it counts the
+//! hits by class.
 
 use memring_protocol::message::{ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome};
 

@@ -1,8 +1,8 @@
-//! Timers: a timing wheel (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987).
+//! A hierarchical timing wheel (Varghese and Lauck, "Hashed and Hierarchical Timing Wheels", 1987).
 //!
-//! The holder of a timer notes its moment. An entry with another moment was cancelled and is skipped. Each bucket
-//! counts the timers that are not cancelled. Most timers guard against rare events, so a bucket often has none left: it
-//! is emptied at once, and wakes nobody. Must not know operations: the caller says which timers still count.
+//! Cancellation is lazy. A timer's owner records its time, and an entry with another time is skipped; callers pass this
+//! check as `is_live`. Each bucket counts its live timers. Most timers guard against rare events, so a bucket often has
+//! none left: it is then emptied at once, and causes no wakeup.
 
 use std::collections::VecDeque;
 
@@ -39,13 +39,13 @@ const BUCKETS: usize = 1 << LEVEL_BITS;
 /// Three levels reach 65 milliseconds, 4 seconds and 4 minutes. Later timers wait in one more bucket.
 const LEVELS: usize = 3;
 
-/// Each bucket has room for this many entries from the start, so that no request pays for growing it.
+/// The initial capacity of a bucket, so that no request pays for growing it.
 const BUCKET_CAPACITY: usize = 16;
 
 /// Cancelled entries are removed from a bucket with more than this many.
 const SWEPT_ABOVE: usize = 32;
 
-/// One timer. It counts as long as its holder has noted exactly this moment.
+/// One timer. It is live as long as its owner has recorded exactly this time.
 #[derive(Clone, Copy, Debug)]
 struct TimerEntry {
     at: Mono,
@@ -55,7 +55,7 @@ struct TimerEntry {
 #[derive(Debug)]
 struct Bucket {
     entries: Vec<TimerEntry>,
-    /// At least as many as are not cancelled.
+    /// An upper bound on the entries that are not cancelled.
     live: usize,
     /// No entry is due before this.
     earliest: Mono,
@@ -98,7 +98,7 @@ pub(crate) struct Timers {
     occupied: [u64; LEVELS + 1],
     /// Due timers that the caller has not taken yet.
     due: VecDeque<TimerEntry>,
-    /// Always empty: the memory of the last bucket.
+    /// Always empty: the allocation of the last bucket that was processed.
     scratch: Vec<TimerEntry>,
     is_crowded: bool,
 }
@@ -116,7 +116,7 @@ impl Timers {
         }
     }
 
-    /// Sets a timer and returns its moment. A time in the past becomes the next turn.
+    /// Sets a timer and returns its time. A time in the past is moved forward, so that it fires in the next step.
     pub(crate) fn insert(&mut self, at: Mono, timer: Timer) -> Mono {
         let at = at.max(Mono(self.past.0.saturating_add(1)));
         let (level, index) = self.bucket_of(at);
@@ -129,13 +129,13 @@ impl Timers {
         at
     }
 
-    /// Whether cancelled entries have made a bucket large: sweep before the next turn.
+    /// Whether cancelled entries have made a bucket large. If so, call [`Timers::sweep`] before the next step.
     #[inline]
     pub(crate) fn is_crowded(&self) -> bool {
         self.is_crowded
     }
 
-    /// Drops cancelled entries from the largest buckets. `stands` says whether an entry still counts.
+    /// Drops the entries that are not live from the buckets that consist mostly of them.
     #[cold]
     pub(crate) fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
         self.is_crowded = false;
@@ -148,7 +148,7 @@ impl Timers {
         }
     }
 
-    /// The timer of this moment is cancelled.
+    /// Records that a timer with this time was cancelled.
     pub(crate) fn cancel(&mut self, at: Mono) {
         if at <= self.past {
             return;
@@ -175,8 +175,8 @@ impl Timers {
         None
     }
 
-    /// Never after the moment of a timer that counts. It can be too early if the first timer of a bucket was cancelled
-    /// and others remain. Passing that moment removes it.
+    /// Returns a time no later than the first live timer. It can be too early if the first timer of a bucket was
+    /// cancelled and others remain; advancing past that time removes it.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         if !self.due.is_empty() {
             return Some(self.past);
@@ -202,11 +202,11 @@ impl Timers {
         Some((level, self.occupied[level].trailing_zeros() as usize))
     }
 
-    /// When the first bucket begins and ends.
+    /// Returns when a bucket begins and ends.
     fn span(&self, level: usize, index: usize) -> (Mono, Mono) {
         let width = TICK_BITS + LEVEL_BITS * level as u32;
         let begins = if level == LEVELS {
-            // The timers beyond all levels are spread when their first one is near.
+            // The timers beyond all levels cascade when their first one is near.
             self.buckets[LEVELS * BUCKETS].earliest.0 >> width << width
         } else {
             let level_begins = self.past.0 >> (width + LEVEL_BITS) << (width + LEVEL_BITS);
@@ -215,7 +215,7 @@ impl Timers {
         (Mono(begins), Mono(begins | ((1 << width) - 1)))
     }
 
-    /// Moves on to `now`: due timers are given out, and buckets that have begun are spread over lower levels.
+    /// Advances to `now`: due timers are queued, and buckets that have begun cascade to lower levels.
     fn advance(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
         while let Some((level, index)) = self.first() {
             let (begins, ends) = self.span(level, index);
@@ -232,7 +232,7 @@ impl Timers {
             let reached = if level == 0 { ends.min(now) } else { begins };
             self.past = self.past.max(reached);
             let mut scratch = std::mem::take(&mut self.scratch);
-            // Usually they are sorted: timers with the same patience were set in this order.
+            // Usually they are sorted: timers with the same timeout were set in this order.
             if !scratch.is_sorted_by_key(|entry| entry.at) {
                 scratch.sort_by_key(|entry| entry.at);
             }

@@ -1,7 +1,7 @@
-//! Events for `watch`: lookups, stores and evictions.
+//! Emits the `watch` events for lookups, stores and evictions.
 //!
 //! If nobody watches, this costs one relaxed load for each request. As in memcached, a write first looks its key up,
-//! and watchers see that lookup too. It shows what this node holds, without asking others.
+//! and watchers see that lookup too. It shows only this node's copy.
 
 use memring_protocol::key::Key;
 use memring_protocol::text::WatchKinds;
@@ -14,7 +14,7 @@ use crate::store::{ItemMetadata, MissReason, class_of, item_size};
 /// What this node held of a key when a write of it arrived.
 #[derive(Clone, Debug)]
 pub(crate) enum PriorState {
-    /// Nobody watches, or this node is not a home of the key.
+    /// Nobody watches, or this node is not a replica of the key.
     Unknown,
     Missing(MissReason),
     Held(Box<ItemMetadata>),
@@ -30,7 +30,7 @@ impl PriorState {
 }
 
 impl Context<'_> {
-    /// Tells of a client's lookup of a key.
+    /// Emits the event for a client's lookup of a key.
     pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, MissReason>) {
         if self.shared.watched().has(WatchKinds::FETCHERS) {
             let class = found.map_or(0, |size| class(key, size));
@@ -39,7 +39,7 @@ impl Context<'_> {
         }
     }
 
-    /// Why a read would find nothing. It must be asked before the read: a read removes a dead item, and the reason with
+    /// Returns why a read would find nothing. Call it before the read, which removes a dead item and the reason with
     /// it.
     pub(crate) fn miss_reason(&self, key: &Key) -> MissReason {
         if !self.shared.watched().has(WatchKinds::FETCHERS) {
@@ -65,7 +65,7 @@ impl Context<'_> {
         }
     }
 
-    /// Tells of evictions since the last turn of any thread.
+    /// Emits the evictions since the last step of any thread.
     pub(crate) fn emit_evictions(&mut self) {
         if !self.shared.watched().has(WatchKinds::EVICTIONS) {
             return;
@@ -87,7 +87,7 @@ impl Context<'_> {
         }
     }
 
-    /// Tells of the lookup that a write begins with, if this node made one.
+    /// Emits the lookup that a write begins with, if this node made one.
     pub(crate) fn emit_lookup(&mut self, ticket: Ticket, key: &Key, before: &PriorState) {
         if !matches!(before, PriorState::Unknown) {
             self.emit_fetch(ticket, key, before.size().ok_or(before.missing()));

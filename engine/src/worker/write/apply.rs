@@ -1,11 +1,9 @@
-//! Applies an ordered write to the store under the shard's lock.
+//! Applies a write at the leader, under the shard's lock.
 //!
-//! A leader that lacks a key may have evicted it while other replicas kept it, and a new leader may have missed a write. So it looks
-//! at the other replicas first, and uses a version only if that is provably the newest (`cluster::look`). Otherwise the key counts as
-//! evicted, and a write that answers "not found" stores a tombstone, so that no copy comes back. A key that no replica holds needs no
-//! tombstone.
-//!
-//! Must not know who waits for the write (`order`), nor how it reaches the other homes (`spread`).
+//! A leader that lacks a key may have evicted it while other replicas kept it, and a new leader may have missed a
+//! write. So it first does a quorum lookup, and uses a version only if that is provably the newest (`cluster::lookup`).
+//! Otherwise the key counts as evicted, and a write that answers "not found" stores a tombstone, so that no old copy
+//! comes back. A key that no replica holds needs no tombstone.
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
@@ -20,13 +18,13 @@ use crate::state::roles::Term;
 use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
-/// The result of applying an order to the store.
+/// The result of applying a write to the leader's store.
 pub(crate) enum ApplyResult {
     /// The term is over.
     Deposed,
-    /// The leader must look at the other replicas first: this term has not seen the key, or the leader may have evicted it.
+    /// A quorum lookup is needed first: this term has not seen the key, or the leader may have evicted it.
     NeedsLookup,
-    /// The value is needed, and on disk.
+    /// The old value is needed, and is only on disk.
     OnDisk,
     /// The key has this new entry, which the other replicas must hold.
     Changed(MutationOutcome, Entry),
@@ -38,7 +36,7 @@ pub(crate) enum ApplyResult {
     Absent(MutationOutcome),
 }
 
-/// A look at the other replicas, and the state of the leader when it began.
+/// A quorum lookup, with the leader's state when it began.
 #[derive(Debug)]
 pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
@@ -73,7 +71,7 @@ impl LeaderLookup {
     }
 }
 
-/// What a leader knows about a key.
+/// How certain a leader is about a key's newest version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Certainty {
     /// The newest version that it has found is the newest one.
@@ -82,22 +80,23 @@ enum Certainty {
     NoCopy,
     /// All replicas have answered, and a newer version than theirs may have been evicted.
     Unprovable,
-    /// A replica has not answered, or a write was in flight: a later look may prove a version.
+    /// A replica has not answered, or a write was in flight: a later lookup may prove a version.
     Incomplete,
 }
 
-/// Applies the mutation under the shard lock, in the term of `lead`.
+/// Applies the mutation under the shard's lock, with the ballot of `term`.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
+        // Checked under the lock, so no write is stored after this node has promised a later ballot.
         if held.promised() != term.ballot {
             return (store::EntryChange::Keep, ApplyResult::Deposed);
         }
         let (certainty, found) = if blind || knows_newest(ctx, request, held, term) {
             (Certainty::Newest, None)
         } else if let Some(lookup) = write.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
-            // What has expired here may be newer than what another home still has.
+            // What has expired here may be newer than what another replica still has.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (assess_lookup(ctx, request, lookup, held), found)
         } else {
@@ -120,6 +119,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         };
         let (change, is_dropped) =
             if must_stay_absent && change == KeyChange::Keep { (KeyChange::Delete, true) } else { (change, false) };
+        // The new stamp must be above every version that was found, even an unproven one.
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             shared.roles.begin_change(partition);
@@ -141,6 +141,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
                 (store::EntryChange::Keep, ApplyResult::Undecided(outcome))
             }
             KeyUpdate::Same(outcome) => {
+                // Move the unchanged entry into this term, so that later writes need no lookup.
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept =
                     entry.as_ref().filter(|entry| !request.is_background || !held.may_have_evicted(entry.version));
@@ -172,7 +173,8 @@ fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) 
     }
 }
 
-/// Whether the leader knows the newest version of a key without asking. Every write of its term has passed through its store.
+/// Whether the leader knows the newest version of a key without a lookup. Every write of its term has passed through
+/// its store.
 fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
         Some(version) => term.digests_match || version.ballot == term.ballot,
@@ -188,7 +190,7 @@ fn assess_lookup(
     held: &CurrentEntry<'_>,
 ) -> Certainty {
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
-    // A replica that joins may have copied the key, and was not asked.
+    // A replica that joins may have copied the key, and was not queried.
     let is_stable = ctx.topology.epoch() == lookup.epoch
         && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_idle;
@@ -203,8 +205,9 @@ fn assess_lookup(
     }
 }
 
-/// A replay ends with this order, although its replica may still be outdated. So each replica that has not answered gets a hint, whose
-/// version is of no term: replaying such a hint confirms the key again.
+/// Schedules another confirmation after an undecided background write. A replay ends with that write, although its
+/// replica may still be outdated. So each replica that has not answered gets a hint whose version belongs to no term:
+/// replaying such a hint confirms the key again.
 #[cold]
 pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
     let (Some(lookup), Some(me), true) = (&write.lookup, ctx.topology.me(), write.request.is_background) else {
@@ -215,8 +218,8 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot
     lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &write.request.key, version));
 }
 
-/// Applies a set or delete at level one. This home makes the stamp, and versions alone decide between writes. Returns
-/// the entry that the others must hold, if anything changed.
+/// Applies a set or delete at level one. This replica makes the stamp, and versions alone decide between writes.
+/// Returns the entry that the others must hold, if anything changed.
 pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
     let (shared, now, me) = (ctx.shared, ctx.cluster_time(), own_slot(ctx));
     let decide = |held: &CurrentEntry<'_>| {
@@ -239,8 +242,8 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
     }
 }
 
-/// Stores a set at level one that another home has made, with the stamp that it gave. The entry also arrives from
-/// there. False if there is no room.
+/// Stores a set at level one that another replica has applied, with the stamp that it chose. The entry also arrives
+/// from there. Returns false if the store cannot hold it.
 pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
     ctx.shared.clock.observe(stamp);
     let decide = |held: &CurrentEntry<'_>| {

@@ -1,8 +1,9 @@
-//! Orders that wait until this node is in touch with the homes of their partition: see
-//! [`Contact`](crate::state::contact::Contact).
+//! Holds writes at the leader until it knows the recent flush state of a majority of the partition's replicas.
+//! `state::flush_sync` explains why.
 //!
-//! After a pause the first write asks the homes itself, for an empty page. Every release answers that with the flushes
-//! that it knows, on any link. The write goes on when enough homes have answered.
+//! Pings normally keep that state fresh. After an idle period, the first write queries the replicas itself, by fetching
+//! an empty page: every release answers that with the flushes that it knows, on any link. The write resumes when enough
+//! replicas have answered.
 
 use std::time::Duration;
 
@@ -17,10 +18,11 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// A home that has not answered after this time is asked again: the question may be lost.
+/// A replica that has not answered after this time is queried again, because the query may be lost.
 const QUERY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// Orders that wait for contact, in order of arrival, and whom this thread has asked and when.
+/// The writes that wait for a flush sync, in order of arrival, and the replicas that this thread has queried, with the
+/// time.
 #[derive(Debug, Default)]
 pub(super) struct FlushSyncQueue {
     waiting: Vec<OpId>,
@@ -28,7 +30,7 @@ pub(super) struct FlushSyncQueue {
 }
 
 impl Leader {
-    /// Lets an order wait for contact with its partition's homes, or refuses it if too few can answer.
+    /// Makes a write wait for its replicas' flush state, or refuses it if too few can answer.
     pub(super) fn await_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
         self.query_flush_state(ctx, partition);
         if !self.can_sync_flushes(ctx, partition) {
@@ -43,7 +45,7 @@ impl Leader {
         self.writes.set_timer(wake_at, id, ctx);
     }
 
-    /// Asks the homes of a partition that this node is not in touch with.
+    /// Queries the partition's replicas whose flush state is not fresh.
     fn query_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let now = ctx.mono();
         self.flush_sync.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
@@ -59,7 +61,7 @@ impl Leader {
         }
     }
 
-    /// Whether this node is in touch with a majority of the homes, or can be once those that were asked answer.
+    /// Whether the flush state of a majority of the replicas is fresh, or will be once the queried ones answer.
     fn can_sync_flushes(&self, ctx: &Context<'_>, partition: Partition) -> bool {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
@@ -70,7 +72,7 @@ impl Leader {
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
 
-    /// The flushes that a home knows, asked at `sent`; `None` if its answer is lost.
+    /// Merges a replica's flush state, which was queried at `sent`. `reply` is `None` if it was lost.
     pub(crate) fn on_flush_state(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
         self.flush_sync.queried.retain(|(slot, _)| *slot != from);
         if let Some(Reply::Fetch(page)) = reply {
@@ -80,8 +82,8 @@ impl Leader {
         self.resume_flush_synced(ctx);
     }
 
-    /// Continues the orders whose partition is in touch, before any that comes later. Refuses those for which too few
-    /// homes can still answer.
+    /// Resumes the waiting writes whose partition is synced, before any write that arrives later. Refuses those for
+    /// which too few replicas can still answer.
     pub(super) fn resume_flush_synced(&mut self, ctx: &mut Context<'_>) {
         for id in std::mem::take(&mut self.flush_sync.waiting) {
             let Some(write) = self.writes.get_mut(id) else { continue };
@@ -97,7 +99,7 @@ impl Leader {
         }
     }
 
-    /// An order has waited for a while: a ping may have renewed the contact, or an answer is lost.
+    /// Checks a waiting write again: a ping may have synced the flush state, or a reply may be lost.
     pub(super) fn on_flush_sync_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
         if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
             self.resume_flush_synced(ctx);
@@ -108,7 +110,7 @@ impl Leader {
 }
 
 impl FlushSyncQueue {
-    /// Whether no order waits.
+    /// Whether no write waits.
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()

@@ -1,10 +1,11 @@
-//! The leader: orders a partition's writes and spreads them to the other homes.
+//! The leader's side of a write: orders a partition's writes and has them replicated.
 //!
-//! The leader applies a write to the newest version under the shard's lock, in its own term (ballot). It answers when a
-//! majority of the homes, or more by level, holds the result. If nothing changed, it answers only after a majority has
-//! confirmed the term: a leader that was replaced never gives a false answer.
+//! The leader applies a write to the newest version under the shard's lock, with the ballot of its term. It answers
+//! when a majority of the replicas, or more if the level requires it, holds the result. If nothing changed, it answers
+//! only after a majority has confirmed the term, so a deposed leader never gives a false answer.
 //!
-//! A write carries the time that its coordinator waits, and the leader gives up with it. Must not know clients.
+//! A write passes through the phases of [`WritePhase`], most of them only when needed. It carries its coordinator's
+//! timeout, and the leader gives up at the same time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -32,26 +33,26 @@ use crate::worker::runtime::timers::Timer;
 /// How long a write is tried before it is given up as in doubt.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
 
-/// How many writes a thread may be ordering and still take orders from peers.
+/// A thread that is ordering this many writes refuses further writes from peers.
 const WRITES_MAX: usize = 65_536;
 
 /// How long to wait for another thread of this process that is taking the partition over.
 const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
-/// How long to wait before looking again when too few homes could be asked.
+/// The delay before a lookup is retried that reached too few replicas.
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// How long a leader waits for the other replicas after a majority has answered without proving a version.
 const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 
-/// The longest time that an order waits, whatever its coordinator asks: it bounds what a hostile peer can pile up. An
-/// order with a large value waits on while that moves.
+/// The longest timeout that a coordinator can request, which bounds what a hostile peer can pile up. A large value that
+/// makes progress extends it.
 const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
-/// How often a coordinator hears that its large write goes on.
+/// How often the leader notifies the coordinator that a large write is making progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(1000);
 
-/// Who asked for the order.
+/// The coordinator of a write that this thread orders.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WriteOrigin {
     /// A write that this thread coordinates.
@@ -60,34 +61,34 @@ pub(crate) enum WriteOrigin {
     Remote(LinkId, RequestId),
 }
 
-/// How far an order is.
+/// What a write at the leader is waiting for.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "every write is spread, and a box would cost each one an allocation")]
 pub(crate) enum WritePhase {
-    /// Waiting until this node is in touch with the partition's homes.
+    /// Waiting for the flush state of a majority of the partition's replicas.
     AwaitFlushState,
     /// Waiting until this node leads the partition.
     AwaitTerm,
-    /// Its value is being read from disk.
+    /// Waiting for the old value to be read from disk.
     AwaitDisk,
-    /// Looking at the key on the other replicas: this term has not seen it yet, or this node may have evicted it.
+    /// Looking the key up on the other replicas: this term has not seen it yet, or this node may have evicted it.
     Lookup(Box<LeaderLookup>),
     /// Waiting for acknowledgements.
     Replicate(Replication),
 }
 
-/// A write being ordered.
+/// A write that this thread orders as the partition's leader.
 #[derive(Debug)]
 pub(crate) struct LeaderWrite {
     pub(crate) origin: WriteOrigin,
     pub(crate) request: WriteRequest,
     pub(crate) phase: WritePhase,
-    /// What the last look found.
+    /// The result of the last quorum lookup.
     pub(crate) lookup: Option<Box<LeaderLookup>>,
     pub(crate) deadline: Mono,
-    /// When a part of a large value last moved for this order.
+    /// When part of this write's large value was last transferred.
     pub(crate) progress_at: Option<Mono>,
-    /// When its coordinator last heard that it goes on.
+    /// When the coordinator was last notified of progress.
     pub(crate) notified_at: Mono,
 }
 
@@ -111,12 +112,12 @@ impl Leader {
         }
     }
 
-    /// Who asked for an order.
+    /// Returns the coordinator of a write.
     pub(crate) fn origin(&self, id: OpId) -> Option<WriteOrigin> {
         self.writes.get(id).map(|write| write.origin)
     }
 
-    /// Orders a write, or names the node that can.
+    /// Orders a write, or redirects its coordinator to the leader.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, request: WriteRequest) {
         let partition = request.key.partition();
         let admitted = match (ctx.topology.layout(), ctx.topology.me()) {
@@ -153,13 +154,13 @@ impl Leader {
         } else {
             self.advance(ctx, id)
         }
-        // Most orders are spread by now, and have a timer for that.
+        // Most writes are being replicated by now, and have a timer for that.
         if self.writes.has_no_timer(id) {
             self.writes.set_timer(deadline, id, ctx);
         }
     }
 
-    /// Goes on with an order that waits for the lead, or has looked.
+    /// Tries to apply a write, and moves it to the phase that it needs next.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let partition = write.request.key.partition();
@@ -170,9 +171,11 @@ impl Leader {
         if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
             return self.await_flush_state(ctx, partition, id);
         }
+        // A second pass covers a term that another thread has gained after the first one turned out to be over.
         for _ in 0..2 {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
             let Some(write) = self.writes.get(id) else { return };
+            // An earlier attempt may still arrive in this term, so this attempt needs a later one.
             if term.ballot <= write.request.above {
                 break;
             }
@@ -207,7 +210,7 @@ impl Leader {
         }
     }
 
-    /// This node does not lead the partition: name the one that does, or take over.
+    /// Handles a write for a partition that this node does not lead: redirects it to the leader, or takes over.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
@@ -237,13 +240,13 @@ impl Leader {
         }
     }
 
-    /// A set or delete at level one.
+    /// Applies a set or delete at level one, which needs no term.
     fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let (outcome, entry) = apply_unordered(ctx, &write.request);
         let (origin, partition) = (write.origin, write.request.key.partition());
-        // While the only home gives the key away, or has just done so, both homes must hold the write, at level one
-        // too.
+        // While the only replica gives the key away, or has just done so, both replicas must hold the write, at level
+        // one too.
         let answers_now = ctx.topology.layout().is_some_and(|layout| {
             layout.replicas(partition).len() > 1
                 || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology))
@@ -257,8 +260,8 @@ impl Leader {
         }
     }
 
-    /// Looks at the key on a majority of the homes. A home that is looked at promises this ballot first. Without that
-    /// promise a write of an earlier term, still on its way to the home, could be acknowledged after the look.
+    /// Looks the key up on a majority of the replicas. Each of them promises this ballot first. Without that promise, a
+    /// delayed write of an earlier term could be acknowledged after the lookup.
     fn start_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
@@ -283,8 +286,8 @@ impl Leader {
         self.check_lookup(ctx, id, false);
     }
 
-    /// The entry that a home holds; `None` when the answer is lost. Only looks of this term count: another leader may
-    /// have overwritten since what a home held in an earlier term.
+    /// Records the entry that a replica holds. `reply` is `None` if it was lost. Only lookups of this term count,
+    /// because another leader may since have overwritten what a replica held in an earlier term.
     pub(crate) fn on_lookup_reply(
         &mut self,
         ctx: &mut Context<'_>,
@@ -310,12 +313,12 @@ impl Leader {
             Some(ReadResult::Found(entry, _))
                 if ctx.shared.store.is_flushed(now, &write.request.key, entry.version.stamp) =>
             {
-                // That home does not know of a flush yet.
+                // That replica does not know of a flush yet.
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
-                // This term is over and no home lets it look any more. The leader of the later term must order the
+                // This term is over, and replicas refuse its lookups. The leader of the later term must order the
                 // write.
                 ctx.shared.store.raise_promised(partition, later);
                 write.phase = WritePhase::AwaitTerm;
@@ -342,7 +345,7 @@ impl Leader {
                 self.advance(ctx, id);
             }
             QuorumState::Impossible => {
-                // Nothing has changed yet. A home may be back in a moment.
+                // Nothing has changed yet. A replica may be back in a moment.
                 write.phase = WritePhase::AwaitTerm;
                 let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(write.deadline);
                 self.writes.set_timer(retry_at, id, ctx);
@@ -378,7 +381,8 @@ impl Leader {
         }
     }
 
-    /// A part of a large value has moved, so the order waits longer. Returns who asked, and whether to tell them now.
+    /// Extends the deadline because part of a large value was transferred. Returns the coordinator, and whether to
+    /// notify it now.
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
         let write = self.writes.get_mut(id)?;
         let now = ctx.mono();

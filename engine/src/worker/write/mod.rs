@@ -1,12 +1,12 @@
-//! Writes from the coordinator's side: find the leader, send it the write, and try the next home if that is safe.
+//! The coordinator's side of a write: find the leader, send it the write, and try the next replica if that is safe.
 //!
-//! A set or delete is safe to repeat, an increment is not: its fate stays in doubt. Each attempt names the terms that
-//! it is meant for. A later attempt is ordered only above the terms of all earlier ones. So a late message finds no
-//! term, and an old set cannot land after a newer one. A set whose attempt was applied in a term that has ended is
-//! applied again, at most `DOUBTS_MAX` times. A repeated delete answers DELETED for a key that is already gone.
+//! A set or delete is safe to retry. An increment is not, so its outcome stays in doubt. Each attempt names the range
+//! of ballots in which it may be ordered, and a retry is ordered only above the ranges of all earlier attempts. So a
+//! delayed message finds no valid term, and an old set cannot land after a newer one. A set that was applied in a term
+//! that has ended is applied again, at most `DOUBTS_MAX` times. A retried delete answers DELETED for a key that is
+//! already gone.
 //!
-//! The coordinator's own copy is no acknowledgement: a write counts only after its leader has ordered it. Must not
-//! order writes: see `order`.
+//! The coordinator's own copy is no acknowledgement: a write counts only after its leader has ordered it (`leader`).
 
 mod apply;
 mod flush_sync;
@@ -39,10 +39,10 @@ use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
-/// After this time the coordinator tries another home if the leader is silent and the write may be repeated.
+/// After this time the coordinator tries another replica if the leader is silent and the write may be repeated.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// How long to wait when no home can be asked, or when the homes have different ring configs.
+/// How long to wait when no replica is usable, or when the replicas have different ring configs.
 const RETRY_AFTER: Duration = Duration::from_millis(15);
 
 /// After this many redirects in a row the write waits a little.
@@ -71,7 +71,7 @@ impl<P> Writes<P> {
         Self { writes, fetches, leader: Leader::new(), ended: VecDeque::new() }
     }
 
-    /// How many operations are under way.
+    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.writes.len() + self.fetches.len() + self.leader.writes.len()
     }
@@ -87,7 +87,7 @@ impl<P> Writes<P> {
         wake_at == Some(at)
     }
 
-    /// A timer of an operation has gone off.
+    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Write(id) => self.writes.on_timer_fired(id),
@@ -140,7 +140,7 @@ impl<P> Writes<P> {
         self.attempt(ctx, id);
     }
 
-    /// Asks the home that is most likely the leader. If no home can be asked, waits a little.
+    /// Sends the write to the replica that is most likely the leader. If none is usable, retries after a short delay.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
@@ -161,7 +161,7 @@ impl<P> Writes<P> {
         };
         write.sent_to = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
-        // Rounds follow the clock, so this covers all present terms. If it does not, the leader says so.
+        // Rounds follow the clock, so this covers all current terms. If it does not, the leader refuses with `Fenced`.
         let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
         write.upto = write.upto.max(Ballot::end_of(round));
         let attempt = WriteAttempt { write: id, number: write.attempt };
@@ -226,7 +226,7 @@ impl<P> Writes<P> {
                 write.tried.push(from);
                 self.attempt(ctx, id);
             }
-            // Two homes that take over from each other disturb each other only for a moment.
+            // Two replicas that take over from each other disturb each other only for a moment.
             WriteReply::InDoubt { .. } if is_idempotent(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
                 write.in_doubt = true;
@@ -240,7 +240,8 @@ impl<P> Writes<P> {
         }
     }
 
-    /// `from` names `holder` as the leader. If this node cannot reach `holder`, `from` must take over.
+    /// Follows a redirect from `from` to the leader `holder`. If this node cannot reach `holder`, `from` must take
+    /// over.
     fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.roles.set_writer(write.key.partition(), holder);
@@ -255,7 +256,7 @@ impl<P> Writes<P> {
         self.retry_redirected(ctx, id);
     }
 
-    /// `from` leads a term that the attempt was not meant for. Nothing was done.
+    /// Retries a write that `from` has not applied, because its term is above the attempt's range.
     fn on_later_term(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ballot: Ballot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         write.upto = write.upto.max(ballot);
@@ -264,7 +265,8 @@ impl<P> Writes<P> {
         self.retry_redirected(ctx, id);
     }
 
-    /// Waits after some redirects: two homes that name each other must not keep a thread busy.
+    /// Retries after a redirect, with a delay after every few: two replicas that name each other must not keep a thread
+    /// busy.
     fn retry_redirected(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         // A counter that saturates would never reach another multiple, and the write would never wait again.
@@ -276,7 +278,7 @@ impl<P> Writes<P> {
         }
     }
 
-    /// The home that was asked is lost. `sent`: it may have received the write.
+    /// Handles an attempt that will get no reply. `sent` means that the replica may have received the write.
     pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, sent: bool) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
@@ -324,7 +326,7 @@ impl<P> Writes<P> {
         }
     }
 
-    /// Takes one answer of this node's own orders to a write that this thread coordinates. False if there is none.
+    /// Handles one queued reply from this thread's own leader side. Returns false if there is none.
     pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
         let Some((attempt, reply)) = self.leader.local_replies.pop_front() else { return false };
         // By the slot that the node had then: it may have left the ring since.
@@ -334,7 +336,8 @@ impl<P> Writes<P> {
         true
     }
 
-    /// A part of this attempt's request or answer has moved. Returns who waits for the write.
+    /// Extends the deadline because part of this attempt's large request or reply was transferred. Returns the write's
+    /// parent.
     pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: WriteAttempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
         if write.sent_to != Some(from) || write.attempt != attempt.number {
@@ -363,7 +366,8 @@ fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
     }
 }
 
-/// `all` means all homes at the moment of ordering, and in both placements while a member moves.
+/// Returns the number of copies to request from the leader. `all` means all replicas at the moment of ordering, and in
+/// both placements while a member moves.
 fn copies_requested(level: Level, copies: usize) -> u8 {
     if level == Level::All && copies > 1 { COPIES_ALL } else { copies.min(usize::from(COPIES_ALL) - 1) as u8 }
 }

@@ -1,6 +1,5 @@
-//! Orders that meet an item whose value is on disk alone. A touch goes on without it, and all others wait for it.
-//!
-//! Must not know how the value is read.
+//! Handles writes at the leader whose old value is only on disk. A touch proceeds without the value; all other writes
+//! wait for it.
 
 use std::time::Duration;
 
@@ -15,7 +14,8 @@ use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// When an order is tried again whose value was in memory still, or found too many waiting.
+/// The delay before a write is retried whose disk read was not started: the value was in memory after all, or too many
+/// operations wait.
 const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 impl Leader {
@@ -31,7 +31,7 @@ impl Leader {
         self.writes.set_timer(at, id, ctx);
     }
 
-    /// The value is here, or evicted.
+    /// Resumes a write whose old value has been loaded, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(LeaderWrite { phase: stage @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
             *stage = WritePhase::AwaitTerm;
@@ -39,7 +39,7 @@ impl Leader {
         }
     }
 
-    /// What a home says to a touch without the value; `None` when the answer is lost.
+    /// Handles a replica's reply to a touch that was sent without the value. `reply` is `None` if it was lost.
     #[cold]
     pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(write) = self.writes.get(id) else { return };
@@ -54,7 +54,7 @@ impl Leader {
         }
     }
 
-    /// Sends a home the whole entry that a touch has made, or a later one of the same term.
+    /// Sends a replica the complete entry that a touch has produced, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
         let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
             return;
@@ -75,7 +75,8 @@ impl Leader {
     }
 }
 
-/// Applies an order to the stub, if it is a touch and no other home has a newer entry. Returns the old and the new version.
+/// Applies a write to the stub, if it is a touch and no other replica has a newer entry. Returns the old and the new
+/// version.
 fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<(Version, Version)> {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let Mutation::Touch(expiry) = request.mutation else { return None };

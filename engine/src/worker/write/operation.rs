@@ -1,6 +1,4 @@
-//! A write on its way, and how it ended.
-//!
-//! Must not know how the coordinator finds the leader.
+//! The coordinator's state for a write in flight, and its result.
 
 use std::time::Duration;
 
@@ -14,10 +12,10 @@ use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
-/// How fast a busy machine copies a large value, at least, before any part of it moves.
+/// The lowest rate at which a busy machine copies a large value before any of it is transferred.
 const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 
-/// A key, and the level that the request itself asks for.
+/// The key of an operation, and the level that the request specifies, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteTarget {
     pub(crate) key: Key,
@@ -38,23 +36,23 @@ impl WriteTarget {
     }
 }
 
-/// A write on its way.
+/// A write that this thread coordinates.
 #[derive(Debug)]
 pub(crate) struct WriteOp<P> {
     pub(crate) key: Key,
     pub(crate) mutation: Mutation,
-    /// Who waits for it.
+    /// The requester that waits for the result.
     pub(crate) parent: P,
     pub(super) copies: usize,
-    /// The number of copies as the leader is told: see [`WriteRequest::copies`].
+    /// The number of copies in the request to the leader: see [`WriteRequest::copies`].
     pub(super) copies_requested: u8,
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
     pub(super) replica_count: u8,
     pub(crate) sent_to: Option<Slot>,
-    /// Homes that could not take the write. They are asked again only when no other home is left.
+    /// Replicas that could not take the write. They are retried only when no other replica is left.
     pub(super) tried: Slots,
-    /// The home that another home named as the leader.
+    /// The replica to try next, such as the leader that a redirect has named.
     pub(super) redirect: Option<Slot>,
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
     pub(super) not_found_at: u64,
@@ -73,7 +71,7 @@ pub(crate) struct WriteOp<P> {
     pub(crate) deadline: Mono,
 }
 
-/// How a write ended.
+/// The result of a write at its coordinator.
 #[derive(Debug)]
 pub(crate) enum WriteResult {
     Done(MutationOutcome),
@@ -88,12 +86,12 @@ impl WriteResult {
     }
 }
 
-/// Whether this is a set or delete at level one, which one home does alone.
+/// Whether this is a set or delete at level one, which one replica does alone.
 pub(super) fn is_unordered<P>(write: &WriteOp<P>) -> bool {
     write.copies == 1 && is_unordered_at_one(&write.mutation)
 }
 
-/// How much longer a write waits because of the size of its value.
+/// Returns how much longer a write waits because of the size of its value.
 pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
     match mutation {
         Mutation::Store(store) => Duration::from_millis(store.new.value.len() as u64 * 1000 / COPY_BYTES_PER_SECOND),
@@ -113,7 +111,7 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> Wr
             Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),
             MutationOutcome::NotFound | MutationOutcome::Miss,
         ) => WriteResult::Unmet(0, write.copies),
-        // The earlier attempt may have won the lease. The client must not be told to wait for itself.
+        // The earlier attempt may have won the lease. The client must not be made to wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
             if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {

@@ -1,10 +1,10 @@
-//! Brings a write that another home has done into this node's own copy, before the client gets its answer.
+//! Gives clients read-your-writes at read level `one`, by updating the coordinator's copy before it answers a write
+//! that another replica has applied.
 //!
-//! If one copy is enough for a read, this node answers from its own. So a client reads its own write only if the write
-//! is here when it is acknowledged. The entry that the other home sends may arrive a moment later. A set at level one
-//! is therefore stored here with the stamp from the acknowledgement. Other changes, such as a delete, are fetched
-//! unless they have arrived. Asking a home before every get, or waiting for both copies on every set, would cost more.
-//! Must not order anything.
+//! If one copy is enough for a read, this node answers from its own. A client therefore reads its own write only if the
+//! write is here when it is acknowledged, but the replicated entry may arrive a moment later. So a set at level one is
+//! stored here with the stamp from the acknowledgement. Other changes, such as a delete, are fetched unless they have
+//! arrived. Querying a replica before every get, or waiting for both copies on every set, would cost more.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::worker::runtime::purpose::Purpose;
 /// The longest time that a client waits for this node's own copy.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A write that is done, and that this node fetches.
+/// A successful write whose entry the coordinator is fetching for its own copy.
 #[derive(Debug)]
 pub(crate) struct OwnCopyFetch<P> {
     write: WriteOp<P>,
@@ -34,7 +34,8 @@ pub(crate) struct OwnCopyFetch<P> {
 }
 
 impl<P> Writes<P> {
-    /// Ends a write that another home has done. If clients read the key here, this copy gets it first.
+    /// Finishes a write that another replica has applied. If clients read the key here, the local copy is updated
+    /// first.
     pub(crate) fn end_remote(
         &mut self,
         ctx: &mut Context<'_>,
@@ -55,13 +56,13 @@ impl<P> Writes<P> {
         }
     }
 
-    /// The entry that the other home holds now; `None` if its answer is lost.
+    /// Stores the entry that the other replica holds now. `reply` is `None` if it was lost.
     pub(crate) fn on_fetched(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(fetch) = self.fetches.get(id) else { return };
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
-            // This is the entry that is on its way here, only sooner.
+            // Replication delivers the same entry, only later.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
             ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
@@ -87,8 +88,8 @@ impl<P> Writes<P> {
             && ctx.shared.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
     }
 
-    /// Whether a read through this node shows the write. If it is a set, it does after this call. If this copy has no
-    /// item, reads ask the home that did the write.
+    /// Returns whether a read through this node would see the write, after storing it here if it is a set at level one.
+    /// If the local copy has no item, reads go to the replica that applied the write.
     fn ensure_visible(&self, ctx: &Context<'_>, write: &WriteOp<P>, outcome: &MutationOutcome) -> bool {
         if let (MutationOutcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
             (outcome, &write.mutation)

@@ -1,13 +1,14 @@
-//! Replay: sends homes what they have missed. Hints go out as soon as their target can be asked again; repairs are what
-//! comparing copies has found.
+//! Replays missed writes to replicas: hints, as soon as their target is usable again, and the repairs that anti-entropy
+//! has found.
 //!
-//! One thread of a process does it. It sends the same replicate that the home missed, fenced by the entry's own term:
-//! the effect is that of a late message. If a later term is promised, only its leader may take an older entry, because
-//! the leader orders by what it holds. So that leader gets the entry, fenced by the later term, and then a confirmation
-//! of the key brings it to all homes. A confirmation alone could miss the only home that holds the entry.
+//! One thread of a process does this. It sends the same `Replicate` that the replica missed, fenced by the entry's own
+//! ballot, so the effect is that of a delayed message. If a later ballot is promised, only its leader may accept an
+//! older entry, because the leader orders writes by what it holds. So that leader gets the entry, fenced by the later
+//! ballot, and then a confirmation of the key brings it to all replicas. A confirmation alone could miss the only
+//! replica that holds the entry.
 //!
-//! Hints go at `--hint-rate` to each target, and the next ones leave as answers come in. At most 1 MiB is on its way to
-//! a target: a client's write to that home waits behind it. Must not know why a home lacks something.
+//! Hints go to each target at `--hint-rate`, and the next ones leave as replies arrive. At most 1 MiB is in flight to a
+//! target, because clients' writes to it queue behind that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,16 +28,16 @@ use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};
 use crate::worker::runtime::timers::Timer;
 
-/// How often targets are looked at.
+/// The time between two rounds of replay.
 pub(crate) const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The same, while no target has anything to get.
+/// The time between two rounds while all queues are empty.
 const REPLAY_IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Hints in flight to one target. With values of 1 KB and answers after 50 ms this allows 40 MB/s.
 const HINTS_IN_FLIGHT: usize = 2048;
 
-/// Repairs in flight to one target: 10,000 small ones a second. [`REPAIR_BYTES_A_SECOND`] limits large ones.
+/// Repairs in flight to one target: 10,000 small ones a second. [`REPAIR_BYTES_PER_SECOND`] limits large ones.
 const REPAIRS_IN_FLIGHT: usize = 512;
 
 /// Bytes of values in flight to one target. When they are reached, no further replay begins; one value may exceed them.
@@ -63,7 +64,7 @@ fn in_flight_max(kind: ReplayKind) -> usize {
     }
 }
 
-/// What is on its way to one target.
+/// The hints or repairs in flight to one target, and the position in its queue.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayWindow {
     bytes: usize,
@@ -93,7 +94,7 @@ impl ByteBudget {
     }
 }
 
-/// What is on its way to all targets. One thread of a process has it.
+/// The replay state for all targets. Only one thread of a process uses it.
 #[derive(Debug, Default)]
 pub(crate) struct Replays {
     windows: BTreeMap<(ReplayKind, Slot), ReplayWindow>,
@@ -126,7 +127,7 @@ impl Replays {
         ctx.timers.insert(ctx.mono().after(interval), Timer::Replay);
     }
 
-    /// Sends as much as the limits allow, and returns how much there was to send.
+    /// Sends as much as the limits allow. Returns 0 only if the end of the target's queue was reached.
     fn replay_to(&mut self, ctx: &mut Context<'_>, kind: ReplayKind, target: Slot) -> usize {
         let window = self.windows.entry((kind, target)).or_default();
         let rate = ctx.shared.settings().hint_rate_bytes;
@@ -169,12 +170,12 @@ impl Replays {
         let layout = ctx.topology.layout();
         let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
         if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
-            // The target is no longer a home: it misses nothing.
+            // The target is no longer a replica: it misses nothing.
             return self.end(ctx, &missed, true);
         }
         let is_mine = ctx.topology.me().is_some_and(is_replica);
         if missed.inherited && is_mine && !ctx.shared.roles.is_synced(partition) {
-            // This node's own copy is incomplete: the hint waits until it says more.
+            // The local copy is incomplete, so the hint waits until it has recovered.
             return self.end(ctx, &missed, false);
         }
         let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, false) {
@@ -184,7 +185,7 @@ impl Replays {
             // The disk is late.
             ItemLookup::Declined => return self.end(ctx, &missed, false),
         };
-        // These bytes count in both cases: a confirmation also sends the value to all homes.
+        // These bytes count in both cases: a confirmation also sends the value to all replicas.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
         self.windows.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
         let promised = ctx.shared.store.promised(partition);
@@ -197,10 +198,10 @@ impl Replays {
                 missed.version = entry.version;
                 entry
             }
-            // The entry is gone here, and the usual message is that anything older must go. That must not be said in a
-            // later term, nor by a node that has given its copy away, because others may hold the entry. A hint of an
-            // earlier life of this node is no proof either: if no other home has the write, the value before it is
-            // true. A confirmation finds out.
+            // The entry is gone here, so the usual message is a tombstone over all older versions. That is unsafe in a
+            // later term, and from a node that has given its copy away, because others may hold the entry. A hint from
+            // an earlier run of this node is no proof either: if no other replica has the write, the value before it is
+            // current. A confirmation finds out.
             (None, ReplayKind::Hint) if missed.inherited || !is_mine || promised > missed.version.ballot => {
                 return self.confirm(missed);
             }
@@ -230,30 +231,30 @@ impl Replays {
         }
     }
 
-    /// A later term than the entry's is promised: its leader gets the entry.
+    /// Sends an entry to the leader of `promised`, which is a later ballot than the entry's.
     fn offer(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, entry: Entry, promised: Ballot) {
         let holder = promised.holder().filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
         match holder {
             Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),
-            // This home holds the entry, so any leader finds it: this node, or one that looks here.
+            // This replica holds the entry, so any leader finds it: this node, or one whose lookup comes here.
             _ => self.confirm(missed),
         }
     }
 
-    /// Asks the key's leader to bring all homes to the same version.
+    /// Queues a confirmation, in which the key's leader brings all replicas to the same version.
     fn confirm(&mut self, missed: MissedWrite) {
         self.to_confirm.push_back(missed);
     }
 
-    /// The key was confirmed, or could not be. If this node still holds the old version, the confirmation has missed
-    /// the entry, and it is tried again.
+    /// Handles the end of a confirmation. If this node still holds the old version, the confirmation has missed the
+    /// entry, and the replay is retried.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
         let held = ctx.shared.store.version(ctx.cluster_time(), &missed.key, false);
         self.end(ctx, missed, is_done && held != Some(missed.version));
     }
 
-    /// The answer to an entry that was sent; `None` when it is lost, and the entry goes out again. The next hints leave
-    /// when half of the bytes in flight have arrived. Repairs wait for the next round.
+    /// Handles the reply to a replayed entry. If it was lost (`None`), the entry is sent again. The next hints leave
+    /// when half of the window is free. Repairs wait for the next round.
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, bytes: usize, reply: Option<Reply>) {
         let (kind, target, is_answered) = (missed.kind, missed.target, reply.is_some());
         let window = self.windows.entry((kind, target)).or_default();
@@ -289,7 +290,7 @@ impl Replays {
                     _ => self.confirm(missed),
                 }
             }
-            // The home has no room, or is no home any more: the same as an eviction.
+            // The replica is out of memory, or is no longer a replica: the same as an eviction.
             Acknowledgement::Refused(Refusal::Busy | Refusal::NotReplica) if missed.kind == ReplayKind::Repair => {
                 self.end(ctx, &missed, true);
             }
@@ -297,7 +298,7 @@ impl Replays {
         }
     }
 
-    /// An entry is no longer on its way. It is tried again unless it is settled.
+    /// Removes an entry from the window. It is retried unless `is_settled`.
     fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, is_settled: bool) {
         if is_settled {
             queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
@@ -308,9 +309,9 @@ impl Replays {
     }
 }
 
-/// The message for a value that this home no longer has, because it was evicted, expired, flushed or moved away.
-/// Anything older than `version` must go. The stamp is one lower than the entry's: homes with the entry itself must
-/// still differ, or two homes would agree on a version that one of them lacks.
+/// Returns the tombstone that replaces a value that this replica no longer has, because it was evicted, expired,
+/// flushed or moved. It removes anything older than `version`. Its stamp is one lower than the entry's: replicas with
+/// the entry itself must still differ, or two replicas would agree on a version that one of them lacks.
 fn covering_tombstone(version: Version) -> Entry {
     let before = Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version };
     Entry { version: before, body: Body::Tombstone }

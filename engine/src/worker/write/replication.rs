@@ -1,9 +1,8 @@
-//! Sends an ordered write to the other homes, and counts who holds it.
+//! Replicates a write from the leader to the other replicas, and counts their acknowledgements.
 //!
-//! Silent and failed homes get a hint at once. While a member moves, the homes before and after the move must both hold
-//! the write. The ring may change during a turn: so this file looks at the placement after the entry was stored, not
-//! before. A new home that copied the partition in between gets the write by the new view. Must not know how a write
-//! was ordered: see `order`.
+//! Silent and failed replicas get a hint at once. While a member moves, the write must reach its level both before and
+//! after the move. The ring may change during a step, so the topology is checked after the entry was stored, not
+//! before. A new replica that copied the partition in between gets the write when it is resent with the new topology.
 
 use std::time::Duration;
 
@@ -23,33 +22,33 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// A home that has not acknowledged a write after this time gets a hint, whatever the client was told. A large write
-/// gets none while it moves.
+/// A replica that has not acknowledged a write after this time gets a hint, whatever the client's answer was. A large
+/// write gets none while it makes progress.
 const HINT_AFTER: Duration = Duration::from_millis(1000);
 
-/// How long to wait before sending again to homes with another ring config.
+/// How long to wait before sending again to replicas with another ring config.
 const RESEND_AFTER: Duration = Duration::from_millis(15);
 
-/// How often an answered write is sent again before the remaining homes get hints: for about [`HINT_AFTER`]. A hint
+/// How often an answered write is sent again before the remaining replicas get hints: for about [`HINT_AFTER`]. A hint
 /// alone is worth little if this node is about to drop its copy.
 const RESENDS_MAX: u8 = 60;
 
-/// An ordered write on its way to the other homes.
+/// The state of a write that is being replicated.
 #[derive(Clone, Debug)]
 pub(crate) struct Replication {
     quorum: Quorum,
     fence: Option<Ballot>,
     outcome: MutationOutcome,
     entry: Option<Entry>,
-    /// In the place of the entry: the old and the new version of a touch whose value is on disk.
+    /// Replaces the entry for a touch whose value is on disk: the old and the new version.
     touched: Option<Box<(Version, Version)>>,
     /// Set if the entry is not new: the stamp at which it was the newest of its key.
     newest_at: Option<Stamp>,
     changed: bool,
     answered: bool,
-    /// A home has another ring config, or this node's has changed: send again when both have the same.
+    /// A replica has another ring config, or this node's has changed: send again when both have the same.
     outdated: bool,
-    /// A home has promised a later term and has no hint yet.
+    /// A replica has promised a later term and has no hint yet.
     fenced: bool,
     /// How often the write was sent again.
     resends: u8,
@@ -74,14 +73,14 @@ impl Replication {
         }
     }
 
-    /// The version that the other homes must hold.
+    /// The version that the other replicas must hold.
     pub(super) fn version(&self) -> Option<Version> {
         self.entry.as_ref().map(|entry| entry.version).or(self.touched.as_deref().map(|(_, to)| *to))
     }
 }
 
 impl Leader {
-    /// Sends an ordered write to the other homes.
+    /// Sends an ordered write to the other replicas.
     pub(super) fn replicate_change(
         &mut self,
         ctx: &mut Context<'_>,
@@ -94,7 +93,8 @@ impl Leader {
         self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));
     }
 
-    /// Has the other homes confirm the term of a write that has changed nothing, and restores their copies of the key's entry.
+    /// Has the other replicas confirm the term of a write that has changed nothing, and restores their copies of the
+    /// key's entry.
     pub(super) fn confirm(
         &mut self,
         ctx: &mut Context<'_>,
@@ -160,7 +160,7 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Sends the write to all other homes of this view. This node may no longer be a home.
+    /// Sends the write to all other replicas of this view. This node may no longer be a replica.
     fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let key = write.request.key.clone();
@@ -169,7 +169,7 @@ impl Leader {
         if let Some(me) = me {
             replication.quorum.yes(me, true);
         }
-        // The entry was stored before this check. If the placement is still the same, a new home copies the entry.
+        // The entry was stored before this check. If the placement is still the same, a new replica copies the entry.
         replication.outdated = !ctx.shared.is_current(ctx.topology);
         let (replicas, answered, outdated) =
             (replication.quorum.replicas(), replication.answered, replication.outdated);
@@ -203,7 +203,7 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Silent and failed homes get hints. A home that may be back is asked only if the others are too few.
+    /// Gives silent and failed replicas a hint. A doubted replica is only sent the write if the quorum needs it.
     fn replicate_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
         let (doubted, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
@@ -263,7 +263,7 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// A home did not take the write: it gets a hint.
+    /// Keeps a hint for a replica that did not accept the write.
     pub(crate) fn on_replicate_lost(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
@@ -277,7 +277,7 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Answers when the count is decided. Forgets the order when every home has answered.
+    /// Answers the coordinator once the quorum is reached or impossible. Drops the write when all replicas hold it.
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
@@ -313,7 +313,8 @@ impl Leader {
         }
     }
 
-    /// Silent homes get hints. A client that still waits is answered at its deadline.
+    /// Resends after a change of the ring, and keeps hints for silent replicas. A coordinator that still waits is
+    /// answered at its deadline.
     pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let (origin, deadline) = (write.origin, write.deadline);
@@ -331,7 +332,7 @@ impl Leader {
         }
         if let Some(version) = replication.version() {
             let Replication { quorum, fenced, .. } = replication;
-            // Lost homes have a hint already. A second one would take room on disk.
+            // Lost replicas have a hint already. A second one would take disk space.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.replicas().into_iter().filter(has_none) {
                 ctx.shared.keep_hint(slot, &write.request.key, version);
@@ -352,7 +353,7 @@ impl Leader {
     }
 }
 
-/// Who must hold a write, by this view.
+/// Returns the quorum that a write needs in this topology.
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
     let (layout, partition) = (topology.layout()?, request.key.partition());
     Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))

@@ -1,12 +1,11 @@
-//! Takeover: this node becomes the leader of a partition in a new term, which a majority of the homes promises.
+//! Takeover: this node becomes the leader of a partition, with a new ballot that a majority of the replicas promises.
 //!
-//! After a majority has promised ballot b, no write of a lower ballot can reach a majority. Every acknowledged write is
-//! on a majority, so the new leader finds it on any majority that it asks.
+//! This is the prepare phase of Paxos. After a majority has promised ballot b, no write with a lower ballot can reach a
+//! majority. Every acknowledged write is on a majority, so the new leader finds it on any majority that it queries.
 //!
-//! A promise carries a digest of the partition and not its entries: a crash hands over thousands of partitions, and
-//! nobody writes most of their keys again. The leader looks at a key on a majority before its first change of it
-//! (`order`). If all promised digests equal its own, it needs no look at all. Must not know which orders wait for the
-//! lead.
+//! A promise carries a digest of the partition and not its entries, because a crash hands over thousands of partitions
+//! and most of their keys are never written again. Instead, the leader looks a key up on a majority before it first
+//! changes it (`leader`). If all promised digests equal its own, it needs no lookups at all.
 
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::timers::Timer;
 
-/// A takeover that lacks promises after this time ends. The orders that wait for it try again.
+/// A takeover that lacks promises after this time is abandoned. The writes that wait for it retry.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The round of a term that begins now.
@@ -31,7 +30,7 @@ pub(crate) fn round_at(now: UnixMillis) -> u64 {
     now.0.saturating_sub(STAMP_EPOCH_UNIX_MS)
 }
 
-/// A term being asked for.
+/// A takeover in flight, with the promises so far and the writes that wait for it.
 #[derive(Debug)]
 pub(crate) struct Takeover {
     ballot: Ballot,
@@ -42,8 +41,8 @@ pub(crate) struct Takeover {
 }
 
 impl Leader {
-    /// Asks for a new term, or adds an order to those that wait for one. False if another thread of this process takes
-    /// the partition over, or has just done so. The term is above `above` and, if possible, not above `upto`.
+    /// Starts a takeover, or adds a write to the one in flight. Returns false if another thread of this process is
+    /// taking the partition over, or has just done so. The ballot is above `above` and, if possible, not above `upto`.
     pub(crate) fn take_over(
         &mut self,
         ctx: &mut Context<'_>,
@@ -64,6 +63,7 @@ impl Leader {
         }
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
         let round = round_at(ctx.cluster_time()).min(upto.round());
+        // Promise locally first. This fails only if another thread has promised a higher ballot in between.
         let (ballot, digest) = loop {
             let ballot = ctx.shared.store.promised(partition).max(above).above(round, me);
             if let Ok(digest) = ctx.shared.store.promise(partition, ballot) {
@@ -88,8 +88,8 @@ impl Leader {
         true
     }
 
-    /// The answer of one home; `None` when it is lost. Only an answer about this very ballot counts: after an earlier
-    /// promise the home may have promised another node's ballot.
+    /// Records a replica's promise. `reply` is `None` if it was lost. Only a reply about this very ballot counts: after
+    /// an earlier promise, the replica may have promised another node's ballot.
     pub(crate) fn on_promise(
         &mut self,
         ctx: &mut Context<'_>,
@@ -139,7 +139,7 @@ impl Leader {
         }
     }
 
-    /// Too many homes are down for any takeover: the orders that wait are answered at once.
+    /// Fails the waiting writes at once, because too many replicas are down for any takeover.
     fn abandon_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
@@ -151,7 +151,7 @@ impl Leader {
         }
     }
 
-    /// The takeover is over: the orders that wait go on, now or after `wait`.
+    /// Closes a takeover. The waiting writes resume after `wait`.
     fn end_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition, wait: Duration) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
@@ -171,14 +171,15 @@ impl Leader {
     }
 }
 
-/// Differs from node to node, so that two nodes do not outbid each other for ever.
+/// Returns the delay before the next takeover. It differs from node to node, so that two nodes do not outbid each other
+/// for ever.
 fn backoff(ctx: &Context<'_>) -> Duration {
     let name = ctx.shared.settings().name.as_str();
     let jitter = memring_protocol::key::Token::of(name.as_bytes()).0 % 20;
     Duration::from_millis(5 + jitter + u64::from(ctx.worker) % 3)
 }
 
-/// Whether gossip counts too many homes as failed for a majority.
+/// Whether gossip counts too many replicas as failed for a majority.
 fn lacks_majority(ctx: &Context<'_>, partition: Partition) -> bool {
     let Some(layout) = ctx.topology.layout() else { return false };
     let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));

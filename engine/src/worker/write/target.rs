@@ -1,12 +1,12 @@
-//! Which home a write goes to.
+//! Chooses the replica that a coordinator sends a write to.
 //!
-//! A leader stays leader until it fails, even if a home before it in the preference list returns. Moving the term would
-//! put writes in flight in doubt on a healthy cluster. Coordinators learn the leader from the ballots that they have
-//! promised, or from a redirect.
+//! A leader stays leader until it fails, even if a replica before it in the preference list returns: moving the term
+//! would put writes in flight in doubt on a healthy cluster. Coordinators learn the leader from the ballots that they
+//! have promised, or from a redirect.
 //!
-//! At level one all nodes send a key's writes to one home too. Two homes would order sets of the same millisecond by
-//! chance. Reads ask that home if this node has no copy, so a client reads what it wrote. A delete that finds nothing
-//! there goes to a second home. Must not know how a home is asked.
+//! At level one, all nodes also send a key's writes to one replica, because two replicas would order sets of the same
+//! millisecond arbitrarily. Reads query that replica if this node has no copy, so a client reads what it wrote. A
+//! delete that finds nothing there goes to another replica.
 
 use memring_protocol::version::Slot;
 
@@ -15,7 +15,7 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 
 impl<P> Writes<P> {
-    /// The home to ask, and whether it must take over from a leader that this node cannot reach.
+    /// Returns the replica to send a write to, and whether it must take over from a leader that this node cannot reach.
     pub(super) fn leader_for(&self, ctx: &Context<'_>, write: &WriteOp<P>) -> Option<(Slot, bool)> {
         let (layout, partition) = (ctx.topology.layout()?, write.key.partition());
         let replicas = layout.replicas(partition);
@@ -27,8 +27,8 @@ impl<P> Writes<P> {
             ctx.shared.roles.writer(partition).map(|writer| writer.slot)
         };
         let holder = holder.filter(|slot| replicas.contains(slot));
-        // Only writes that need no term avoid a slow home. Moving a term puts writes in flight in doubt, and nodes
-        // disagree about which peers are slow: two homes would begin a term at once.
+        // Only writes that need no term avoid a slow replica. Moving a term puts writes in flight in doubt, and nodes
+        // disagree about which peers are slow: two replicas would begin a term at once.
         let is_avoided = |slot: &Slot| is_unordered(write) && ctx.shared.is_slow(ctx.topology, *slot);
         if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
             return Some((slot, false));
