@@ -1,14 +1,7 @@
-//! HTTP for operators: probes, metrics, the cluster's state, drain, and a page that shows it all.
+//! The admin HTTP server: health probes, metrics, cluster state, draining, and the dashboard.
 //!
-//! It runs on the control thread, so a control thread that hangs fails `/livez` by not answering. It sends no
-//! cross-origin headers, because a web page of another site must not read or steer a cache. Must not know how a node
-//! decides: it asks the engine.
-//!
-//! ```text
-//! page    the page's files        live    what it asks for        others    the same of other nodes
-//! profile    where processor time goes        explain    why a key is missing        usage    who uses the cache
-//! findings    what is wrong with the cluster        ring    drain and remove        stop    whether this node may stop
-//! ```
+//! It runs on the control thread, so `/livez` stops answering if that thread hangs. It sends no CORS headers, because a
+//! page from another site must not read or control the cache.
 
 mod explain;
 mod fan_out;
@@ -53,39 +46,39 @@ use crate::security::Security;
 
 pub(crate) use self::fan_out::fan_out_limit;
 
-/// What may be asked without TLS where that is allowed. `/` and `*` are only probes then.
+/// The paths that `--open-probes` serves without TLS. `/` and `*` then act only as probes.
 const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/metrics"];
 
-/// The longest report of a preStop hook: one line, and what JSON adds.
+/// The largest body of a preStop hook's report: one line, plus JSON overhead.
 const REPORT_BYTES_MAX: usize = 4096;
 
-/// What the answers are made from.
+/// The state that all request handlers share.
 pub(crate) struct Admin {
     pub(crate) shared: Arc<Shared>,
     pub(crate) join_problems: Arc<JoinProblems>,
     pub(crate) clock: Clock,
-    /// When each event loop last turned, in microseconds of the monotonic clock.
+    /// When each event loop last completed an iteration, in microseconds of the monotonic clock.
     pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
     pub(crate) stopping: Arc<AtomicBool>,
     pub(crate) restore_progress: Arc<RestoreProgress>,
     pub(crate) control: ControlHandle,
     pub(crate) metrics: Metrics,
-    /// Limits how often other nodes are asked for visitors.
+    /// Limits how many requests may query the other nodes at once.
     pub(crate) fan_outs: Semaphore,
     /// None without `--profiling`.
     pub(crate) profiler: Option<Profiler>,
 }
 
 impl Admin {
-    /// Whether a visitor may see keys and log lines: whoever may change things. Where clients log in and there is neither token nor
-    /// CA, nobody may.
+    /// Whether a client may see keys and log lines, which takes the same credentials as changing state. If memcached
+    /// clients must log in and neither a token nor a CA is configured, nobody may.
     fn may_see_keys(&self, visitor: AdminClient, headers: &HeaderMap) -> bool {
         let context = &self.metrics.context;
         let is_open = !context.security.has_admin_auth() && context.auth.is_none();
         is_open || visitor.has_certificate || has_token(&context.security, headers)
     }
 
-    /// What a visitor lacks who may not.
+    /// The error message for a client that may not see keys.
     fn key_access_error(&self) -> &'static str {
         match self.metrics.context.security.has_admin_auth() {
             true => "this needs the token of --admin-token-file or a client certificate",
@@ -93,7 +86,7 @@ impl Admin {
         }
     }
 
-    /// Counts steps of the history, for ever.
+    /// Appends one interval to the history every few seconds. Never returns.
     async fn record_history(&self) {
         loop {
             tokio::time::sleep(HISTORY_INTERVAL).await;
@@ -102,7 +95,7 @@ impl Admin {
     }
 }
 
-/// Serves for ever.
+/// Serves the admin port until the listener fails.
 pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<TlsAcceptor>) {
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);
@@ -142,7 +135,8 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<TlsAcce
     }
 }
 
-/// Whether a visitor may ask this. What changes something takes a token or a certificate, once there are any.
+/// Middleware that enforces TLS, and requires a token or a client certificate for requests that change state if either
+/// is configured.
 async fn authorize(
     State(security): State<Arc<Security>>,
     ConnectInfo(visitor): ConnectInfo<AdminClient>,
@@ -177,10 +171,10 @@ fn has_token(security: &Security, headers: &HeaderMap) -> bool {
     })
 }
 
-/// What stands before a token (RFC 6750, 2.1); the case does not matter.
+/// The prefix of a bearer token (RFC 6750, 2.1), which is case-insensitive.
 const BEARER: &[u8] = b"bearer ";
 
-/// The page for a browser. Load balancers ask for `/` by default, so all others get the status of `/readyz`.
+/// Serves the dashboard to browsers. Load balancers probe `/` by default, so other clients get the status of `/readyz`.
 async fn index(
     State(admin): State<Arc<Admin>>,
     ConnectInfo(visitor): ConnectInfo<AdminClient>,
@@ -196,7 +190,7 @@ async fn index(
     }
 }
 
-/// `OPTIONS *` is a common check of HAProxy, and no route can have that path.
+/// The fallback handler. It also answers `OPTIONS *`, a common HAProxy health check that no route can match.
 async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
     match request.method() == Method::OPTIONS && request.uri() == "*" {
         true => readyz(admin).await,
@@ -241,7 +235,7 @@ struct StatusJson {
     recent: BTreeMap<String, u64>,
 }
 
-/// What clients are told by `config get status`: the same, with what the engine adds.
+/// Returns the function that renders `config get status`: the engine's status, plus what only the server knows.
 pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerContext>) -> StatusFormatter {
     Arc::new(move |shared, status| {
         let cluster = ClusterView { waiting: join_problems.waiting(shared), ..status.cluster };
@@ -251,7 +245,7 @@ pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerC
     })
 }
 
-/// What a pod's preStop hook says. Kubernetes shows a hook's own output to nobody; a node's log is kept.
+/// A report from a pod's preStop hook. Kubernetes discards a hook's own output, so it goes to the node's log.
 #[derive(Deserialize)]
 struct HookReport {
     line: String,

@@ -1,6 +1,6 @@
-//! Names the keys and signatures that OpenSSL makes and ring cannot use, for error messages.
+//! Names the key and signature algorithms that OpenSSL can produce and ring does not support.
 //!
-//! Must not decide what is accepted: rustls and webpki do.
+//! This is only for error messages: rustls and webpki decide what is accepted.
 
 use std::ops::RangeInclusive;
 
@@ -10,10 +10,10 @@ use crate::certificate::CertificateFields;
 use crate::der::{BIT_STRING, Element, Elements, OBJECT_ID, OCTET_STRING, SEQUENCE};
 use crate::provider;
 
-/// The remedy for a key.
+/// The advice in an error about an unsupported key.
 pub(crate) const USABLE_KEYS: &str = "use a key of P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
-/// The remedy for a signature.
+/// The advice in an error about an unsupported signature.
 pub(crate) const USABLE_SIGNATURES: &str = "sign it with SHA-256 or SHA-384 (openssl x509 -sha256)";
 
 /// Sizes of the RSA keys that ring signs with, and of those that it verifies with.

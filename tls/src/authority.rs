@@ -1,6 +1,4 @@
-//! A certificate authority of one's own, for those who have none: it signs for nodes and clients alike.
-//!
-//! Must not know where files are, nor the time.
+//! A private certificate authority for users who have none. It signs certificates for both nodes and clients.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -12,54 +10,54 @@ use rcgen::{
 
 use crate::{TlsError, files};
 
-/// How long before `now` certificates are valid: clocks differ.
+/// How long before `now` certificates become valid, to allow for clock skew.
 const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 
-/// A certificate or a CA's, and its private key, as PEM.
+/// A certificate and its private key, both as PEM.
 #[derive(Clone)]
 pub struct CertifiedKeyPem {
     /// The certificate.
     pub cert: String,
-    /// Its private key, which is nobody else's business.
+    /// The private key, which must be kept secret.
     pub key: String,
 }
 
-/// From when and how long a certificate is valid.
+/// The validity period of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
-    /// The time now.
+    /// The current time.
     pub now: SystemTime,
-    /// How long from then.
+    /// How long after `now` the certificate expires.
     pub duration: Duration,
 }
 
-/// How all of them are called: so the key alone tells what a certificate is signed with.
+/// The name of every such CA. It is fixed, so that the private key alone is enough to sign.
 const NAME: &str = "memring CA";
 
-/// See the top of the file.
+/// A certificate authority that signs node and client certificates.
 pub struct Authority(Issuer<'static, KeyPair>);
 
 impl Authority {
-    /// A new one, with its certificate.
+    /// Generates a new CA, and returns it with its self-signed certificate.
     pub fn new(validity: Validity) -> Result<(Self, CertifiedKeyPem), Error> {
         let (params, key) = (ca_params(validity)?, KeyPair::generate()?);
         let signed = CertifiedKeyPem { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
         Ok((Self(Issuer::new(params, key)), signed))
     }
 
-    /// One that was made earlier, by its private key.
+    /// Recreates an existing CA from its private key.
     pub fn from_key(key: &str, validity: Validity) -> Result<Self, Error> {
         Ok(Self(Issuer::new(ca_params(validity)?, KeyPair::from_pem(key)?)))
     }
 
-    /// Whether this file has its certificate. Another CA with the same key, but not its name, signs by other means.
+    /// Whether the file `ca` contains this CA's certificate. One with the same key but another name does not count.
     pub fn is_in(&self, ca: &Path) -> Result<bool, TlsError> {
         let has = |haystack: &[u8], needle: &[u8]| haystack.windows(needle.len()).any(|window| window == needle);
         let key = self.0.key().der_bytes();
         Ok(files::certificates(ca)?.iter().any(|found| has(found, key) && has(found, NAME.as_bytes())))
     }
 
-    /// A certificate with a new key for these names and addresses, the first of which it is shown by.
+    /// Issues a certificate with a new key for these names and addresses. The first is its common name.
     pub fn sign(&self, names: &[String], validity: Validity) -> Result<CertifiedKeyPem, Error> {
         let common_name = names.first().map_or("memring", String::as_str);
         let (mut params, key) = (params(common_name, names.to_vec(), validity)?, KeyPair::generate()?);
@@ -80,7 +78,7 @@ fn ca_params(validity: Validity) -> Result<CertificateParams, Error> {
 fn params(common_name: &str, names: Vec<String>, validity: Validity) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = DistinguishedName::new();
-    // The longest that X.509 allows.
+    // X.509 limits a common name to 64 characters.
     params.distinguished_name.push(DnType::CommonName, common_name.chars().take(64).collect::<String>());
     params.not_before = (validity.now - CLOCK_SKEW).into();
     params.not_after = (validity.now + validity.duration).into();

@@ -1,6 +1,5 @@
-//! The fields of an X.509 certificate (RFC 5280, 4.1), and what people want to know of one: its names and its expiry.
-//!
-//! Must not know whether the certificate is valid.
+//! Parses the fields of an X.509 certificate (RFC 5280, 4.1), including its names and expiry. Nothing is validated
+//! here.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -31,20 +30,20 @@ const DAY_S: i64 = 24 * 60 * 60;
 /// The names and the expiry of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CertificateInfo {
-    /// The names and addresses that it is for.
+    /// The DNS names and IP addresses that the certificate is for.
     pub names: Vec<String>,
-    /// When it ends, in Unix seconds.
+    /// When the certificate expires, in Unix seconds.
     pub expires: i64,
 }
 
 impl CertificateInfo {
-    /// Of the first certificate of a file.
+    /// Reads the first certificate of a PEM file.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
         let certificates = files::certificates(path)?;
         Self::parse(&certificates[0]).ok_or_else(|| TlsError::file(path, "not an X.509 certificate"))
     }
 
-    /// Of a certificate, if it is one.
+    /// Parses a certificate, or returns `None` if it is malformed.
     pub fn parse(certificate: &CertificateDer<'_>) -> Option<Self> {
         let fields = CertificateFields::parse(certificate)?;
         let not_after = fields.validity.children().nth(1)?;
@@ -84,7 +83,7 @@ pub(crate) struct CertificateFields<'a> {
 }
 
 impl<'a> CertificateFields<'a> {
-    /// `None` if the bytes are not exactly one certificate.
+    /// Splits a certificate. Returns `None` if the bytes are not exactly one certificate.
     pub(crate) fn parse(certificate: &'a [u8]) -> Option<Self> {
         let mut input = Elements(certificate);
         let mut outer = input.next_of(SEQUENCE)?.children();
@@ -141,7 +140,7 @@ pub(crate) fn has_id(element: Element<'_>, id: &[u8]) -> bool {
     element.children().next_of(OBJECT_ID).is_some_and(|found| found.content == id)
 }
 
-/// `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` (RFC 5280, 4.1.2.5).
+/// Converts `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ` (RFC 5280, 4.1.2.5) to Unix seconds.
 fn seconds(kind: u8, text: &[u8]) -> Option<i64> {
     let digits = text.strip_suffix(b"Z").filter(|digits| digits.iter().all(u8::is_ascii_digit))?;
     let number = |digits: &[u8]| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
@@ -155,7 +154,7 @@ fn seconds(kind: u8, text: &[u8]) -> Option<i64> {
     Some(days(year, month, day) * DAY_S + hour * 60 * 60 + minute * 60 + second)
 }
 
-/// Days from 1970 to a date. Years begin in March, so that the odd day is the last of one.
+/// Returns the days from 1970 to a date. Years are counted from March, so that the leap day is the last of its year.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let leap_days = year / 4 - year / 100 + year / 400;

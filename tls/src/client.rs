@@ -1,6 +1,4 @@
-//! The side that connects: which servers it trusts, and what it shows them.
-//!
-//! Must not know where servers are.
+//! TLS client configurations: which servers a client trusts, and which certificate it presents.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,22 +11,22 @@ use crate::trust::TrustStore;
 use crate::verifier::{ExpectedServer, ServerVerifier};
 use crate::{TlsError, files, provider};
 
-/// What a client has in files.
+/// The paths of a TLS client's CA, certificate and key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClientFiles {
     /// The CAs of servers; those of the system if `None`.
     pub ca: Option<PathBuf>,
-    /// Its own certificate and the private key of that.
+    /// The client's own certificate and its private key.
     pub own: Option<(PathBuf, PathBuf)>,
 }
 
-/// Reads the files.
+/// Builds a client configuration from the files.
 pub fn client_config(files: &ClientFiles) -> Result<Arc<ClientConfig>, TlsError> {
     cluster_config(files, Vec::new())
 }
 
-/// Reads the files, to reach servers of these names and nodes that they tell of: those may show one of these names instead of
-/// the one that they are reached by.
+/// Builds a configuration for the servers with these `names` and for the nodes that they advertise. An advertised
+/// node's certificate may have one of `names` instead of the address at which the node is reached.
 pub fn cluster_config(files: &ClientFiles, names: Vec<ServerName<'static>>) -> Result<Arc<ClientConfig>, TlsError> {
     let trusted = files.ca.as_deref().map_or_else(TrustStore::system, TrustStore::read)?;
     let own = files.own.as_ref().map(|(cert, key)| Identity::read(cert, key)).transpose()?;
@@ -36,8 +34,8 @@ pub fn cluster_config(files: &ClientFiles, names: Vec<ServerName<'static>>) -> R
         .map(Arc::new)
 }
 
-/// For a process beside a node, by the node's own files: whatever names are in the certificate, it is the right one. It is
-/// shown too, if `key` is given.
+/// Builds a configuration for a process that runs beside a node and uses that node's files. The node's certificate is
+/// accepted whatever its names. If `key` is given, it is also presented as the client certificate.
 pub fn own_node_config(cert: &Path, key: Option<&Path>, ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     let own = files::certificates(cert)?.swap_remove(0);
     let trusted = ca.map_or_else(|| Ok(TrustStore::empty()), TrustStore::read)?;
@@ -59,10 +57,10 @@ pub(crate) fn config(
     })
 }
 
-/// A host as certificates name it: an address, or a name.
+/// Parses a host name or IP address into the form in which certificates are checked against it.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    // A name of DNS may end with its root.
+    // A fully qualified DNS name may end with a dot.
     let bare = bare.strip_suffix('.').unwrap_or(bare);
     ServerName::try_from(bare).map(|name| name.to_owned()).map_err(|_| TlsError::Name(host.to_owned()))
 }

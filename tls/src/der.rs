@@ -1,6 +1,5 @@
-//! Reads and writes the elements of DER (X.690, 8.1), the encoding of certificates and keys.
-//!
-//! It never trusts a length. Must not know what an element means.
+//! Reads and writes the elements of DER (X.690, 8.1), the encoding of certificates and keys. Every length is
+//! bounds-checked.
 
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
@@ -8,12 +7,12 @@ pub(crate) const OCTET_STRING: u8 = 0x04;
 pub(crate) const OBJECT_ID: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 
-/// One element.
+/// A DER element: a tag, a length and content.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Element<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
-    /// With its tag and length.
+    /// The complete element, including its tag and length.
     pub(crate) encoded: &'a [u8],
 }
 
@@ -61,7 +60,7 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-/// An element whose content is these parts.
+/// Encodes an element whose content is the concatenation of `parts`.
 pub(crate) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut encoded = vec![tag];

@@ -1,6 +1,4 @@
-//! Errors of connections and files, in words that say what to do.
-//!
-//! Must not know who reads them.
+//! TLS errors, with messages that say how to fix them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,24 +7,24 @@ use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose, Inva
 
 use crate::session;
 
-/// Why a connection or its configuration cannot be had.
+/// An error in a TLS connection or in its configuration.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file is not what it should be.
+    /// A certificate, key or token file is unreadable or invalid.
     #[error("{}: {why}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong, for people.
+        /// What is wrong with the file.
         why: String,
     },
-    /// What the other side sent, or who it is.
+    /// The other side violated the protocol, or one side refused the other's certificate.
     #[error("{}", describe(.0))]
     Connection(#[from] Error),
-    /// The other side speaks something else.
+    /// The other side does not use TLS.
     #[error("the other side does not speak TLS")]
     NotTls,
-    /// Its messages do not end.
+    /// The other side's handshake messages exceed the size limit.
     #[error("the other side's handshake has more than {} bytes", session::PARTIAL_BYTES_MAX)]
     TooLong,
     /// A host or node that no certificate can name.
@@ -35,13 +33,13 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// What broke a stream, if it was this.
+    /// Returns the TLS error inside an I/O error, if there is one.
     pub fn of(error: &std::io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
 
-    /// Whether the other side does not accept what it was shown. In TLS 1.3 it says so only after the first words to it, which
-    /// it has not read then.
+    /// Whether the other side has refused our certificate. In TLS 1.3, that shows only after the first application data
+    /// was sent, which the other side has then not read.
     pub fn is_refusal(&self) -> bool {
         use rustls::AlertDescription as Alert;
         let Self::Connection(Error::AlertReceived(alert)) = self else { return false };
@@ -85,12 +83,12 @@ impl From<TlsError> for std::io::Error {
 #[error("{0}")]
 struct RejectionReason(String);
 
-/// Refuses a certificate with these words.
+/// Creates an invalid-certificate error with a custom message.
 pub(crate) fn invalid_certificate(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(RejectionReason(why)))).into()
 }
 
-/// rustls's errors in words that say what to do, where its own are for programmers.
+/// Formats a rustls error for operators, where its own message is meant for programmers.
 fn describe(error: &Error) -> String {
     match error {
         // Two CAs may have one name.

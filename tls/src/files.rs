@@ -1,6 +1,6 @@
-//! Certificates and keys in files as people save them: PEM, with a byte-order mark or Windows line ends if need be.
+//! Reads certificates and keys from PEM files, tolerating a byte-order mark and Windows line endings.
 //!
-//! An error names the file and what was expected of it, and never shows a key. Must not know what they are used for.
+//! An error names the file and what was expected, and never includes a key.
 
 use std::fs;
 use std::io::Read;
@@ -12,19 +12,19 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::TlsError;
 use crate::der::{Elements, SEQUENCE};
 
-/// The largest file: all CAs of a Linux distribution have a quarter of it.
+/// The largest file. A Linux distribution's CA bundle is about a quarter of this.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// U+FEFF in UTF-8.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What of UTF-16 a file begins with: some editors of Windows save it.
+/// The byte-order marks of UTF-16, which some Windows editors write.
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// The bytes of a file of text without its byte-order mark.
+/// Reads a text file, without its byte-order mark.
 pub fn read_text(path: &Path) -> Result<Vec<u8>, TlsError> {
     let wrong = |why: &dyn ToString| TlsError::file(path, why.to_string());
-    // Opening a pipe would wait for somebody to write to it.
+    // Opening a pipe would block until somebody writes to it.
     if !fs::metadata(path).map_err(|error| wrong(&error))?.is_file() {
         return Err(wrong(&"not a regular file"));
     }
@@ -43,7 +43,7 @@ pub fn read_text(path: &Path) -> Result<Vec<u8>, TlsError> {
     Ok(text)
 }
 
-/// A certificate and those that it was signed with, in the order of the file.
+/// Reads all certificates of a file, in order. The result is never empty.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = read_text(path)?;
     let found = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
@@ -53,7 +53,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-/// A private key without a password.
+/// Reads an unencrypted private key.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read_text(path)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| match error {

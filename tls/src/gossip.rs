@@ -1,12 +1,12 @@
-//! Gossip's packets, sealed: only who has a key of the cluster writes them or reads them, and none counts twice.
+//! Seals gossip packets: only holders of a cluster key can write or read them, and a replayed packet is rejected.
 //!
-//! Each process seals with a key of its own, made from the cluster's and its sender's number, and counts its packets. A
-//! receiver keeps a window of those numbers. A sender that it does not know must first answer a question, so what was
-//! recorded earlier is worth nothing, whatever the clocks say. No answer is longer than what it answers. Must not know
-//! sockets, nor what gossip says.
+//! Each process encrypts with its own key, derived from the cluster key and its random sender id, and numbers its
+//! packets. A receiver keeps a sliding window of those numbers for each sender. An unknown sender must first answer a
+//! challenge, so packets recorded earlier are useless, without any reliance on clocks. No reply is longer than the
+//! packet that caused it, which prevents amplification.
 //!
 //! ```text
-//! "MRS" 1 | key's name (4) | sender (16) | number (8) | sealed: kind (1), body | tag (16)
+//! "MRS" 1 | key name (4) | sender id (16) | sequence number (8) | encrypted: kind (1), body | tag (16)
 //! ```
 
 use std::collections::BTreeMap;
@@ -18,79 +18,79 @@ use ring::hmac;
 
 use crate::keyring::{KEY_BYTES, Keyring, NAME_BYTES};
 
-/// What a sealed packet begins with: no packet of gossip itself does.
+/// The first bytes of a sealed packet. No plaintext gossip packet starts with them.
 const MAGIC: [u8; 4] = *b"MRS\x01";
 
 const SENDER_BYTES: usize = 16;
 const HEADER_BYTES: usize = MAGIC.len() + NAME_BYTES + SENDER_BYTES + 8;
 const TAG_BYTES: usize = 16;
 
-/// What sealing adds to a packet.
+/// The bytes that sealing adds to a packet.
 pub const ENVELOPE_BYTES: usize = HEADER_BYTES + 1 + TAG_BYTES;
 
-/// The most senders that are remembered: far above any cluster, with the processes that each node had lately.
+/// The maximum number of senders that are remembered: far above any cluster, even counting each node's recent restarts.
 const SENDERS_MAX: usize = 8 * 1024;
 
-/// The most packets of unknown senders that are kept until these have answered.
+/// The maximum number of packets that are held until their unknown senders have answered the challenge.
 const HELD_MAX: usize = 64;
 
-/// How long a question may be answered.
+/// The seconds after which the challenge changes. A response to the previous one is still accepted.
 const CHALLENGE_PERIOD_S: u64 = 30;
 
-/// What is asked and answered: shorter than any packet of gossip.
+/// The length of a challenge and of its response, shorter than any gossip packet.
 const PROOF_BYTES: usize = 8;
 
-/// A packet that was held counts if its sender has sent no more than so many since: else it may be a recording.
+/// A held packet is accepted only if its sender has sent at most this many since. An older one may be a replay.
 const SINCE_HELD_MAX: u64 = 16;
 
-/// What a packet is for.
+/// The kinds of sealed packet.
 const GOSSIP: u8 = 0;
 const CHALLENGE: u8 = 1;
 const RESPONSE: u8 = 2;
 
 type SenderId = [u8; SENDER_BYTES];
 
-/// Why a packet is not taken.
+/// Why a packet is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It is no sealed packet.
+    /// The packet is not sealed.
     #[error("it is not sealed: that node has no --gossip-keys, or --allow-plain-peers, too")]
     Plain,
-    /// Nobody here has that key.
+    /// The packet's key is not in this node's keyring.
     #[error("it is sealed with a key that is not in --gossip-keys")]
     UnknownKey,
-    /// The key does not open it.
+    /// The packet fails authentication, or is malformed.
     #[error("it is forged, damaged or of another cluster")]
     Forged,
-    /// It came before.
+    /// The packet was received before.
     #[error("it was received before")]
     Replayed,
 }
 
-/// What comes of a packet.
+/// The result of opening a sealed packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OpenedPacket {
-    /// What gossip says, of one packet or of none.
+    /// The gossip packet to process, if there is one.
     Gossip(Option<Vec<u8>>),
-    /// This is to be sent back.
+    /// A challenge or a response, to be sent back to the sender.
     Reply(Vec<u8>),
 }
 
-/// One process's end of gossip.
+/// The state with which one process seals and opens gossip packets.
 pub struct GossipSeal {
     cluster: String,
     keys: Keyring,
     own: SenderId,
     sequence: u64,
-    /// For questions.
+    /// The key from which challenges are derived.
     secret: hmac::Key,
     senders: BTreeMap<SenderId, ReplayWindow>,
-    /// Counts what was heard, so that the sender that was silent longest can be forgotten.
+    /// Counts received packets, so that the least recently active sender can be evicted.
     received: u64,
     held: BTreeMap<SenderId, (u64, Vec<u8>)>,
 }
 
-/// Which packets of a sender have come: the highest number, and the 64 before it.
+/// The sequence numbers received from a sender: the highest, and a bitmap of the 64 before it.
 #[derive(Clone, Copy, Default)]
 struct ReplayWindow {
     highest: u64,
@@ -99,7 +99,7 @@ struct ReplayWindow {
 }
 
 impl ReplayWindow {
-    /// Whether this number is new; notes it.
+    /// Records a sequence number, and returns whether it is new.
     fn admit(&mut self, sequence: u64) -> bool {
         if sequence > self.highest {
             let ahead = sequence - self.highest;
@@ -119,7 +119,7 @@ impl ReplayWindow {
 }
 
 impl GossipSeal {
-    /// For a process of this cluster; `chance` must be unpredictable, and of no other process.
+    /// Creates the seal of one process in `cluster`. `entropy` must be unpredictable, and unique to the process.
     pub fn new(cluster: &str, keys: Keyring, entropy: [u8; 48]) -> Self {
         let (own, secret) = entropy.split_at(SENDER_BYTES);
         let mut sender = [0; SENDER_BYTES];
@@ -130,29 +130,30 @@ impl GossipSeal {
             own: sender,
             sequence: 0,
             secret: hmac::Key::new(hmac::HMAC_SHA256, secret),
-            // It hears itself, too: membership asks at its own address whether another process is there. Each word counts once.
+            // A process also receives its own packets: membership probes its own address for a second process. Each
+            // counts once.
             senders: BTreeMap::from([(sender, ReplayWindow::default())]),
             received: 0,
             held: BTreeMap::new(),
         }
     }
 
-    /// Whether a packet may be one of these.
+    /// Whether a packet has the prefix of a sealed one.
     pub fn is_sealed(packet: &[u8]) -> bool {
         packet.starts_with(&MAGIC)
     }
 
-    /// Takes other keys from now on.
+    /// Replaces the keyring.
     pub fn set_keys(&mut self, keys: Keyring) {
         self.keys = keys;
     }
 
-    /// Seals what gossip says.
+    /// Seals a gossip packet.
     pub fn seal(&mut self, gossip: &[u8]) -> Vec<u8> {
         self.seal_as(GOSSIP, gossip)
     }
 
-    /// Opens a packet; `now_s` is any clock that goes on.
+    /// Opens a packet. `now_s` is in seconds of any monotonic clock.
     pub fn open(&mut self, now_s: u64, from: SocketAddr, packet: &[u8]) -> Result<OpenedPacket, OpenError> {
         let Some(header) = packet.get(..HEADER_BYTES).filter(|header| header.starts_with(&MAGIC)) else {
             return Err(OpenError::Plain);
@@ -169,7 +170,7 @@ impl GossipSeal {
             return Err(OpenError::Forged);
         };
         match kind {
-            // Whoever asks need not be known: the answer says nothing that he could not have recorded.
+            // The challenger need not be known: the response reveals nothing that it could not have recorded.
             CHALLENGE if payload.len() == PROOF_BYTES => Ok(OpenedPacket::Reply(self.seal_as(RESPONSE, payload))),
             RESPONSE => self.on_response(now_s, from, sender, sequence, payload),
             GOSSIP => self.on_gossip(now_s, from, sender, sequence, payload),
@@ -195,7 +196,7 @@ impl GossipSeal {
             };
         }
         if payload.len() < PROOF_BYTES {
-            // The question would be longer.
+            // The challenge would be longer than this packet.
             return Err(OpenError::Forged);
         }
         if self.held.len() >= HELD_MAX {
@@ -216,13 +217,13 @@ impl GossipSeal {
         payload: &[u8],
     ) -> Result<OpenedPacket, OpenError> {
         let period = now_s / CHALLENGE_PERIOD_S;
-        // Who gets here has a key of the cluster, and nothing to learn from how long this takes.
+        // The sender has a cluster key, so a comparison that is not constant-time reveals nothing to it.
         let is_right = |period| self.proof(period, from, &sender) == *payload;
         if !is_right(period) && !is_right(period.wrapping_sub(1)) {
             return Err(OpenError::Replayed);
         }
         if self.senders.contains_key(&sender) {
-            // Two of its packets have made one question each.
+            // Two packets of this sender have each caused a challenge, and the first was already answered.
             return Ok(OpenedPacket::Gossip(None));
         }
         if self.senders.len() >= SENDERS_MAX
@@ -232,7 +233,7 @@ impl GossipSeal {
             self.senders.remove(&silent);
         }
         let held = self.held.remove(&sender).filter(|(held, _)| sequence.saturating_sub(*held) <= SINCE_HELD_MAX);
-        // The packet that was held may have been sent after this answer. It has come.
+        // The held packet may have been sent after this response. Either way, it counts as received.
         let highest = held.as_ref().map_or(sequence, |(held, _)| sequence.max(*held));
         self.senders.insert(sender, ReplayWindow { highest, bitmap: u64::MAX, last_used: self.received });
         Ok(OpenedPacket::Gossip(held.map(|(_, payload)| payload)))
@@ -259,7 +260,7 @@ impl GossipSeal {
         packet
     }
 
-    /// A sender's own key: so no two seal two packets alike.
+    /// Derives a sender's own key, so that two senders never use the same key and nonce.
     fn sender_key(&self, key: &crate::keyring::GossipKey, sender: &SenderId) -> LessSafeKey {
         let secret = Salt::new(HKDF_SHA256, sender).extract(key.bytes());
         let mut own = [0; KEY_BYTES];
@@ -268,7 +269,7 @@ impl GossipSeal {
         LessSafeKey::new(derived.expect("SHA-256 makes as many bytes as the cipher takes"))
     }
 
-    /// What a packet is bound to besides its key.
+    /// Returns the associated data that binds a packet to its header and to the cluster's name.
     fn associated_data(&self, header: &[u8]) -> Aad<Vec<u8>> {
         Aad::from([header, self.cluster.as_bytes()].concat())
     }
@@ -307,7 +308,7 @@ mod tests {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
-    /// Sends a packet from one to the other, with all that is asked and answered about it.
+    /// Sends a packet from one seal to the other, including the challenge and response that it causes.
     fn send(from: &mut GossipSeal, to: &mut GossipSeal) -> Result<Option<Vec<u8>>, OpenError> {
         let packet = from.seal(PACKET);
         match to.open(0, at(1), &packet)? {
@@ -334,7 +335,7 @@ mod tests {
             assert_eq!(open(index), Ok(()), "{index}");
             assert_eq!(open(index), Err(OpenError::Replayed), "{index}");
         }
-        // Too old to tell.
+        // Older than the replay window.
         assert_eq!(open(34), Err(OpenError::Replayed));
     }
 

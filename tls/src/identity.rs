@@ -1,6 +1,4 @@
-//! The certificate that this side shows, with its private key.
-//!
-//! Must not know whom it is shown to.
+//! The certificate that this side presents, with its private key.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,11 +12,11 @@ use crate::leaf::{CertificateUsage, Leaf};
 use crate::trust::{TrustStore, translate};
 use crate::{TlsError, files, provider};
 
-/// See the top of the file.
+/// A certificate chain and its matching private key.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     path: PathBuf,
-    /// Its chain is never empty.
+    /// The chain and the signing key. The chain is never empty.
     certified: Arc<CertifiedKey>,
 }
 
@@ -43,12 +41,12 @@ impl Identity {
         &self.certified.cert[0]
     }
 
-    /// For a configuration of rustls.
+    /// Returns the certificate resolver for a rustls configuration.
     pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(Arc::clone(&self.certified).into())
     }
 
-    /// Says why every client would refuse this server now, whichever CAs it trusts.
+    /// Returns why every client would refuse this server now, whichever CAs it trusts.
     pub(crate) fn refusal_by_clients(&self) -> Option<TlsError> {
         let leaf = Leaf::new(self.certificate(), CertificateUsage::Server, true).ok()?;
         // webpki checks the validity and the usage before it looks for an issuer.
@@ -63,7 +61,7 @@ impl Identity {
         is_certain.then(|| self.refusal("clients", translate(error, CertificateUsage::Server)))
     }
 
-    /// Says why nodes that trust these certificates would refuse this one now, as a server or as a client.
+    /// Returns why nodes that trust these certificates would refuse this one now, as a server or as a client.
     pub(crate) fn refusal_by_peers(&self, trusted: &TrustStore) -> Option<TlsError> {
         let verify = |usage| trusted.verify(self.certificate(), &self.certified.cert[1..], usage, UnixTime::now());
         let error =

@@ -1,6 +1,7 @@
-//! The keys that seal gossip: the first one of the file sends, all of them open. So keys are changed one step at a time.
+//! The keys that seal gossip. The first key of the file is used for sending, and all are accepted, so keys can be
+//! rotated step by step.
 //!
-//! An error says which line is wrong, and not what it says. Must not know packets.
+//! An error gives the line's number but not its content.
 
 use std::fmt;
 use std::path::Path;
@@ -16,10 +17,10 @@ pub(crate) const KEY_BYTES: usize = 32;
 /// Bytes of a key's name in packets.
 pub(crate) const NAME_BYTES: usize = 4;
 
-/// The most keys at a time: a change needs two.
+/// The maximum number of keys. A rotation needs two.
 const KEYS_MAX: usize = 8;
 
-/// See the top of the file. Never empty.
+/// The cluster's gossip keys, with the sending key first. Never empty.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keyring(Vec<GossipKey>);
 
@@ -31,7 +32,7 @@ impl GossipKey {
         &self.0
     }
 
-    /// What it is called where others read it.
+    /// Returns the key's public identifier: the first bytes of its SHA-256 hash.
     pub(crate) fn name(&self) -> [u8; NAME_BYTES] {
         let mut name = [0; NAME_BYTES];
         name.copy_from_slice(&digest(&SHA256, &self.0).as_ref()[..NAME_BYTES]);
@@ -45,7 +46,7 @@ impl Keyring {
         Self::parse(&read_text(path)?).map_err(|why| TlsError::file(path, why))
     }
 
-    /// The same of the file's text.
+    /// Parses the content of a key file.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let mut keys = Vec::new();
         for (index, line) in text.split(|&byte| byte == b'\n').enumerate() {

@@ -1,8 +1,8 @@
 //! The certificate of a server or client, in a form that webpki verifies.
 //!
-//! webpki refuses two forms that `openssl` makes by default and accepts: version 1, and a self-signed certificate that is
-//! marked as a CA. Such a certificate is encoded again as version 3 without the mark. webpki then makes all its checks on that
-//! copy, except that the issuer's signature is checked against the original bytes. Must not know who is trusted.
+//! webpki refuses two forms that `openssl` makes by default and accepts: version 1, and a self-signed certificate that
+//! is marked as a CA. Such a certificate is re-encoded as version 3 without the mark. webpki then makes all its checks
+//! on that copy, except that the issuer's signature is checked against the original bytes.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -28,14 +28,14 @@ use crate::provider;
 /// The content of the field `version` in version 3.
 const VERSION_3: &[u8] = &[INTEGER, 1, 2];
 
-/// What a certificate is shown for.
+/// Whether a certificate authenticates a server or a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CertificateUsage {
     Server,
     Client,
 }
 
-/// See the top of the file.
+/// An end-entity certificate, re-encoded if webpki would refuse its original form.
 #[derive(Debug)]
 pub(crate) struct Leaf<'a> {
     /// What webpki reads: the certificate itself, or its copy.
@@ -57,7 +57,7 @@ impl<'a> Leaf<'a> {
         Ok(Self { encoded, signed: fields.signed.encoded, usage })
     }
 
-    /// With its key and its alternative names unchanged.
+    /// Prepares a certificate with its key and its alternative names unchanged.
     pub(crate) fn as_issued(certificate: &'a [u8]) -> Result<Self, Error> {
         Self::new(certificate, CertificateUsage::Client, false)
     }
@@ -110,7 +110,7 @@ pub(crate) fn verify_tls12(
     verify_tls12_signature(message, &Leaf::as_issued(certificate)?.certificate(), signature, algorithms)
 }
 
-/// The same in TLS 1.3.
+/// Verifies that the other side of a TLS 1.3 handshake has the key of its certificate.
 pub(crate) fn verify_tls13(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -147,9 +147,9 @@ fn alt_name_extension(host: &str) -> Option<Vec<u8>> {
     Some(encode(SEQUENCE, &[&encode(OBJECT_ID, &[SUBJECT_ALT_NAME]), &value]))
 }
 
-/// An algorithm that checks the signature of the original where webpki asks for that of the copy.
+/// An algorithm that checks the signature against the original certificate when webpki passes the copy.
 ///
-/// A copy cannot serve as an intermediate CA by this, because it has no basic constraints.
+/// This does not let a copy serve as an intermediate CA, because it has no basic constraints.
 #[derive(Debug)]
 struct OriginalSignature<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,

@@ -1,18 +1,8 @@
-//! TLS for all ends of memring's connections, by rustls: certificates from files, and a connection as bytes in and bytes out.
+//! TLS for all of memring's connections, based on rustls, and encryption for gossip packets.
 //!
-//! Must not know sockets, nor what is said on a connection.
-//!
-//! ```text
-//! files        certificates and keys as people save them     session    one end of a connection
-//! certificate  its fields, names and expiry                  stream     the same over a stream of tokio
-//! der          how they are encoded                          socket     a session over a socket that never waits
-//! algorithms   names of those that are not supported         peers      links between nodes, and whose they are
-//! identity     the own certificate and key                   server     who is asked for a certificate
-//! trust        CAs, and chains to them                       client     which server is trusted
-//! leaf         version 1 and self-signed certificates        known      which names a server may have
-//! gossip       packets between nodes, sealed                 authority  certificates for those who have none
-//! keyring      the keys of that                              error      what went wrong, for people
-//! ```
+//! [`Session`] is a sans-I/O TLS connection: it turns plaintext into ciphertext and back. The rest of the crate loads
+//! certificates and keys from files, and builds the configurations of servers, clients and peers. Must not know sockets
+//! or application protocols.
 
 mod algorithms;
 #[cfg(feature = "authority")]
@@ -55,22 +45,22 @@ pub use self::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, RECORD_OVERHEAD_B
 #[cfg(feature = "tokio")]
 pub use self::stream::SecureStream;
 
-/// What a client begins with that speaks TLS: the type of a record that holds a handshake (RFC 8446, 5.1).
+/// The first byte that a TLS client sends: the type of a handshake record (RFC 8446, 5.1).
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
-/// When the certificate in a file ends, in seconds since 1970.
+/// Returns when the certificate in a file expires, in Unix seconds.
 pub fn certificate_expiry(path: &Path) -> Option<u64> {
     CertificateInfo::read(path).ok().and_then(|info| info.expires.try_into().ok())
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically secure random bytes.
 pub fn random_bytes<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
     let mut bytes = [0; COUNT];
     let filled = ::ring::rand::SecureRandom::fill(&::ring::rand::SystemRandom::new(), &mut bytes);
     filled.map(|()| bytes).map_err(|_| std::io::Error::other("the system has no random numbers"))
 }
 
-/// The cryptography of all connections.
+/// Returns the cryptography provider of all connections.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

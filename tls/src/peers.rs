@@ -1,7 +1,7 @@
-//! Links between nodes: both sides show a certificate that names the node and its cluster.
+//! Mutual TLS between nodes: each side presents a certificate that names the node and its cluster.
 //!
-//! `CLUSTER.memring` is every node of a cluster, `NODE.CLUSTER.memring` one of them. A certificate for all of them, as a
-//! Kubernetes Secret holds it, has `*.CLUSTER.memring`. Must not know what a link is for.
+//! Every node of a cluster has the name `CLUSTER.memring`, and each also has `NODE.CLUSTER.memring`. A certificate that
+//! all nodes share, as in a Kubernetes Secret, has `*.CLUSTER.memring`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::server::{MinVersion, ServerCredentials, ServerFiles, Verify};
 use crate::verifier::{ExpectedServer, ServerVerifier};
 use crate::{Session, TlsError, client};
 
-/// Ends the names of nodes: a domain that nobody else gives certificates for.
+/// The top-level domain of node names, for which nobody else issues certificates.
 const DOMAIN: &str = "memring";
 
 /// How certificates name a cluster and its nodes.
@@ -27,7 +27,7 @@ pub struct PeerNames {
 }
 
 impl PeerNames {
-    /// Of this cluster, if it can be named.
+    /// Creates the names of a cluster. Fails if `cluster` is not valid in a DNS name.
     pub fn new(cluster: &str) -> Result<Self, TlsError> {
         let every = name(cluster, format!("{cluster}.{DOMAIN}"))?;
         Ok(Self { cluster: cluster.to_owned(), every })
@@ -44,7 +44,7 @@ impl PeerNames {
         name(node, text.clone()).map(|_| text)
     }
 
-    /// Whether a certificate is this node's.
+    /// Checks that a certificate belongs to `node`.
     fn check(&self, certificate: &CertificateDer<'_>, node: &str) -> Result<(), TlsError> {
         // A node needs two names, so a common name is never enough.
         let leaf = Leaf::as_issued(certificate)?;
@@ -57,7 +57,7 @@ fn name(shown: &str, text: String) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(text).map_err(|_| TlsError::Name(shown.to_owned()))
 }
 
-/// What a node talks to others with.
+/// The TLS configurations with which a node accepts and dials peer links.
 #[derive(Clone, Debug)]
 pub struct PeerConfigs {
     names: PeerNames,
@@ -67,7 +67,7 @@ pub struct PeerConfigs {
 }
 
 impl PeerConfigs {
-    /// Reads the files of a node, whose certificate must be its own.
+    /// Reads a node's files, and checks that the certificate names that node.
     pub fn read(cert: &Path, key: &Path, ca: &Path, names: PeerNames, node: &str) -> Result<Self, TlsError> {
         let files = ServerFiles { cert: cert.to_owned(), key: key.to_owned(), ca: Some(ca.to_owned()) };
         let credentials = ServerCredentials::read(&files)?;
@@ -85,28 +85,28 @@ impl PeerConfigs {
         server.send_tls13_tickets = 0;
         let verifier = ServerVerifier::new(ExpectedServer::Peer, Arc::clone(&credentials.trusted));
         let mut client = client::config(verifier, Some(&credentials.identity), &[&TLS13])?;
-        // Links last, and who is meant is nobody else's business.
+        // Links are long-lived, so resumption gains nothing, and SNI would reveal the cluster's name.
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
         Ok(Self { names, credentials, server: Arc::new(server), client: Arc::new(client) })
     }
 
-    /// Says why nodes with the same CAs would refuse the certificate now, as a server or as a client.
+    /// Returns why nodes with the same CAs would refuse the certificate now, as a server or as a client.
     pub fn refusal(&self) -> Option<TlsError> {
         self.credentials.identity.refusal_by_peers(&self.credentials.trusted)
     }
 
-    /// The end of a link that another node has dialled.
+    /// Creates the session for an incoming link.
     pub fn accept(&self) -> Result<Session, TlsError> {
         Session::server(Arc::clone(&self.server))
     }
 
-    /// The end of a link that this node dials: whoever is there must be of this cluster.
+    /// Creates the session for an outgoing link. The other side must belong to this cluster.
     pub fn dial(&self) -> Result<Session, TlsError> {
         Session::client(Arc::clone(&self.client), self.names.every.clone())
     }
 
-    /// Whether the other side of a link, whose handshake is over, is this node.
+    /// Checks that the other side of an established session is `node`.
     pub fn check(&self, session: &Session, node: &str) -> Result<(), TlsError> {
         match session.peer_certificate() {
             Some(certificate) => self.names.check(certificate, node),

@@ -1,6 +1,4 @@
-//! The side that is connected to: its certificate, and whether it asks for another.
-//!
-//! Must not know names in certificates.
+//! TLS server configurations: the server's certificate, and whether clients need one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,19 +18,19 @@ use crate::leaf::{CertificateUsage, verify_tls12, verify_tls13};
 use crate::trust::TrustStore;
 use crate::{TlsError, provider};
 
-/// Whether clients show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Verify {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// Those who have one: a wrong one is refused.
+    /// A certificate is optional, but an invalid one is refused.
     Request,
-    /// All.
+    /// A valid certificate is required.
     Require,
 }
 
-/// The oldest version that is spoken.
+/// The oldest TLS version that is accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MinVersion {
     /// TLS 1.2.
@@ -49,27 +47,27 @@ impl MinVersion {
     }
 }
 
-/// What a server has in files.
+/// The paths of a TLS server's certificate, key and CA.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerFiles {
-    /// Its certificate, with those in between.
+    /// The server's certificate, followed by any intermediates.
     pub cert: PathBuf,
-    /// The private key of that.
+    /// The certificate's private key.
     pub key: PathBuf,
     /// The CAs of clients' certificates.
     pub ca: Option<PathBuf>,
 }
 
-/// Reads the files.
+/// Builds a server configuration from the files.
 pub fn server_config(files: &ServerFiles, verify: Verify, min: MinVersion) -> Result<Arc<ServerConfig>, TlsError> {
     ServerCredentials::read(files)?.config(verify, min, None)
 }
 
-/// What the files of a server said when they were read.
+/// A server's certificate, key and trusted CAs, loaded from its files.
 #[derive(Clone, Debug)]
 pub struct ServerCredentials {
     pub(crate) identity: Identity,
-    /// Nobody, if there is no file.
+    /// The CAs of clients; empty if there is no CA file.
     pub(crate) trusted: Arc<TrustStore>,
 }
 
@@ -106,18 +104,19 @@ impl ServerCredentials {
         let builder = ServerConfig::builder_with_provider(offered).with_protocol_versions(min.versions())?;
         let mut config =
             builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(self.identity.resolver());
-        // Clients that come back are spared half of a handshake. The key of the tickets goes with this configuration, so a
-        // certificate that is trusted no longer has none either.
+        // Session tickets spare returning clients half of a handshake. The ticket key belongs to this configuration, so
+        // a reload that stops trusting a certificate also invalidates its tickets.
         config.ticketer = Ticketer::new()?;
         Ok(Arc::new(config))
     }
 
-    /// Says why clients would refuse the certificate now. Their CAs are not known here, so the issuer is not checked.
+    /// Returns why clients would refuse the certificate now. Their CAs are not known here, so the issuer is not
+    /// checked.
     pub fn refusal(&self) -> Option<TlsError> {
         self.identity.refusal_by_clients()
     }
 
-    /// Says why a CA cannot verify clients.
+    /// Returns why one of the CAs cannot verify clients.
     pub fn unusable_ca(&self) -> Option<TlsError> {
         self.trusted.unusable()
     }

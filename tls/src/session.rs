@@ -1,7 +1,7 @@
-//! One end of a TLS connection: sealed bytes in and out on one side, plain bytes on the other.
+//! One end of a TLS connection, without I/O: ciphertext goes in and out on one side, and plaintext on the other.
 //!
-//! It waits for nothing and owns no socket, so it works over every way to send and receive. At rest it keeps no buffers.
-//! What it hands out to be sent must be sent in that order. Must not know what the bytes mean.
+//! It never blocks and owns no socket, so it works with any I/O backend. An idle session holds no buffers. The
+//! ciphertext that it produces must be sent in order.
 
 mod states;
 
@@ -17,55 +17,55 @@ use rustls::{ClientConfig, CommonState, ServerConfig};
 use self::states::{encrypt, queue_close_notify};
 use crate::TlsError;
 
-/// The most plain bytes that are sealed at a time: two records.
+/// The most plaintext that is encrypted at a time: two records.
 pub const PLAIN_BYTES_MAX: usize = 32 * 1024;
 
-/// Room for them once they are sealed: a record has a head, a tag, and a few bytes more in TLS 1.2.
+/// The buffer size for that much ciphertext. A record adds a header, a tag, and a few more bytes in TLS 1.2.
 pub const CIPHERTEXT_BYTES_MAX: usize = PLAIN_BYTES_MAX + 256;
 
 /// What each further record adds: 22 bytes in TLS 1.3, and up to 29 in TLS 1.2.
 pub const RECORD_OVERHEAD_BYTES: usize = 32;
 
-/// The most sealed bytes that may wait for the rest of a message: certificates of the largest chains have a third of it.
+/// The most ciphertext that is buffered for an incomplete message. The largest certificate chains need a third of it.
 pub(crate) const PARTIAL_BYTES_MAX: usize = 64 * 1024;
 
-/// See the top of the file.
+/// A sans-I/O TLS connection, which encrypts and decrypts the bytes that its owner sends and receives.
 pub struct Session {
     endpoint: Endpoint,
-    /// What came and is no whole record, or a handshake's message that is not whole.
+    /// Received bytes that do not yet form a complete record or handshake message.
     partial: Vec<u8>,
-    /// Opened, and not taken yet, from `taken` on.
+    /// Decrypted bytes. Those from `taken` on have not been read yet.
     plaintext: Vec<u8>,
     taken: usize,
-    /// Where the records in `opened` end, if they are read [one by one](Self::by_record).
+    /// The end offsets of the records in `plaintext`, if they are read [one by one](Self::by_record).
     record_ends: Option<VecDeque<usize>>,
-    /// Messages of TLS's own, to be sent before anything else.
+    /// Ciphertext that must be sent before anything else, such as handshake messages.
     outgoing: Vec<u8>,
     is_established: bool,
     is_peer_closed: bool,
-    /// Why it has failed. rustls must not be called again then.
+    /// The error with which the session has failed. rustls must not be called again after one.
     failure: Option<Box<TlsError>>,
 }
 
-/// rustls has a type for each.
+/// The rustls connection, which has a different type on each side.
 enum Endpoint {
     Server(Box<UnbufferedServerConnection>),
     Client(Box<UnbufferedClientConnection>),
 }
 
-/// What a turn of rustls has come to.
+/// The state of rustls after one processing step.
 enum DriveState {
-    /// It has more to do.
+    /// rustls has more work to do.
     Continue,
-    /// It waits for the other side.
+    /// The handshake waits for the other side.
     Blocked,
-    /// Data may be sent.
+    /// Application data may be sent.
     Established,
-    /// The other side sends no more.
+    /// The other side has closed its sending side.
     Closed,
 }
 
-/// Where opened bytes go: first to whoever asked, the rest is kept.
+/// Receives plaintext: it fills the caller's buffer first, and the session keeps the rest.
 struct PlaintextSink<'a> {
     buffer: &'a mut [u8],
     filled: usize,
@@ -74,12 +74,12 @@ struct PlaintextSink<'a> {
 }
 
 impl Session {
-    /// The side that was connected to.
+    /// Creates the server side of a connection.
     pub fn server(config: Arc<ServerConfig>) -> Result<Self, TlsError> {
         Ok(Self::new(Endpoint::Server(Box::new(UnbufferedServerConnection::new(config)?))))
     }
 
-    /// The side that connects, to a server of this name. Its first words are there to be sent.
+    /// Creates the client side of a connection to the server `name`. The ClientHello is then in [`Self::outgoing`].
     pub fn client(config: Arc<ClientConfig>, name: ServerName<'static>) -> Result<Self, TlsError> {
         let mut session = Self::new(Endpoint::Client(Box::new(UnbufferedClientConnection::new(config, name)?)));
         session.decrypt(&mut [], &mut [])?;
@@ -100,16 +100,16 @@ impl Session {
         }
     }
 
-    /// The same session, where no read returns bytes of two records.
+    /// Makes every read stop at a record boundary.
     pub fn by_record(self) -> Self {
         Self { record_ends: Some(VecDeque::new()), ..self }
     }
 
-    /// Opens what has come, which is overwritten, and puts plain bytes into `buffer`: how many. More may be
-    /// [there](Self::has_opened).
+    /// Decrypts received bytes in place, copies plaintext into `buffer`, and returns its length. More may be
+    /// [buffered](Self::has_plaintext).
     pub fn decrypt(&mut self, ciphertext: &mut [u8], buffer: &mut [u8]) -> Result<usize, TlsError> {
         if self.has_plaintext() {
-            // What was there is first; so nothing that comes now can be.
+            // Buffered plaintext comes first, so all new plaintext must be buffered behind it.
             let count = self.take(buffer);
             self.receive(ciphertext, &mut [])?;
             return Ok(count);
@@ -145,12 +145,12 @@ impl Session {
         if self.partial.len() > PARTIAL_BYTES_MAX { Err(TlsError::TooLong) } else { Ok(filled) }
     }
 
-    /// Whether plain bytes are here that nobody has taken.
+    /// Whether decrypted bytes are waiting to be read.
     pub fn has_plaintext(&self) -> bool {
         self.taken < self.plaintext.len()
     }
 
-    /// Takes some of them.
+    /// Moves buffered plaintext into `buffer`, and returns its length.
     pub fn take(&mut self, buffer: &mut [u8]) -> usize {
         let end = self.record_ends.as_ref().and_then(VecDeque::front).copied().unwrap_or(self.plaintext.len());
         let available = &self.plaintext[self.taken..end];
@@ -167,13 +167,16 @@ impl Session {
         count
     }
 
-    /// Seals at most [`PLAIN_BYTES_MAX`] bytes into `sealed`, which has room for [`SEALED_BYTES_MAX`]: how many it has then.
-    /// `None` if the handshake is not over, or something else is [to be sent](Self::outgoing) first.
+    /// Encrypts at most [`PLAIN_BYTES_MAX`] bytes into `ciphertext`, which must hold [`CIPHERTEXT_BYTES_MAX`], and
+    /// returns the length written.
+    ///
+    /// Returns `None` during the handshake, or while [`Self::outgoing`] must be sent first.
     pub fn encrypt(&mut self, plain: &[u8], ciphertext: &mut [u8]) -> Result<Option<usize>, TlsError> {
         self.encrypt_records(plain, &[], ciphertext)
     }
 
-    /// The same, with a new record at each of these ascending offsets. `sealed` has [`RECORD_OVERHEAD_BYTES`] more for each.
+    /// Like [`Self::encrypt`], but starts a new record at each of the ascending offsets in `cuts`. `ciphertext` needs
+    /// [`RECORD_OVERHEAD_BYTES`] more for each.
     pub fn encrypt_records(
         &mut self,
         plain: &[u8],
@@ -195,12 +198,12 @@ impl Session {
         }
     }
 
-    /// What is to be sent before anything else.
+    /// Returns the ciphertext that must be sent before anything else.
     pub fn outgoing(&self) -> &[u8] {
         &self.outgoing
     }
 
-    /// So many bytes of it were sent.
+    /// Removes `count` bytes that were sent from [`Self::outgoing`].
     pub fn sent(&mut self, count: usize) {
         if count >= self.outgoing.len() {
             self.outgoing = Vec::new();
@@ -209,22 +212,22 @@ impl Session {
         }
     }
 
-    /// Sealed bytes that the socket has not taken: to be sent first.
+    /// Queues ciphertext that the socket did not accept, to be sent first.
     pub fn send_later(&mut self, ciphertext: &[u8]) {
         self.outgoing.extend_from_slice(ciphertext);
     }
 
-    /// Whether the handshake is over.
+    /// Whether the handshake is complete.
     pub fn is_established(&self) -> bool {
         self.is_established
     }
 
-    /// Whether the other side has said that it sends no more.
+    /// Whether the other side has sent `close_notify`.
     pub fn is_peer_closed(&self) -> bool {
         self.is_peer_closed
     }
 
-    /// Says that no more will be sent: what is [to be sent](Self::outgoing) ends with it.
+    /// Appends `close_notify` to [`Self::outgoing`].
     pub fn close(&mut self) {
         if self.failure.is_some() {
             return;
@@ -241,7 +244,7 @@ impl Session {
         self.partial.capacity()
     }
 
-    /// Who the other side has shown to be.
+    /// Returns the certificate that the other side has presented.
     pub fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         self.state().peer_certificates()?.first()
     }

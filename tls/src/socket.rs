@@ -1,6 +1,6 @@
-//! A session over a socket that never waits: it sends and receives what goes at once.
+//! Runs a session over a non-blocking socket, which is given as functions that send and receive.
 //!
-//! What is sealed has room for no longer than a call, so connections at rest keep none. Must not know which socket that is.
+//! Ciphertext goes through a thread-local buffer, so idle connections hold none.
 
 use std::cell::RefCell;
 use std::io;
@@ -12,15 +12,16 @@ thread_local! {
 }
 
 impl Session {
-    /// Takes some of these bytes, and sends what the socket takes of them. The rest leaves first the next time, or when it is
-    /// [flushed](Self::flush_to).
+    /// Encrypts a prefix of `plain`, sends as much as the socket accepts, and returns the length of that prefix. The
+    /// remaining ciphertext is sent first on the next write or [flush](Self::flush_to).
     pub fn write_to(&mut self, plain: &[u8], mut send: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<usize> {
         let plain = &plain[..plain.len().min(PLAIN_BYTES_MAX)];
         loop {
             self.flush_to(&mut send)?;
             let is_taken = CIPHERTEXT.with_borrow_mut(|ciphertext| -> io::Result<bool> {
                 let Some(count) = self.encrypt(plain, ciphertext)? else {
-                    // Something of TLS's own comes first. During a handshake, nobody is asked for more.
+                    // TLS's own messages must be sent first. If there are none, the handshake is waiting for the other
+                    // side.
                     return if self.outgoing().is_empty() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(false) };
                 };
                 let sent = match send(&ciphertext[..count]) {
@@ -36,7 +37,7 @@ impl Session {
         }
     }
 
-    /// Sends what is [to be sent](Self::outgoing).
+    /// Sends all of [`Self::outgoing`].
     pub fn flush_to(&mut self, mut send: impl FnMut(&[u8]) -> io::Result<usize>) -> io::Result<()> {
         while !self.outgoing().is_empty() {
             match send(self.outgoing())? {
@@ -47,8 +48,8 @@ impl Session {
         Ok(())
     }
 
-    /// Receives and opens what has come: 0 at the end. With no room at all, as during a handshake, it goes on until the socket
-    /// has nothing more.
+    /// Receives and decrypts into `buffer`, and returns 0 at the end of the stream. With an empty buffer, as during a
+    /// handshake, it reads until the socket would block.
     pub fn read_from(
         &mut self,
         buffer: &mut [u8],
@@ -67,7 +68,7 @@ impl Session {
                 count => io::Result::Ok(Some(self.decrypt(&mut ciphertext[..count], buffer))),
             })?;
             let Some(decrypted) = decrypted else { return Ok(0) };
-            // What does not leave now leaves with what is written next.
+            // Whatever cannot be sent now goes out with the next write.
             let _ = self.flush_to(&mut send);
             match decrypted? {
                 0 => {}

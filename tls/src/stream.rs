@@ -1,6 +1,4 @@
-//! A TLS connection as a stream of tokio.
-//!
-//! Must not know what is said on it.
+//! A TLS connection as a tokio stream.
 
 use std::io;
 use std::pin::Pin;
@@ -11,13 +9,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use crate::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, Session};
 use crate::{TLS_HANDSHAKE, TlsError};
 
-/// What one read of sealed bytes may take.
+/// The buffer size for one read of ciphertext.
 const READ_BYTES: usize = 16 * 1024;
 
 /// The alert `protocol_version` (RFC 8446, 6) in a record of its own.
 const NOT_TLS: [u8; 7] = [0x15, 0x03, 0x01, 0, 2, 2, 70];
 
-/// A stream whose handshake is over.
+/// A stream with an established TLS session.
 #[derive(Debug)]
 pub struct SecureStream<S> {
     stream: S,
@@ -25,7 +23,7 @@ pub struct SecureStream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
-    /// Shakes hands over a stream. How long that may take is the caller's to say.
+    /// Performs the handshake over `stream`. The caller must apply a timeout.
     pub async fn establish(mut stream: S, mut session: Session) -> io::Result<Self> {
         let mut ciphertext = vec![0; READ_BYTES];
         let mut is_first = true;
@@ -44,15 +42,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
             if count == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed during the TLS handshake"));
             }
-            // Plain text would be taken for a record of another length and waited for.
+            // Plaintext would be mistaken for a record header, and the handshake would wait for the rest of that
+            // record.
             if std::mem::take(&mut is_first) && ciphertext[0] != TLS_HANDSHAKE && !is_alert(&ciphertext[..count]) {
-                // Whoever it is sees what is spoken here.
+                // The alert shows the other side that this port uses TLS.
                 let _ = stream.write_all(&NOT_TLS).await;
                 let _ = stream.flush().await;
                 return Err(TlsError::NotTls.into());
             }
             if let Err(error) = session.decrypt(&mut ciphertext[..count], &mut []) {
-                // It is told why, if it still listens.
+                // Send the alert, in case the other side is still listening.
                 let _ = stream.write_all(session.outgoing()).await;
                 let _ = stream.flush().await;
                 return Err(error.into());
@@ -61,28 +60,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
     }
 }
 
-/// Whether the other side begins by refusing.
+/// Whether the bytes start with a TLS alert record.
 fn is_alert(ciphertext: &[u8]) -> bool {
     ciphertext.starts_with(&[0x15, 0x03])
 }
 
 impl<S> SecureStream<S> {
-    /// Of a session whose handshake is over.
+    /// Wraps a stream whose session is already established.
     pub fn new(stream: S, session: Session) -> Self {
         Self { stream, session }
     }
 
-    /// Both halves, for whoever goes on without tokio.
+    /// Returns the stream and the session, for a caller that continues without tokio.
     pub fn into_parts(self) -> (S, Session) {
         (self.stream, self.session)
     }
 
-    /// The stream below.
+    /// Returns the underlying stream.
     pub fn stream(&self) -> &S {
         &self.stream
     }
 
-    /// The session above it.
+    /// Returns the TLS session.
     pub fn session(&self) -> &Session {
         &self.session
     }
@@ -105,7 +104,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
-            // A read fills no more than this. Clearing all the room for a large value each time would take quadratic time.
+            // One read fills no more than this. Zeroing the entire buffer of a large value each time would take
+            // quadratic time.
             let unfilled = buffer.initialize_unfilled_to(buffer.remaining().min(PLAIN_BYTES_MAX));
             if unfilled.is_empty() {
                 return Poll::Ready(Ok(()));
@@ -122,11 +122,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for SecureStream<S> {
             let mut arrived = ReadBuf::new(&mut ciphertext);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut arrived))?;
             if arrived.filled().is_empty() {
-                // Nobody knows whether something was cut off.
+                // Without `close_notify`, the data may have been truncated.
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
             let decrypted = this.session.decrypt(arrived.filled_mut(), unfilled);
-            // Answers of TLS's own; what does not leave now leaves with what is written next.
+            // Send TLS's own replies. Whatever cannot be sent now goes out with the next write.
             let _ = this.poll_send(cx)?;
             let count = decrypted?;
             if count > 0 {
@@ -146,7 +146,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for SecureStream<S> {
             ready!(this.poll_send(cx))?;
             if let Some(count) = this.session.encrypt(plain, &mut ciphertext)? {
                 this.session.send_later(&ciphertext[..count]);
-                // What does not leave now leaves before the next bytes, or when it is flushed.
+                // Whatever cannot be sent now goes out before the next write, or at a flush.
                 let _ = this.poll_send(cx)?;
                 return Poll::Ready(Ok(plain.len()));
             }

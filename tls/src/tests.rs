@@ -1,4 +1,4 @@
-//! Handshakes between both halves, files as people save them, and what certificates say. Must not know sockets.
+//! Tests of handshakes between a client and a server, of file formats, and of certificate parsing.
 
 mod forms;
 
@@ -71,7 +71,7 @@ impl Pair {
         Self { ends: [client, server], piece }
     }
 
-    /// Carries bytes until nobody has any; what each end was told.
+    /// Moves bytes between both ends until none are left, and returns the plaintext that each received.
     fn carry(&mut self) -> Result<[Vec<u8>; 2], TlsError> {
         let mut received = [Vec::new(), Vec::new()];
         loop {
@@ -277,7 +277,7 @@ fn a_certificate_has_names_and_an_expiry() {
     assert_eq!((facts.expires, facts.names), (1_800_000_060, names.map(str::to_owned).to_vec()));
     assert_eq!(CertificateInfo::read(&folder.path("ca.crt")).expect("a certificate").names, [""; 0]);
     assert!(CertificateInfo::read(&key).is_err());
-    // Cut anywhere, it is none, or tells the same.
+    // Truncated anywhere, it either fails to parse or gives the same result.
     let whole = files::certificates(&cert).expect("a certificate").swap_remove(0);
     for length in 0..whole.len() {
         assert_eq!(CertificateInfo::parse(&whole[..length].into()), None, "{length}");

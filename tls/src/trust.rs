@@ -1,6 +1,4 @@
 //! The certificates that one side trusts, and the verification of the other side's chain against them.
-//!
-//! Must not know host names, nor handshakes.
 
 use std::path::{Path, PathBuf};
 
@@ -56,7 +54,7 @@ impl TrustStore {
         self.roots.subjects()
     }
 
-    /// Says why one of the certificates cannot verify anything.
+    /// Returns why one of the certificates cannot verify anything.
     pub(crate) fn unusable(&self) -> Option<TlsError> {
         let algorithm =
             self.certificates.iter().find_map(|found| unsupported_public_key(&CertificateFields::parse(found)?))?;
@@ -126,7 +124,7 @@ fn is_about_signature(error: &webpki::Error) -> bool {
     )
 }
 
-/// webpki's error as one of rustls, which chooses the alert for the other side by it.
+/// Converts a webpki error to a rustls error, from which rustls chooses the alert to send.
 pub(crate) fn translate(error: webpki::Error, usage: CertificateUsage) -> Error {
     let why = match error {
         webpki::Error::UnknownIssuer => return CertificateError::UnknownIssuer.into(),

@@ -1,6 +1,5 @@
-//! Verifies servers: those that people named, nodes that others have told of, and the node beside this process.
-//!
-//! Must not know who told, nor where servers are.
+//! Verifies server certificates: of configured servers, of the nodes that those advertise, and of the node beside this
+//! process.
 
 use std::sync::Arc;
 
@@ -16,16 +15,17 @@ use crate::trust::TrustStore;
 /// Whom a certificate must belong to.
 #[derive(Debug)]
 pub(crate) enum ExpectedServer {
-    /// A server with the name that was asked for. Where that is none of these, which people gave, one of these will do: nodes
-    /// tell of each other by address.
+    /// A server with the requested name. If that is not one of these configured names, any of them is accepted too,
+    /// because nodes advertise each other by address.
     Named(Vec<ServerName<'static>>),
-    /// A node of the cluster with the name that was asked for. Its common name does not count.
+    /// A node of the cluster with the requested name. Its common name does not count.
     Peer,
-    /// Whoever has this certificate, or another one of the same CA: files may be newer than what the node has read.
+    /// The holder of this certificate, or of another one from the same CA: the files may be newer than what the node
+    /// has loaded.
     Local(CertificateDer<'static>),
 }
 
-/// See the top of the file.
+/// Verifies a server's certificate chain and name for rustls.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     expected: ExpectedServer,

@@ -1,4 +1,5 @@
-//! `/api/explain`: what the replicas hold of a key, and why a read misses. `/api/node/key`: this node's part of that.
+//! `/api/explain` reports what each replica holds for a key, and why a read misses. `/api/node/key` is this node's
+//! part.
 
 use std::sync::Arc;
 
@@ -58,7 +59,8 @@ pub(super) async fn node(
     key.map(|key| Json(shared.key_report(&shared.topology(), now, &key))).into_response()
 }
 
-/// The key in a query, if the visitor may ask about keys. The query is raw because a key may have any bytes.
+/// Extracts the key from the query string, if the client may see keys. The query is raw because a key may contain any
+/// bytes.
 fn permitted_key(
     admin: &Admin,
     visitor: AdminClient,

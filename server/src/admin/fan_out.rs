@@ -1,7 +1,7 @@
-//! Asks the other nodes how they do, at their admin ports: a person looks at one node and sees all.
+//! Queries the admin ports of the other nodes, so that one node can report on the whole cluster.
 //!
-//! They are asked with this node's certificate, and for no more than the visitor may see. A node that does not answer costs one
-//! second. Must not know what they say.
+//! Requests present this node's certificate, and fetch no more than the original client may see. A node that does not
+//! answer delays the response by one second.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,19 +22,19 @@ use tokio::sync::Semaphore;
 use super::Admin;
 use super::live::NodeQuery;
 
-/// How long a node may take.
+/// How long each node has to respond.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest answer: some hundred kilobytes with the longest keys.
+/// The largest response body. With the longest keys, a real one has a few hundred kilobytes.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
-/// So many visitors have all nodes asked at a time; the next ones wait.
+/// How many requests may fan out to all nodes at once. Further ones wait.
 const FAN_OUTS_MAX: usize = 4;
 
-/// The error of a node that does not have the path.
+/// The error for a node whose release does not serve the path.
 pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
 
-/// What they say at `/api/node`, and the names of those that do not, with the reason.
+/// Returns the `/api/node` response of each other node, and the name and error of each that gave none.
 pub(super) async fn node_views(
     admin: &Admin,
     cluster: &ClusterView,
@@ -54,7 +54,7 @@ pub(super) async fn node_views(
     (views, silent)
 }
 
-/// The JSON at a path of each other member, by name. The token in the visitor's `headers` is passed on, if they are given.
+/// Fetches the JSON at `path` from every other member, keyed by name. Forwards the bearer token in `headers`, if given.
 pub(super) async fn fetch(
     admin: &Admin,
     cluster: &ClusterView,
@@ -66,13 +66,13 @@ pub(super) async fn fetch(
     answers.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect()
 }
 
-/// Asks all other members at once, each within the timeout.
+/// Runs `query` against all other members concurrently, each under the timeout.
 pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
     admin: &Admin,
     cluster: &'a ClusterView,
     query: impl Fn(&'a MemberRow) -> F,
 ) -> Vec<(&'a MemberRow, Result<T, String>)> {
-    // Nobody closes it.
+    // This cannot fail: the semaphore is never closed.
     let _permit = admin.fan_outs.acquire().await;
     let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
     let mut requests = Vec::new();
@@ -84,12 +84,12 @@ pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
     others.into_iter().zip(answers).collect()
 }
 
-/// Limits how often others are asked.
+/// Creates the semaphore that limits concurrent fan-outs.
 pub(crate) fn fan_out_limit() -> Semaphore {
     Semaphore::new(FAN_OUTS_MAX)
 }
 
-/// The JSON at a path of a member's admin port.
+/// Fetches the JSON at `path` from one member's admin port.
 pub(super) async fn get(
     admin: &Admin,
     member: &MemberRow,

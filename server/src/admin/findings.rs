@@ -1,7 +1,5 @@
-//! `/api/findings`: the findings of `memring doctor`, for the members whose admin ports this node can reach. `/api/report`: this
-//! node's part of them.
-//!
-//! Must not know the rules: they are in `doctor`.
+//! `/api/findings` runs the checks of `memring doctor` on the members whose admin ports this node can reach.
+//! `/api/report` is this node's input to them.
 
 use std::sync::Arc;
 
@@ -27,7 +25,7 @@ pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Doctor
     Json(doctor::findings(&std::iter::once(own).chain(others).collect::<Vec<_>>()))
 }
 
-/// Samples the counters of refusals and disk errors, for ever.
+/// Periodically samples the counters of refusals and disk errors. Never returns.
 pub(super) async fn sample_counters(admin: Arc<Admin>) {
     loop {
         tokio::time::sleep(SAMPLE_PERIOD).await;
@@ -45,7 +43,7 @@ async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, S
     Ok(NodeReport { received_at_s: unix_s(admin), ..report })
 }
 
-/// Anybody may read the admin port, so the report has only the lines that the rules need.
+/// Builds this node's report. Anybody may read the admin port, so it has only the statistics that the rules need.
 fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
     let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now().cluster);
     context.resources.publish_stats(shared);

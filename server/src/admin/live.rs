@@ -1,7 +1,7 @@
-//! `/api/node`: how this node does, as JSON. `/api/live`: the same of all nodes, for whoever looks at one. `/api/homes`: where a
-//! key belongs.
+//! The JSON behind the dashboard: `/api/node` for this node, `/api/live` for all nodes, and `/api/homes` for the
+//! replicas of a key.
 //!
-//! Keys and log lines go only to those who may change things. Must not know how it is drawn.
+//! Keys and log lines are included only for clients that may change state.
 
 use std::sync::Arc;
 
@@ -22,13 +22,14 @@ use crate::log;
 use crate::readable::readable;
 use crate::stopwatch::BOUNDS_US;
 
-/// What is wanted.
+/// The query parameters of `/api/node` and `/api/live`.
 #[derive(Clone, Copy, Deserialize)]
 pub(super) struct NodeQuery {
-    /// Steps that have ended after this time, in milliseconds since 1970.
+    /// Include only the intervals that ended after this time, in Unix milliseconds.
     #[serde(default)]
     pub(super) since: u64,
-    /// Whether keys may be told, if whoever asks may see them: a node asks for somebody else.
+    /// Whether to include keys if the client may see them. A node that queries on behalf of an unauthorized client sets
+    /// this to false.
     #[serde(default = "default_true")]
     pub(super) keys: bool,
 }
@@ -37,17 +38,17 @@ fn default_true() -> bool {
     true
 }
 
-/// A node.
+/// The JSON of `/api/node`.
 #[derive(Serialize)]
 struct NodeView {
     name: String,
     version: &'static str,
-    /// In milliseconds since 1970.
+    /// The cluster time, in Unix milliseconds.
     at_ms: u64,
     uptime_s: u64,
     is_ready: bool,
     drain: DrainView,
-    /// While items from before the start are read back.
+    /// The progress of restoring saved items, while that is running.
     read_back_percent: Option<u8>,
     items: u64,
     memory_bytes: u64,
@@ -57,17 +58,17 @@ struct NodeView {
     hints: u64,
     hint_bytes: u64,
     oldest_hint_ms: u64,
-    /// Entries on their way to replicas that lack them.
+    /// Entries queued for replicas that lack them.
     repairs: usize,
-    /// Those that this node holds completely, and the others.
+    /// The numbers of synced and of recovering partitions on this node.
     partitions: (usize, usize),
     namespaces: Vec<NamespaceView>,
-    /// The upper bounds of `waits` in `steps`, but for the last one.
+    /// The upper bounds of the latency buckets in `steps`. The last bucket is unbounded.
     bounds_us: [u64; BOUNDS_US.len()],
     steps: Vec<HistoryInterval>,
     /// When members started and changed their state, as this node saw it.
     changes: Vec<MemberChange>,
-    /// What only some may see.
+    /// Keys and log lines, if the client may see them.
     #[serde(flatten)]
     sensitive: Option<SensitiveView>,
 }
@@ -82,7 +83,7 @@ struct NamespaceView {
     memory_min_bytes: usize,
     memory_max_bytes: Option<usize>,
     evictions: u64,
-    /// For how long the item that was evicted last had not been read.
+    /// How long the most recently evicted item had gone unread.
     evicted_age_s: u64,
 }
 
@@ -108,17 +109,17 @@ struct SlowRequestView {
     key: String,
 }
 
-/// All nodes.
+/// The JSON of `/api/live`.
 #[derive(Serialize)]
 struct LiveView {
     cluster: ClusterView,
-    /// Whether keys are shown to whoever asks.
+    /// Whether the response includes keys.
     shows_keys: bool,
-    /// Whether a link to a profile of this node leads to one: it shows a certificate, but no token.
+    /// Whether a plain link to this node's profile would work: a browser presents its certificate there, but no token.
     links_profile: bool,
-    /// What each says of itself.
+    /// The `/api/node` response of each node that answered.
     nodes: Vec<serde_json::Value>,
-    /// Names of the others, and why they say nothing.
+    /// The name of each node that did not answer, with the reason.
     silent: Vec<(String, String)>,
 }
 
@@ -221,16 +222,16 @@ impl SlowRequestView {
     }
 }
 
-/// The homes of a key.
+/// The JSON of `/api/homes`: the replicas of a key.
 #[derive(Serialize)]
 struct ReplicasView {
     partition: u16,
-    /// Names, in the order of the ring.
+    /// Node names, in ring order.
     #[serde(rename = "homes")]
     replicas: Vec<String>,
 }
 
-/// The raw query, since a key may be any bytes.
+/// Looks up the replicas of a key. It parses the raw query, because a key may contain any bytes.
 pub(super) async fn replicas(State(admin): State<Arc<Admin>>, request: axum::extract::Request) -> Response {
     let query = request.uri().query().unwrap_or_default();
     let key = query.strip_prefix("key=").and_then(|key| uri_decoded(key.as_bytes()));

@@ -1,13 +1,12 @@
-//! The page for people at `/`: its files are a part of the program, and it loads nothing from elsewhere.
-//!
-//! Must not know what it shows: that is asked of `live`.
+//! The dashboard at `/`. Its files are embedded in the binary, and it loads nothing from other origins.
 
 use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-/// Nothing but this node's own files and answers. Even if a key got into the page as markup, no script of it would run.
+/// Allows only this node's own files and API. Even if a key were injected into the page as markup, its scripts would
+/// not run.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -28,7 +27,7 @@ const FILES: [(&str, &str, &str); 13] = [
     ("/keys.js", SCRIPT, include_str!("page/keys.js")),
     ("/uplot/uPlot.iife.min.js", SCRIPT, include_str!("page/uplot/uPlot.iife.min.js")),
     ("/uplot/uPlot.min.css", STYLE, include_str!("page/uplot/uPlot.min.css")),
-    // The licence asks to be included in every copy, and the binary is one.
+    // The licence must be included in every copy, and the binary is one.
     ("/uplot/LICENSE", "text/plain; charset=utf-8", include_str!("page/uplot/LICENSE")),
 ];
 
@@ -36,7 +35,7 @@ pub(super) async fn index() -> Response {
     document("text/html; charset=utf-8", include_str!("page/index.html"))
 }
 
-/// A route for each file.
+/// Returns a route for each embedded file.
 pub(super) fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let mut routes = Router::new();
     for (path, content_type, text) in FILES {
@@ -45,7 +44,7 @@ pub(super) fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     routes
 }
 
-/// Anything that a browser shows, under the same policy.
+/// Builds a response for a browser, with the security headers that all such responses share.
 pub(super) fn document(content_type: &'static str, text: impl IntoResponse) -> Response {
     let headers = [
         (header::CONTENT_TYPE, content_type),

@@ -1,6 +1,4 @@
-//! `/debug/flamegraph` and `/debug/pprof/profile`: where this node's processor time goes, for those who may see keys.
-//!
-//! Must not know how a profile is taken or drawn.
+//! `/debug/flamegraph` and `/debug/pprof/profile`: CPU profiles of this node, for clients that may see keys.
 
 use std::sync::Arc;
 
@@ -13,10 +11,10 @@ use super::{Admin, page};
 use crate::admin_door::AdminClient;
 use crate::profile::{Profile, SECONDS, flame, pprof};
 
-/// What a person waits for.
+/// The default duration of a flame graph, short enough for a person to wait.
 const FLAME_GRAPH_SECONDS: u32 = 10;
 
-/// What programs expect of Go's `net/http/pprof`.
+/// The default duration that tools expect from Go's `net/http/pprof`.
 const PPROF_SECONDS: u32 = 30;
 
 #[derive(Deserialize)]

@@ -1,6 +1,4 @@
-//! `/api/drain` and `/api/remove`: an operator's changes of the ring.
-//!
-//! Must not decide whether they are possible: the engine does.
+//! `/api/drain` and `/api/remove`: ring changes requested by an operator. The engine decides whether they are possible.
 
 use std::sync::Arc;
 
@@ -38,7 +36,7 @@ struct RemoveResponse {
     error: Option<String>,
 }
 
-/// Begins to leave the ring; asked again, it says how far that is.
+/// Starts draining this node. A repeated request reports the progress.
 pub(super) async fn drain(State(admin): State<Arc<Admin>>, Query(DrainQuery { force }): Query<DrainQuery>) -> Response {
     let refusal = if force { admin.shared.drain_obstacle() } else { admin.shared.drain_refusal() };
     if let Some(refusal) = refusal {
@@ -67,7 +65,7 @@ fn refuse_drain(admin: &Admin, refusal: String) -> Response {
     (StatusCode::CONFLICT, Json(DrainView { error: Some(refusal), ..admin.shared.drain_view() })).into_response()
 }
 
-/// `POST` starts a removal, and `GET` says what it would do.
+/// `POST` starts a removal, and `GET` is a dry run.
 pub(super) async fn remove(
     State(admin): State<Arc<Admin>>,
     method: Method,

@@ -13,7 +13,7 @@ use super::Admin;
 struct SafeToStopResponse<'a> {
     node: &'a str,
     safe: bool,
-    /// Why it is not.
+    /// Why it is not safe to stop.
     reason: Option<&'a str>,
 }
 

@@ -1,7 +1,7 @@
-//! Who may log in, and what they may do: the file of `--auth-file`.
+//! The accounts in `--auth-file`: who may log in, and with which rights.
 //!
-//! A line is memcached's `user:password`, and may end in a role and a key prefix. A line that begins with `#` is a
-//! comment. It never shows a password, nor a line that may be one. Must not know connections, or what a role allows.
+//! A line is memcached's `user:password`, optionally followed by a role and a key prefix. A line that begins with `#`
+//! is a comment. Errors and warnings never quote a password, or a line that could be one.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -12,17 +12,17 @@ use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use memring_protocol::key::KEY_BYTES_MAX;
 
-/// The most accounts: a login is compared with all of them, which takes some microseconds. memcached has 8, and drops
-/// what is behind them; here it is an error.
+/// The maximum number of accounts. A login is compared with all of them, which takes a few microseconds. memcached
+/// allows 8 and ignores the rest; here more is an error.
 const ACCOUNTS_MAX: usize = 256;
 
-/// The longest `user:password`, as in memcached; it cuts a longer one, here it is an error.
+/// The longest `user:password`, as in memcached. memcached truncates a longer one; here it is an error.
 const LOGIN_BYTES_MAX: usize = 255;
 
-/// The largest file: all accounts there may be, each with the longest prefix.
+/// The largest file: enough for the maximum number of accounts, each with the longest prefix.
 const FILE_BYTES_MAX: u64 = 160 * 1024;
 
-/// What stands before a role, and before a prefix behind it.
+/// The markers of the role and of the key prefix that may follow it.
 const ROLE: &[u8] = b":role=";
 const PREFIX: &[u8] = b":prefix=";
 
@@ -36,7 +36,7 @@ pub struct Accounts {
     warnings: Vec<String>,
 }
 
-/// How a client shows that it knows a password.
+/// How a client proves that it knows a password.
 #[derive(Clone, Copy)]
 pub(crate) enum Credential<'a> {
     /// The password itself.
@@ -56,7 +56,7 @@ struct Account {
 /// What a user may do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rights {
-    /// Which commands.
+    /// The commands that the user may send.
     pub role: Role,
     /// What every key must begin with; empty for any key.
     pub prefix: Vec<u8>,
@@ -65,11 +65,11 @@ pub struct Rights {
 /// Which commands a user may send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Role {
-    /// Those that change nothing.
+    /// Commands that change nothing.
     ReadOnly,
-    /// All but those of administrators.
+    /// All commands except the administrative ones.
     ReadWrite,
-    /// All; also that of a user whose line names none.
+    /// All commands. This is the default for a line without a role.
     #[default]
     Admin,
 }
@@ -77,8 +77,8 @@ pub enum Role {
 const ROLES: [(&[u8], Role); 3] =
     [(b"read-only", Role::ReadOnly), (b"read-write", Role::ReadWrite), (b"admin", Role::Admin)];
 
-/// Bytes that are compared without telling how many of them were right: padded, so that the time follows only the
-/// length of what they are compared with.
+/// Bytes that are compared in constant time. They are padded, so the time depends only on the length of the other
+/// operand.
 #[derive(Clone, PartialEq, Eq)]
 struct Secret {
     padded: [u8; LOGIN_BYTES_MAX],
@@ -92,9 +92,9 @@ impl fmt::Debug for Accounts {
 }
 
 impl Accounts {
-    /// Reads a file of `user:password` lines. An error says which line is wrong, and not what it says.
+    /// Reads a file of `user:password` lines. An error gives the line's number but not its content.
     pub fn read(path: &str) -> Result<Self, String> {
-        // Opening a pipe would wait for somebody to write to it, and hold the node up at a SIGHUP.
+        // Opening a pipe would block until somebody writes to it, and stall the node at a SIGHUP.
         if !fs::metadata(path).map_err(|error| error.to_string())?.is_file() {
             return Err("not a regular file".to_owned());
         }
@@ -107,9 +107,9 @@ impl Accounts {
         Self::parse(&bytes)
     }
 
-    /// Reads the lines of such a file.
+    /// Parses the content of an auth file.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
-        // Some editors begin a file so.
+        // Some editors start a file with a byte-order mark.
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
         let (mut accounts, mut entries) = (Self::default(), Vec::new());
         for (index, line) in bytes.split(|&byte| byte == b'\n').enumerate() {
@@ -143,7 +143,7 @@ impl Accounts {
         Ok(accounts)
     }
 
-    /// What this user may do with this password; `None` if there is no such account.
+    /// Returns the rights of this user and password, or `None` if there is no such account.
     pub fn find(&self, user: &[u8], password: &[u8]) -> Option<&Rights> {
         self.authenticate(user, None, Credential::Password(password)).map(|(_, rights)| rights)
     }
@@ -161,7 +161,7 @@ impl Accounts {
         exact.or(aliased).map(|account| (account.user.bytes(), &account.rights))
     }
 
-    /// Lines that may not do what their author expects, each with its number.
+    /// Returns warnings, with line numbers, about lines that may not do what their author expects.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -190,11 +190,11 @@ impl Accounts {
         self.all.push(account);
     }
 
-    /// How long this takes says neither which byte was wrong nor whether there is such a user.
+    /// Finds the matching account. The running time reveals neither which byte was wrong nor whether the user exists.
     fn account(&self, user: &[u8], credential: Credential<'_>) -> Option<&Account> {
         match credential {
             Credential::Password(password) => {
-                // One more than the place of the first that fits, found without a branch.
+                // One more than the index of the first match, found without branching.
                 let found = self.all.iter().enumerate().fold(0, |found, (index, account)| {
                     let is_match =
                         usize::from(black_box(account.user.equals(user) & account.password.equals(password)));
@@ -207,7 +207,7 @@ impl Accounts {
                     let mac = Hmac::<Md5>::new_from_slice(password);
                     mac.is_ok_and(|mac| mac.chain_update(challenge).verify_slice(&digest).is_ok())
                 };
-                // An HMAC for every account would hold the worker up. An unknown user costs one, as a known one does.
+                // An HMAC for every account would stall the worker. An unknown user costs one HMAC, like a known one.
                 let named: Vec<&Account> = self.all.iter().filter(|account| account.user.equals(user)).collect();
                 if named.is_empty() {
                     black_box(signs(b""));
@@ -219,13 +219,13 @@ impl Accounts {
 }
 
 impl Rights {
-    /// Whether these allow everything that the others do.
+    /// Whether these rights allow everything that `other` allows.
     fn include(&self, other: &Self) -> bool {
         self.role >= other.role && other.prefix.starts_with(&self.prefix)
     }
 }
 
-/// The other spelling of a name: with the realm if it has none, and without it if it has this one.
+/// Returns the other spelling of a user name: with the realm if it has none, and without it if it has this one.
 fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
     match user.iter().position(|&byte| byte == b'@') {
         None => Some([user, b"@", realm.as_bytes()].concat()),
@@ -233,8 +233,8 @@ fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// Splits the password from the fields behind it; `None` if it has none. Whatever is not exactly such fields belongs to the
-/// password, which may have colons.
+/// Splits the password from the role and prefix that follow it, or returns `None` if there are none. A password may
+/// contain colons, so anything that is not exactly such fields is part of it.
 fn split_rights(rest_of_line: &[u8]) -> Option<(&[u8], Rights)> {
     occurrences(rest_of_line, ROLE).find_map(|index| {
         let fields = &rest_of_line[index + ROLE.len()..];
@@ -249,7 +249,7 @@ fn is_prefix(text: &[u8]) -> bool {
     (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.contains(&b' ')
 }
 
-/// Where a text contains another.
+/// Returns the offsets at which `needle` occurs in `text`.
 fn occurrences(text: &[u8], needle: &[u8]) -> impl Iterator<Item = usize> {
     text.windows(needle.len()).enumerate().filter(move |(_, window)| *window == needle).map(|(index, _)| index)
 }

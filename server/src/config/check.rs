@@ -1,6 +1,4 @@
-//! Checks which values go together.
-//!
-//! Must not know where a value comes from, except to name it in an error.
+//! Validates combinations of options. An error names each value in the way that it was given.
 
 use memring_protocol::level::Level;
 use memring_tls::Verify;
@@ -13,7 +11,7 @@ pub(super) fn check(config: &Config, provided: &ProvidedValues) -> Result<(), Co
     check_security(config)
 }
 
-/// The checks that read no certificates or keys.
+/// Runs the checks that need no certificate or key files.
 pub(super) fn check_values(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
     check_item_size(config, provided)?;
     check_ports(config, provided)?;
@@ -62,7 +60,7 @@ fn check_ports(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigE
         for &(earlier_name, earlier) in &ports[..index] {
             if port != 0 && port == earlier {
                 let (this, that) = (describe(provided, name, port, ""), describe(provided, earlier_name, earlier, ""));
-                // Blame the one that was given: the other may be a default that nobody has heard of.
+                // Blame the option that was set explicitly: the other may be a default that the user does not know.
                 let (blamed, other) = if provided.contains_key(name) { (this, that) } else { (that, this) };
                 return Err(ConfigError(format!("{blamed}: the same as {other}")));
             }
@@ -71,7 +69,7 @@ fn check_ports(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigE
     Ok(())
 }
 
-/// Whoever comes to one port has one view of the keys, whatever the address.
+/// Checks that all listeners on one port have the same key prefix, whatever their address.
 fn check_prefixes(config: &Config) -> Result<(), ConfigError> {
     for (index, address) in config.listen.iter().enumerate() {
         let port = |address: &ListenAddress| address.port.unwrap_or(config.port);
@@ -115,12 +113,12 @@ fn check_levels(config: &Config, provided: &ProvidedValues) -> Result<(), Config
     Ok(())
 }
 
-/// A bare number with what it counts.
+/// Appends the unit to a bare number.
 fn with_unit(text: String, unit: &str) -> String {
     if text.ends_with(|letter: char| letter.is_ascii_digit()) { format!("{text} {unit}") } else { text }
 }
 
-/// How an option is named in an error: as it was given, or as a flag with its default.
+/// Formats an option for an error: as it was given, or as a flag with its default value.
 fn describe(provided: &ProvidedValues, name: &str, value: impl std::fmt::Display, unit: &str) -> String {
     match provided.get(name) {
         Some(given) => given.to_string(),

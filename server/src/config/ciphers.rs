@@ -1,14 +1,14 @@
-//! OpenSSL's cipher lists (openssl-ciphers(1)), applied to the cipher suites of TLS 1.2 that memring has.
+//! Applies OpenSSL cipher lists (openssl-ciphers(1)) to the TLS 1.2 cipher suites that memring supports.
 //!
-//! As in OpenSSL, an unknown word selects nothing, and the list does not concern TLS 1.3. Order is ignored, because the
-//! client's preference decides. Must not know how TLS is set up.
+//! As in OpenSSL, an unknown word selects nothing, and the list does not affect TLS 1.3. Order is ignored, because the
+//! client's preference decides.
 
 struct Suite {
-    /// In IANA's registry.
+    /// The number in IANA's registry.
     number: u16,
-    /// In OpenSSL.
+    /// The name in OpenSSL.
     name: &'static str,
-    /// OpenSSL's words for its signature algorithm and for its cipher.
+    /// OpenSSL's keywords for the signature algorithm and for the cipher.
     groups: [&'static [&'static str]; 2],
 }
 
@@ -32,16 +32,16 @@ const SUITES: [Suite; 6] = [
     Suite { number: 0xcca9, name: "ECDHE-ECDSA-CHACHA20-POLY1305", groups: [ECDSA, CHACHA20] },
 ];
 
-/// Commands that ask for nothing beyond what memring does anyway. Higher security levels would need longer keys.
+/// The `@` commands that memring satisfies anyway. Higher security levels would need longer keys.
 const COMMANDS: [&str; 4] = ["STRENGTH", "SECLEVEL=0", "SECLEVEL=1", "SECLEVEL=2"];
 
-/// The list that selects exactly the suites with these numbers.
+/// Returns the cipher list that selects exactly the suites with these numbers.
 pub(super) fn names(numbers: &[u16]) -> String {
     let selected = SUITES.iter().filter(|suite| numbers.contains(&suite.number));
     selected.map(|suite| suite.name).collect::<Vec<_>>().join(":")
 }
 
-/// The numbers of the suites that a list selects: at least one.
+/// Returns the numbers of the suites that a list selects. Selecting none is an error.
 pub(super) fn suites(list: &str) -> Result<Vec<u16>, String> {
     let mut rules = Vec::new();
     for word in list.split([':', ',', ';', ' ']) {

@@ -1,6 +1,4 @@
-//! Disks for values: `FILE:SIZE,…`.
-//!
-//! Must not open anything: the running node does.
+//! Parses `--disk FILE:SIZE,…`. The files are opened later, when the node starts.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -8,18 +6,18 @@ use std::path::PathBuf;
 
 use super::units::bytes;
 
-/// The sizes of a file: from eight segments, to so many that looking through them takes milliseconds.
+/// The allowed file sizes: from eight segments up to as many as can be scanned in milliseconds.
 pub const DISK_BYTES: RangeInclusive<u64> = 64 << 20..=8 << 40;
 
-/// The most files: each has threads of its own.
+/// The maximum number of files. Each has its own threads.
 const DISKS_MAX: usize = 16;
 
-/// One file for values that memory has no room for.
+/// A file for values that do not fit in memory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiskSpec {
-    /// Its path.
+    /// The path of the file.
     pub path: PathBuf,
-    /// How large it may become.
+    /// The maximum size of the file.
     pub bytes: u64,
 }
 
@@ -46,7 +44,7 @@ pub(super) fn disks(text: &str) -> Result<Vec<DiskSpec>, String> {
 fn disk(text: &str) -> Result<DiskSpec, String> {
     let expected = || format!("expected FILE:SIZE, such as /data/cache:100g, not {text:?}");
     let (path, size) = text.rsplit_once(':').ok_or_else(expected)?;
-    // Disks are large: memcached has t too.
+    // Disks are large, so `t` and `p` are accepted too. memcached also has `t`.
     let large = [("t", 40), ("p", 50)].iter().find_map(|(unit, bits)| {
         let number = size.to_ascii_lowercase().trim_end_matches(['i', 'b']).strip_suffix(unit)?.parse::<u64>().ok()?;
         number.checked_mul(1 << bits)

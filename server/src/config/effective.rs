@@ -1,7 +1,6 @@
-//! The configuration that would apply if the node were started: every option with its value and source, as a
-//! configuration file.
+//! The configuration that a node would start with: every option with its value and source, printed as a config file.
 //!
-//! Must not start anything, nor use the network.
+//! Computing it starts nothing and does not use the network.
 
 use std::fmt;
 
@@ -17,16 +16,16 @@ use super::{ConfigError, RateLimit};
 pub enum ValueOrigin {
     /// A flag.
     Flag,
-    /// A variable of the environment.
+    /// An environment variable.
     Environment,
     /// The config file.
     File,
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
 }
 
 impl ValueOrigin {
-    /// The word for it.
+    /// Returns the name of the source, as it is printed.
     pub fn name(self) -> &'static str {
         match self {
             Self::Flag => "flag",
@@ -37,10 +36,10 @@ impl ValueOrigin {
     }
 }
 
-/// Options, namespaces and limits as they would hold.
+/// The options, namespaces and rate limits that would be in effect.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EffectiveConfig {
-    /// In the order of the table of options.
+    /// All options, in the order of the option table.
     pub options: Vec<EffectiveOption>,
     /// Levels and shares by key prefix.
     pub namespaces: Vec<Namespace>,
@@ -48,27 +47,27 @@ pub struct EffectiveConfig {
     pub limits: Vec<RateLimit>,
 }
 
-/// One option as it would hold.
+/// The effective value of one option.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EffectiveOption {
-    /// Its flag without the dashes, its key in the file.
+    /// The flag without its dashes, which is also the key in the file.
     pub name: &'static str,
-    /// As it would be written; `None` if there is no value, or one that is known only at the start.
+    /// The value as it would be written; `None` if there is none, or if it is known only at startup.
     pub value: Option<String>,
-    /// What that is, in words.
+    /// A description of a default that is known only at startup.
     pub derived: Option<&'static str>,
     /// Where the value came from.
     pub origin: ValueOrigin,
 }
 
-/// Reads flags, environment and file as for a start. Changes nothing.
+/// Reads the flags, the environment and the file as a starting node would, without side effects.
 pub fn effective(matches: &ArgMatches) -> Result<EffectiveConfig, ConfigError> {
     let (config, provided) = load(matches)?;
     Ok(EffectiveConfig { options: options(&provided), namespaces: config.namespaces, limits: config.limits })
 }
 
 fn options(provided: &ProvidedValues) -> Vec<EffectiveOption> {
-    // What the help is silent about is told only if somebody has used it.
+    // Hidden options are listed only if they were set.
     let listed = OPTIONS.iter().filter(|spec| !spec.help.is_empty() || provided.contains_key(spec.name));
     listed.map(|spec| option(spec, provided)).collect()
 }
@@ -97,7 +96,8 @@ impl fmt::Display for EffectiveConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for EffectiveOption { name, value, derived, origin } in &self.options {
             match (value, derived) {
-                // What nobody has asked for is not asked for in a file that this is kept as: a port beside a socket, say.
+                // Defaults are commented out. If the output were used as a config file, setting them could change
+                // behaviour: an explicit port enables TCP beside a socket, for example.
                 (Some(value), _) if *origin == ValueOrigin::Default => {
                     writeln!(f, "# {name} = {}", toml::Value::String(value.clone()))?;
                 }

@@ -1,6 +1,4 @@
 //! The headings under which `--help` lists the options of a node.
-//!
-//! Must not know what the options mean.
 
 /// Each heading with its options, in the order of the help.
 #[rustfmt::skip]
@@ -28,7 +26,7 @@ const HEADINGS: &[(&str, &[&str])] = &[
     ("Performance", &["threads", "io"]),
 ];
 
-/// All options that have a heading, as heading and option, in the order of the help.
+/// Returns each option that has a heading as `(heading, option)`, in the order of the help.
 pub(super) fn grouped() -> impl Iterator<Item = (&'static str, &'static str)> {
     HEADINGS.iter().flat_map(|(heading, options)| options.iter().map(|option| (*heading, *option)))
 }

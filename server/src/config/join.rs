@@ -1,6 +1,5 @@
-//! The nodes to join, and the address of this node: `HOST[:PEERPORT]`.
-//!
-//! Must not look names up: the running node does that again and again.
+//! Parses `HOST[:PEERPORT]` for `--join` and `--advertise`. Names are not resolved here: the running node does that
+//! repeatedly.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,16 +10,16 @@ use memring_protocol::key::Token;
 
 use super::options::HOST_BYTES_MAX;
 
-/// One place to look for nodes.
+/// A host at which to look for other nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JoinTarget {
-    /// A name, which stands for all its addresses, or an address.
+    /// An IP address, or a name, which stands for all its addresses.
     pub host: String,
-    /// The peer port there; this node's own by default.
+    /// The peer port on that host. It defaults to this node's own.
     pub port: Option<u16>,
 }
 
-/// What others are told instead of the address and ports that a node listens on.
+/// The address and ports that a node advertises instead of those that it listens on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AdvertisedAddresses {
     /// `--advertise`.
@@ -31,11 +30,11 @@ pub struct AdvertisedAddresses {
     pub admin_port: Option<u16>,
 }
 
-/// The most places: they are looked up one after another, every few seconds.
+/// The maximum number of targets. They are resolved sequentially, every few seconds.
 const TARGETS_MAX: usize = 256;
 
 impl JoinTarget {
-    /// What kind of entry this is, if it resolves to these addresses. A host may have one address of each family.
+    /// Classifies the target by the addresses that it resolves to. A single host may have one address of each family.
     pub(crate) fn kind(&self, addresses: &[SocketAddr]) -> JoinKind {
         let (v4, v6): (BTreeSet<SocketAddr>, BTreeSet<SocketAddr>) =
             addresses.iter().partition(|address| address.is_ipv4());
@@ -46,8 +45,8 @@ impl JoinTarget {
         }
     }
 
-    /// A number that is equal on nodes whose entries mean the same. It includes the first search domain of `resolv_conf`, because a
-    /// short name means another service in each Kubernetes namespace.
+    /// Returns a hash that is equal on nodes with equivalent targets. It includes the first search domain of
+    /// `resolv_conf`, because a short name refers to a different service in each Kubernetes namespace.
     pub(crate) fn digest(targets: &[Self], default_port: u16, resolv_conf: &str) -> u64 {
         let search =
             resolv_conf.lines().filter_map(|line| line.strip_prefix("search")?.split_whitespace().next()).next_back();
@@ -76,7 +75,7 @@ pub(super) fn targets(text: &str) -> Result<Vec<JoinTarget>, String> {
     Ok(targets)
 }
 
-/// The value of `--advertise`. Its host may be an IPv6 address with a zone.
+/// Parses `--advertise`. The host may be an IPv6 address with a zone.
 pub(super) fn advertised(text: &str) -> Result<JoinTarget, String> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     match bare.split_once('%') {

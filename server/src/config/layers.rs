@@ -1,6 +1,5 @@
-//! Where a value comes from: flag, environment, file, default, in this order.
-//!
-//! Must not know the options: it reads their table.
+//! Merges the sources of configuration. In order of precedence, they are flags, the environment, the config file, and
+//! defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,12 +12,12 @@ use super::options::{Arity, OPTIONS, OptionSpec};
 use super::suggestion::nearest;
 use super::{Config, ConfigError, ConfigSources, Otlp, check, headings, limits, namespaces};
 
-/// The largest config file: far above any real one, far below what would hurt.
+/// The largest config file: far above any real one, and still harmless to read.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 const CONFIG: &str = "config";
 
-/// Adds the options to a command.
+/// Adds all options of a node to a clap command.
 pub fn command(command: Command) -> Command {
     let mut options: Vec<Arg> = OPTIONS.iter().map(argument).collect();
     // The help lists headings and options in the order in which they are added.
@@ -50,12 +49,12 @@ fn argument(spec: &OptionSpec) -> Arg {
     }
 }
 
-/// The config that arguments, this process's environment and the file say.
+/// Builds the configuration from the arguments, this process's environment and the config file.
 pub fn from_arguments(matches: &ArgMatches) -> Result<Config, ConfigError> {
     load(matches).map(|(config, _)| config)
 }
 
-/// The same, with what was given where.
+/// Like [`from_arguments`], and also returns the source of each value that was set.
 pub(super) fn load(matches: &ArgMatches) -> Result<(Config, ProvidedValues), ConfigError> {
     let flags = |spec: &OptionSpec| {
         let text = flag_text(spec, matches)?;
@@ -65,13 +64,12 @@ pub(super) fn load(matches: &ArgMatches) -> Result<(Config, ProvidedValues), Con
     merge(Config::default(), &flags, &process_environment, file.as_ref(), &[])
 }
 
-/// A variable of this process, without blanks at its ends: files that variables are read from often end their lines with a
-/// carriage return.
+/// Returns an environment variable, trimmed: variables are often loaded from files with CRLF line endings.
 pub(super) fn process_environment(variable: &str) -> Option<String> {
     std::env::var_os(variable).map(|value| value.to_string_lossy().trim().to_owned())
 }
 
-/// The flags that were given, as `--name` and value: to hand them on to another `memring serve`.
+/// Returns the name and arguments of each flag that was given, for passing on to another `memring serve`.
 pub fn forwarded_flags(matches: &ArgMatches) -> Vec<(&'static str, Vec<String>)> {
     let given = OPTIONS.iter().filter_map(|spec| {
         let text = flag_text(spec, matches)?;
@@ -108,14 +106,14 @@ fn flag_text(spec: &OptionSpec, matches: &ArgMatches) -> Option<String> {
     }
 }
 
-/// A config file as read.
+/// The path and content of a config file.
 pub(super) struct ConfigFile {
     pub path: String,
     pub text: String,
 }
 
 impl ConfigFile {
-    /// The one that a flag, or else the environment, names.
+    /// Reads the file that `--config` or else `MEMRING_CONFIG` names, if any.
     pub(super) fn open(path: Option<String>) -> Result<Option<Self>, ConfigError> {
         path.or_else(|| process_environment("MEMRING_CONFIG")).map(Self::read).transpose()
     }
@@ -133,11 +131,11 @@ fn read_file(path: &str) -> Result<String, ConfigError> {
         return Err(unreadable(format!("{size} bytes exceed the limit of {FILE_BYTES_MAX}")));
     }
     let text = std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
-    // As some editors begin a file.
+    // Some editors start a file with a byte-order mark.
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }
 
-/// Where a value came from, with the value: how an error names it.
+/// A value that was set explicitly, with its source. It is displayed as the user wrote it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ProvidedValue {
     pub source: ValueSourceKind,
@@ -148,7 +146,7 @@ pub(super) struct ProvidedValue {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum ValueSourceKind {
     Flag,
-    /// An argument of memcached's, as it was written.
+    /// A memcached argument, as it was written.
     Memcached(String),
     Environment,
     ConfigFile(String),
@@ -165,11 +163,11 @@ impl fmt::Display for ProvidedValue {
     }
 }
 
-/// What was given, by option.
+/// The explicitly set values, by option name.
 pub(super) type ProvidedValues = BTreeMap<&'static str, ProvidedValue>;
 
-/// Sets the options in `config`. The first source that gives a value wins; `defaults`, as option and value, take the
-/// place of the table's own.
+/// Applies all sources to `config` and validates the result. The first source with a value wins. `defaults` holds
+/// `(option, value)` pairs that replace the built-in defaults.
 pub(super) fn merge(
     mut config: Config,
     flags: &dyn Fn(&OptionSpec) -> Option<ProvidedValue>,
@@ -201,7 +199,7 @@ pub(super) fn merge(
     if let Some(file) = file {
         refuse_unknown_keys(file, &table)?;
     }
-    // As in memcached a Unix socket takes the place of the ports, unless they are asked for too.
+    // As in memcached, a Unix socket replaces TCP unless a port or address is also given.
     let is_tcp_requested = config.port != 0 && (provided.contains_key("port") || provided.contains_key("listen"));
     config.tcp_for_clients = config.socket.is_none() || is_tcp_requested;
     config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
@@ -219,7 +217,7 @@ pub(super) fn take_tables(config: &mut Config, file: &ConfigFile, table: &mut to
     Ok(())
 }
 
-/// `rest` is what is left of a file after all known keys were taken.
+/// Fails if `rest`, the file without its known keys, is not empty.
 pub(super) fn refuse_unknown_keys(file: &ConfigFile, rest: &toml::Table) -> Result<(), ConfigError> {
     let Some(unknown) = rest.keys().next() else { return Ok(()) };
     let near = nearest(unknown, OPTIONS.iter().map(|spec| spec.name));
@@ -255,12 +253,13 @@ pub(super) fn value_in_file(
     Ok(ProvidedValue { source: ValueSourceKind::ConfigFile(file.path.clone()), name, text })
 }
 
-/// The variable of an option.
+/// Returns the name of an option's environment variable.
 pub(super) fn variable(name: &str) -> String {
     format!("MEMRING_{}", name.replace('-', "_").to_ascii_uppercase())
 }
 
-/// For a service called memring, Kubernetes sets MEMRING_PORT=tcp://… in every container: not meant for us.
+/// Whether a value is a Kubernetes service link. For a service called memring, Kubernetes sets `MEMRING_PORT=tcp://…`
+/// in every container, which must be ignored.
 pub(super) fn is_service_link(text: &str) -> bool {
     ["tcp://", "udp://", "sctp://"].iter().any(|protocol| text.starts_with(protocol))
 }
@@ -273,7 +272,7 @@ pub(super) fn parse_file(file: &ConfigFile) -> Result<toml::Table, ConfigError> 
     })
 }
 
-/// A value of the file as its flag would be written; a list as its items with commas.
+/// Converts a TOML value to the syntax of a flag's value. A list becomes its items, separated by commas.
 pub(super) fn flag_syntax(value: &toml::Value) -> Option<String> {
     match value {
         toml::Value::String(text) => Some(text.clone()),

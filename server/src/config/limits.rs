@@ -1,6 +1,4 @@
 //! Rate limits: the `[[limit]]` tables of the configuration file.
-//!
-//! Must not know how requests are counted.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,39 +8,39 @@ use memring_protocol::key::KEY_BYTES_MAX;
 use super::layers::flag_syntax;
 use super::units::bytes;
 
-/// The most rules: a limited client's requests are compared with all of them.
+/// The maximum number of rules. A limited client's requests are compared with all of them.
 const LIMITS_MAX: usize = 32;
 
-/// How the file says "each by itself".
+/// The wildcard that gives each user or address a limit of its own.
 const EACH: &str = "*";
 
-/// One rule: what these clients may do with these keys in a second.
+/// A rule that limits how much some clients may do with some keys per second.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RateLimit {
-    /// Which users.
+    /// The users that the rule applies to.
     pub users: LimitScope<String>,
-    /// Which clients' addresses.
+    /// The client addresses that the rule applies to.
     pub addresses: LimitScope<Network>,
-    /// What the keys begin with; empty for all.
+    /// The key prefix that the rule applies to; empty for all keys.
     pub prefix: Vec<u8>,
-    /// Keys read or written a second.
+    /// Keys read or written per second.
     pub operations: Option<u64>,
-    /// Bytes received and sent a second.
+    /// Bytes received and sent per second.
     pub bytes: Option<u64>,
 }
 
-/// Who shares a limit.
+/// Which users or addresses share a rate limit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LimitScope<T> {
-    /// All together.
+    /// All of them share one limit.
     All,
-    /// Each by itself.
+    /// Each has its own limit.
     Each,
-    /// Only these, together.
+    /// Only the matching ones are limited, and they share one limit.
     Only(T),
 }
 
-/// Addresses that begin with the same bits.
+/// An IP network in CIDR notation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Network {
     address: IpAddr,
@@ -50,7 +48,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Whether an address is one of them.
+    /// Whether the network contains `address`.
     pub fn contains(&self, address: IpAddr) -> bool {
         let common_bits = match (self.address, address) {
             (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
@@ -75,7 +73,7 @@ impl fmt::Display for Network {
     }
 }
 
-/// What the rule is for, as metrics and errors name it.
+/// Formats the scope of the rule, which is its name in metrics and errors.
 impl fmt::Display for RateLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = Vec::new();
@@ -92,7 +90,7 @@ impl fmt::Display for RateLimit {
 }
 
 impl<T: ToString> LimitScope<T> {
-    /// As the file says it; `None` if it need not.
+    /// Returns the value as the config file spells it, or `None` for the default.
     pub fn to_toml(&self) -> Option<String> {
         match self {
             Self::All => None,
@@ -110,7 +108,7 @@ impl<T: ToString> LimitScope<T> {
     }
 }
 
-/// Reads all tables.
+/// Parses the array of `[[limit]]` tables.
 pub(super) fn limits(value: toml::Value) -> Result<Vec<RateLimit>, String> {
     let toml::Value::Array(tables) = value else { return Err("write limits as [[limit]]".to_owned()) };
     if tables.len() > LIMITS_MAX {
@@ -119,7 +117,7 @@ pub(super) fn limits(value: toml::Value) -> Result<Vec<RateLimit>, String> {
     let mut limits: Vec<RateLimit> = Vec::new();
     for table in tables {
         let limit = limit(table)?;
-        // Metrics tell them apart by this.
+        // The name is a metric label, so it must be unique.
         if limits.iter().any(|earlier| earlier.to_string() == limit.to_string()) {
             return Err(format!("limit {limit}: there are two for the same; write operations and bytes into one"));
         }

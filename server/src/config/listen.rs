@@ -1,54 +1,54 @@
-//! The addresses for clients: `ADDRESS[:PORT[/PREFIX]],…`. Each can follow memcached's words for its TLS and its
-//! protocol, as in `notls:proto[ascii]:127.0.0.1`.
+//! Parses `--listen ADDRESS[:PORT[/PREFIX]],…`, without resolving or binding anything.
 //!
-//! Must not look names up or bind anything (`sockets`).
+//! As in memcached, each address may be preceded by a TLS mode and a protocol: `notls:proto[ascii]:127.0.0.1`.
 
 use std::fmt;
 use std::net::Ipv6Addr;
 
 use super::options::HOST_BYTES_MAX;
 
-/// One place to listen for clients.
+/// One address on which to listen for clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListenAddress {
-    /// An address or a name, which stands for all its addresses; `0.0.0.0` for every address of IPv4, `::` for every one.
+    /// An IP address, or a name, which stands for all its addresses. `0.0.0.0` means all IPv4 addresses, and `::` all
+    /// addresses.
     pub host: String,
-    /// The port there; `--port` if absent.
+    /// The port, or `None` for that of `--port`.
     pub port: Option<u16>,
-    /// What clients speak there, where there is TLS.
+    /// The listener's TLS mode, if the node has a certificate.
     pub tls: ListenTls,
-    /// The protocol there, by its name in `stats settings`; `--protocol` if absent.
+    /// The listener's protocol by its name in `stats settings`, or `None` for that of `--protocol`.
     pub protocol: Option<&'static str>,
-    /// What the node puts before each key that clients name there; empty for nothing.
+    /// The prefix that the node adds to each key on this listener; empty for none.
     pub prefix: String,
 }
 
-/// What of TLS one listener has.
+/// The TLS mode of one listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ListenTls {
-    /// What all have.
+    /// The node's own TLS settings apply.
     #[default]
     Inherit,
-    /// None of it.
+    /// Plaintext.
     Disabled,
-    /// TLS, and clients are not asked for a certificate.
+    /// TLS without client certificates.
     Basic,
     /// TLS, and clients need a certificate.
     Mutual,
 }
 
-/// memcached's words for it, before an address.
+/// memcached's tags for the TLS mode, which precede the address.
 const TLS_TAGS: [(&str, ListenTls); 3] =
     [("notls:", ListenTls::Disabled), ("btls:", ListenTls::Basic), ("mtls:", ListenTls::Mutual)];
 
-/// memcached's words for a listener's protocol, behind those for its TLS.
+/// memcached's tags for the protocol, which follow the TLS tag.
 const PROTOCOL_TAGS: [(&str, &str); 3] =
     [("proto[ascii]:", "ascii"), ("proto[binary]:", "binary"), ("proto[negotiating]:", "auto-negotiate")];
 
-/// The most places: each is a socket, and there are no hosts with more addresses than this to tell apart.
+/// The maximum number of addresses. Each is a socket, and no host needs more.
 const ADDRESSES_MAX: usize = 64;
 
-/// The longest prefix, in bytes: much of a key is to be left to clients.
+/// The longest key prefix in bytes. Most of the key length is left to clients.
 const PREFIX_BYTES_MAX: usize = 100;
 
 impl fmt::Display for ListenAddress {
@@ -68,7 +68,7 @@ impl fmt::Display for ListenAddress {
     }
 }
 
-/// Reads a list. Commas and semicolons separate, as in memcached.
+/// Parses a list of addresses separated by commas or semicolons, as in memcached.
 pub(super) fn addresses(text: &str) -> Result<Vec<ListenAddress>, String> {
     let parts = text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty());
     let addresses: Vec<_> = parts.map(address).collect::<Result<_, _>>()?;
@@ -85,7 +85,7 @@ fn address(text: &str) -> Result<ListenAddress, String> {
     let (address, tls) = found.unwrap_or((text, ListenTls::Inherit));
     let found = PROTOCOL_TAGS.iter().find_map(|&(tag, protocol)| Some((address.strip_prefix(tag)?, Some(protocol))));
     let (address, protocol) = found.unwrap_or((address, None));
-    // No host has a slash, and a prefix may have any sign behind it.
+    // A host never contains a slash, so the prefix starts at the first one and may contain more.
     let (text, prefix) = address.split_once('/').map_or((address, None), |(text, prefix)| (text, Some(prefix)));
     let (host, port) = match text.strip_prefix('[') {
         Some(bracketed) => {

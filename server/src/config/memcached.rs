@@ -1,8 +1,7 @@
-//! The configuration of a node that is started like memcached: its arguments come before the environment and the file,
-//! and memcached's defaults apply.
+//! The configuration of a node that is started with memcached's arguments.
 //!
-//! Must not know how memcached's arguments are written. They arrive as options of `memring serve`, each with the words
-//! for its errors.
+//! The CLI translates those into options of `memring serve`. They take precedence over the environment and the config
+//! file, and memcached's defaults apply.
 
 use std::path::PathBuf;
 
@@ -12,18 +11,18 @@ use super::layers::{
 use super::options::{OPTIONS, OptionSpec};
 use super::{Config, ConfigError, MemcachedCompatSettings, SystemUser, join};
 
-/// One option of `memring serve` as memcached's arguments mean it.
+/// A memcached argument, translated into an option of `memring serve`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TranslatedOption {
-    /// Its name: the flag without dashes.
+    /// The option's flag without the dashes.
     pub option: &'static str,
-    /// Its value.
+    /// The option's value.
     pub value: String,
-    /// memcached's argument: how an error names it.
+    /// The original argument, for error messages.
     pub argument: String,
 }
 
-/// The file of those who may log in by SASL, where memcached has it.
+/// Translates memcached's variable for the SASL password file into `--auth-file`, if it is set.
 pub fn sasl_users() -> Option<TranslatedOption> {
     let value = process_environment(SASL_USERS).filter(|file| !file.is_empty())?;
     Some(TranslatedOption { option: "auth-file", argument: format!("{SASL_USERS}={value}"), value })
@@ -36,13 +35,13 @@ const SASL_USERS: &str = "MEMCACHED_SASL_PWDB";
 const DEFAULTS: [(&str, &str); 4] =
     [("memory-limit", "64"), ("max-item-size", "1m"), ("conn-limit", "1024"), ("threads", "4")];
 
-/// What holds for a node that joins nobody: several on one host must not collide, as memcached's do not, and nothing but
-/// the client port is open to others.
+/// The defaults of a node without `--join`. As with memcached, several nodes can share a host without port conflicts,
+/// and only the client port is exposed.
 const STANDALONE_DEFAULTS: [(&str, &str); 4] =
     [("replicas", "1"), ("peer-listen", "127.0.0.1"), ("peer-port", "0"), ("admin-port", "0")];
 
-/// The config that memcached's arguments, this process's environment and the file that it names say. `all_addresses`
-/// is what `listen` is by default.
+/// Builds the configuration from memcached's arguments, this process's environment and the config file that it names.
+/// `all_addresses` is the default of `--listen`.
 pub fn from_memcached(
     translated: &[TranslatedOption],
     all_addresses: &str,
@@ -52,7 +51,7 @@ pub fn from_memcached(
 ) -> Result<Config, ConfigError> {
     let file = ConfigFile::open(None)?;
     let config = merge_with_defaults(translated, all_addresses, user, &process_environment, file.as_ref())?;
-    // Earlier releases took the file's name, and made none.
+    // Earlier releases accepted a disk file's name without creating it, so an unusable one must not prevent the start.
     Ok(Config { pid_file, compat, disks_may_fail: true, ..config })
 }
 
@@ -63,7 +62,7 @@ fn merge_with_defaults(
     environment: &dyn Fn(&str) -> Option<String>,
     file: Option<&ConfigFile>,
 ) -> Result<Config, ConfigError> {
-    // Leaving one out in silence could leave the context open that it was to close.
+    // Silently ignoring an option could leave open something that it was meant to restrict.
     if let Some(TranslatedOption { option, argument, .. }) =
         translated.iter().find(|translated| !is_option(translated.option))
     {
@@ -98,7 +97,7 @@ fn has_join_targets(
         None => None,
     };
     let text = environment("MEMRING_JOIN").filter(|text| !is_service_link(text)).or(in_file).unwrap_or_default();
-    // A wrong text is told of with its source later.
+    // An invalid value is reported later, with its source.
     Ok(join::targets(&text).is_ok_and(|targets| !targets.is_empty()))
 }
 

@@ -1,17 +1,7 @@
-//! A node's configuration from flags, environment, file and defaults, in this order.
+//! A node's configuration, from flags, the environment, a config file and defaults, in that order of precedence.
 //!
-//! It is parsed and checked once, here: every [`Config`] is valid. A bad value gives one line that names the flag (or
-//! variable, or key of the file) and the value. One table has all options, so a new option is one line. Must not know
-//! sockets, threads or what the values are used for.
-//!
-//! ```text
-//! options  the table: one line an option       units, join, listen, accounts, namespaces, limits, receiver  how values are written
-//! layers   which source a value comes from     check                          what values mean together
-//! effective  what holds, option by option       variables, nearest   what was written amiss
-//! memcached   the same for a node that is started like memcached          security  files of certificates, keys and tokens
-//! otlp     the variables of OpenTelemetry      headings  groups of the help      reread  what has changed in the file
-//! ciphers     OpenSSL's cipher lists                                      user      whom root changes to
-//! ```
+//! It is parsed and validated once, here, so every [`Config`] is valid. A bad value gives a one-line error that names
+//! the flag (or variable, or file key) and the value. Must not know sockets, threads or what the values are used for.
 
 mod accounts;
 mod check;
@@ -66,18 +56,18 @@ pub use self::units::{bytes, duration};
 pub use self::user::SystemUser;
 pub use self::variables::unknown_variables;
 
-/// Everything that `memring serve` can be told, checked.
+/// The validated configuration of `memring serve`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Config {
-    /// For clients, where [`Self::listen`] names none; 0 for a free one.
+    /// The client port for addresses in [`Self::listen`] that have none; 0 picks a free one.
     pub port: u16,
-    /// Where clients are waited for: at least one.
+    /// The addresses to listen on for clients. Never empty.
     pub listen: Vec<ListenAddress>,
-    /// Whether clients may come by TCP at all.
+    /// Whether clients may connect by TCP.
     pub tcp_for_clients: bool,
     /// The path of a Unix socket for clients.
     pub socket: Option<String>,
-    /// Its permissions.
+    /// The permissions of the Unix socket.
     pub socket_mode: u32,
     /// Memory for items.
     pub memory_limit_bytes: usize,
@@ -85,11 +75,11 @@ pub struct Config {
     pub item_bytes_max: usize,
     /// Whether a full store refuses instead of evicting.
     pub disable_evictions: bool,
-    /// The most client connections at once.
+    /// The maximum number of client connections.
     pub conn_limit: usize,
-    /// The most client connections from one address; 0 for any number.
+    /// The maximum number of client connections from one address; 0 for no limit.
     pub conn_limit_per_address: u32,
-    /// Seconds that a client may take to send a request; 0 for any time.
+    /// Seconds that a client may take to send a request; 0 for no limit.
     pub request_timeout_s: u32,
     /// Seconds without a command after which a client is closed; 0 for never.
     pub idle_timeout_s: u32,
@@ -107,67 +97,67 @@ pub struct Config {
     pub disable_dumping: bool,
     /// Whether watch is refused.
     pub disable_watch: bool,
-    /// Worker threads; one a core if `None`.
+    /// The number of worker threads; one per core if `None`.
     pub threads: Option<u16>,
     /// The node's name; the host's if `None`.
     pub name: Option<NodeName>,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: String,
-    /// Its share of the ring in hundredths.
+    /// The node's relative share of the ring, in hundredths.
     pub weight: u32,
     /// What the peer and admin ports listen on; the first of [`Self::listen`] if `None`.
     pub peer_listen: Option<String>,
-    /// For the other nodes, TCP and UDP.
+    /// The TCP and UDP port for other nodes.
     pub peer_port: u16,
-    /// For HTTP.
+    /// The port of the admin HTTP server.
     pub admin_port: u16,
-    /// Where the other nodes reach it.
+    /// The addresses that the node advertises to others.
     pub advertise: AdvertisedAddresses,
-    /// Whom to join.
+    /// The hosts at which to look for other nodes.
     pub join: Vec<JoinTarget>,
     /// How many joiners must see each other before one founds a ring.
     pub expect: Option<usize>,
     /// How many nodes exist, if that is known from outside. When all are here, they found a ring at once. Not an option.
     pub nodes_total: Option<usize>,
-    /// N, when this node founds a ring.
+    /// The number of replicas, if this node founds a ring.
     pub replicas: u8,
-    /// Vnodes of weight 1, when this node founds a ring.
+    /// The number of virtual nodes for weight 1, if this node founds a ring.
     pub vnodes: u16,
     /// The read level.
     pub read: Option<Level>,
     /// The write level.
     pub write: Option<Level>,
-    /// What an unmet read answers.
+    /// The reply to a read that does not reach its level.
     pub unmet: UnmetPolicy,
     /// Whether hints count as copies.
     pub sloppy: bool,
-    /// How long a failed home is waited for.
+    /// How long to wait for a failed replica before the remaining copies count as complete.
     pub refound_after: Duration,
-    /// How long a member must have failed to be removed; zero: for ever.
+    /// How long a member must have failed before it is removed; zero for never.
     pub remove_after: Duration,
-    /// The most that a planned stop waits.
+    /// How long a planned stop waits at most.
     pub stop_wait: Duration,
     /// Memory for hints.
     pub hint_memory_bytes: usize,
-    /// The folder for what outlives the process.
+    /// The directory for data that outlives the process.
     pub data_dir: Option<PathBuf>,
-    /// Bytes of it for hints that memory has no room for.
+    /// Disk space in that directory for hints that do not fit in memory.
     pub hint_disk_bytes: u64,
-    /// Bytes a second that each home is given of what it has missed.
+    /// Bytes per second at which hints are replayed to each replica.
     pub hint_rate_bytes: u64,
-    /// Files for values that memory has no room for.
+    /// Files for values that do not fit in memory.
     pub disks: Vec<DiskSpec>,
-    /// Whether to go on without such a file that cannot be used.
+    /// Whether to start even if one of those files is unusable.
     pub disks_may_fail: bool,
-    /// The smallest value that goes there.
+    /// The smallest value that is written to disk.
     pub disk_value_bytes_min: usize,
-    /// Threads that read each of them.
+    /// The number of reader threads for each disk file.
     pub disk_threads: u16,
-    /// Whether to drop everything when a different ring is met.
+    /// Whether a node that is alone drops its items and joins another ring when it finds one.
     pub rejoin_empty: bool,
     /// The cluster's name.
     pub cluster_name: String,
-    /// The file that some of it came from.
+    /// The path of the config file, if there is one.
     pub file: Option<String>,
     /// Where each value came from, for a reload.
     pub sources: ConfigSources,
@@ -175,64 +165,64 @@ pub struct Config {
     pub namespaces: Vec<Namespace>,
     /// Rate limits.
     pub limits: Vec<RateLimit>,
-    /// Whether to measure how long clients wait.
+    /// Whether to measure request latency.
     pub metrics: bool,
     /// `--traces-to`.
     pub traces_to: Option<TraceReceiver>,
-    /// Where traces go by that option and the environment, and how.
+    /// The trace export settings, from that option and the environment.
     pub otlp: Otlp,
-    /// How many of all requests are traced, from 0 to 1.
+    /// The fraction of requests that are traced, from 0 to 1.
     pub traces_ratio: f64,
-    /// Whether profiles of the processor can be taken.
+    /// Whether CPU profiles can be taken.
     pub profiling: bool,
-    /// How to wait for clients.
+    /// The I/O backend of the workers.
     pub io: IoBackend,
     /// How much to log.
     pub verbosity: u8,
-    /// Whether only warnings and errors are logged: nobody reads the log.
+    /// Whether only warnings and errors are logged.
     pub warnings_only: bool,
-    /// How to log.
+    /// The format of log lines.
     pub log_format: LogFormat,
-    /// Whether to stop when stdin ends: so that the nodes of `memring cluster` never outlive it.
+    /// Whether to stop when stdin is closed, so that the nodes of `memring cluster` never outlive it.
     pub until_stdin_closes: bool,
-    /// What of memcached's arguments is repeated to those who ask; its backlog holds.
+    /// The memcached arguments that `stats settings` echoes. The listen backlog among them takes effect.
     pub compat: MemcachedCompatSettings,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
-    /// Whom the process changes to, once it has read its certificates.
+    /// The user that the process switches to once it has read its certificates.
     pub user: Option<SystemUser>,
 }
 
-/// Who may log in, and where that is written.
+/// The path and content of `--auth-file`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthFile {
-    /// The file.
+    /// The path of the file.
     pub path: String,
-    /// What it said when the config was read.
+    /// The accounts in the file when the configuration was read.
     pub accounts: Accounts,
 }
 
-/// How a worker waits for its clients, and receives and sends for them.
+/// The mechanism by which a worker waits for and performs socket I/O.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IoBackend {
-    /// By io_uring if the system allows it, else by epoll.
+    /// io_uring if the system allows it, otherwise epoll.
     Auto,
-    /// By epoll.
+    /// Always epoll.
     Epoll,
-    /// By io_uring, or not at all.
+    /// Always io_uring: the node does not start without it.
     Uring,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// Why a config does not make sense: one line that names the option and the value.
+/// An invalid configuration: one line that names the option and the value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub String);
@@ -315,16 +305,17 @@ impl Default for Config {
     }
 }
 
-/// Where peers listen unless told otherwise.
+/// The default of `--peer-port`.
 const DEFAULT_PEER_PORT: u16 = 11_212;
 
 impl Config {
-    /// The peer port of a join target that names none: other nodes are likely to be told the same as this one.
+    /// Returns the port for a join target that names none. Other nodes probably have the same peer port as this one.
     pub fn join_port(&self) -> u16 {
         if self.peer_port == 0 { DEFAULT_PEER_PORT } else { self.peer_port }
     }
 
-    /// The host that the peer and admin ports listen on: every address of both families if clients come to both.
+    /// Returns the host that the peer and admin ports listen on: `::` if the client port listens on all addresses of
+    /// both families.
     pub fn peer_host(&self) -> &str {
         let listens_on = |host: &str| self.listen.iter().any(|address| address.host == host);
         match (&self.peer_listen, self.listen.first()) {

@@ -1,6 +1,4 @@
-//! Levels and shares of the memory by key prefix: the `[[namespace]]` tables of the configuration file.
-//!
-//! Must not know what a node does with them.
+//! Consistency levels and memory shares by key prefix: the `[[namespace]]` tables of the configuration file.
 
 use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;
@@ -9,7 +7,7 @@ use memring_protocol::level::Level;
 use super::layers::flag_syntax;
 use super::units::bytes;
 
-/// The most namespaces: each request's key is compared with them.
+/// The maximum number of namespaces. Each request's key is compared with them.
 const NAMESPACES_MAX: usize = 256;
 
 pub(super) fn namespaces(value: toml::Value) -> Result<Vec<Namespace>, String> {
@@ -54,7 +52,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     }
 }
 
-/// A part of the memory: a size as of `--memory-limit`, or per cent of it.
+/// Parses a memory share: a size like that of `--memory-limit`, or a percentage of that limit.
 fn portion(text: &str) -> Result<MemoryPortion, String> {
     let percent = text.strip_suffix('%').map(|number| number.trim_end().parse::<u8>().ok());
     match percent {
@@ -64,7 +62,7 @@ fn portion(text: &str) -> Result<MemoryPortion, String> {
     }
 }
 
-/// Whether the shares can be had together under this limit.
+/// Checks that all shares can be satisfied together within `limit_bytes`.
 pub(crate) fn check(namespaces: &[Namespace], limit_bytes: usize, evicts: bool) -> Result<(), String> {
     let of = |portion: Option<MemoryPortion>, none: usize| portion.map_or(none, |portion| portion.of(limit_bytes));
     for Namespace { prefix, memory_min, memory_max, .. } in namespaces {

@@ -1,6 +1,4 @@
-//! The table of options: one line gives a flag, an environment variable and a key of the file.
-//!
-//! Must not know where a value came from, nor which values go together (`check`).
+//! The table of options. Each row defines a flag, an environment variable and a key of the config file.
 
 use std::path::{Path, PathBuf};
 
@@ -21,32 +19,33 @@ const MIB: u64 = 1024 * 1024;
 /// The most worker threads (`--threads`).
 pub const THREADS_MAX: u16 = 256;
 
-/// One option.
+/// The definition of one option.
 pub(super) struct OptionSpec {
-    /// Its flag without the dashes, its key in the file; `MEMRING_` and this in capitals is its variable.
+    /// The flag without its dashes, which is also the key in the file. The variable is `MEMRING_` and this name in
+    /// capitals.
     pub name: &'static str,
-    /// Its one-letter flag.
+    /// The one-letter flag.
     pub short: Option<char>,
-    /// What its value is called in the help.
+    /// The kind of value that the flag takes.
     pub arity: Arity,
-    /// What holds if nothing is given, for the help; empty when there is nothing to say.
+    /// The default as the help shows it; empty to show none.
     pub default: &'static str,
     /// One line of help; empty hides it.
     pub help: &'static str,
-    /// Reads a value into the config, or says what was expected.
+    /// Parses a value into the configuration. An error says what was expected.
     pub set: Setter,
 }
 
-/// What follows a flag.
+/// What follows a flag on the command line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arity {
-    /// A value of this name.
+    /// One value, with this name in the help.
     Value(&'static str),
-    /// Values of this name, with commas between them or the flag given again.
+    /// A list, separated by commas or built by repeating the flag.
     Values(&'static str),
-    /// Nothing: it is on or off.
+    /// No value: the flag turns something on.
     Switch,
-    /// Nothing: it counts how often it is given.
+    /// No value: the occurrences of the flag are counted.
     Count,
 }
 
@@ -54,7 +53,7 @@ type Setter = fn(&mut Config, &str) -> Result<(), String>;
 
 use Arity::{Count, Switch, Value, Values};
 
-/// All of them. `headings` groups them for the help.
+/// All options. The module `headings` groups them for the help.
 #[rustfmt::skip]
 pub(super) const OPTIONS: &[OptionSpec] = &[
     option("port", Some('p'), Value("PORT"), "11211", "Client port", |c, t| put(&mut c.port, number(t, 0, 65_535))),
@@ -157,7 +156,7 @@ fn seconds(text: &str, max: u64) -> Result<u32, String> {
 
 fn size(text: &str, bare_unit: u64, min: u64, max: u64) -> Result<usize, String> {
     let size = bytes(text, bare_unit)?;
-    // Who has left the unit out may have meant another one.
+    // A user who left out the unit may have meant a different one.
     let unit = if text.bytes().all(|byte| byte.is_ascii_digit()) {
         format!("; a number without a unit means {}", if bare_unit == MIB { "megabytes" } else { "bytes" })
     } else {
@@ -172,8 +171,8 @@ fn size(text: &str, bare_unit: u64, min: u64, max: u64) -> Result<usize, String>
     usize::try_from(size).map_err(|_| "more than this machine can address".to_owned())
 }
 
-/// Memory need not be there before it is used, and a test machine may be told what others are told. But so much is a slip:
-/// bytes where megabytes are counted.
+/// How far the memory limit may exceed the machine's memory. Memory is allocated lazily, and a test machine may get
+/// production flags, but more than this is a mistake: bytes were given where megabytes are expected.
 const OVERCOMMIT_FACTOR_MAX: u64 = 64;
 
 fn memory(text: &str) -> Result<usize, String> {
@@ -190,22 +189,22 @@ fn in_units(size: u64) -> String {
     if size.is_multiple_of(MIB) { format!("{}m", size / MIB) } else { format!("{}k", size / 1024) }
 }
 
-/// The largest item: memcached's.
+/// The largest item, as in memcached.
 const ITEM_MAX: u64 = 1024 * MIB;
 
-/// Thirty years: more is a slip of the keyboard.
+/// About thirty years. Anything longer is a typing error.
 const IDLE_TIMEOUT_MAX_S: u64 = 1_000_000_000;
 
-/// Slower than this, a home would hardly ever catch up …
+/// At a lower rate, a replica would hardly ever catch up.
 const HINT_RATE_MIN: u64 = 64 * 1024;
 
-/// … and no line is faster than this.
+/// No network is faster than this.
 const HINT_RATE_MAX: u64 = 1 << 40;
 
 /// The longest path of a Unix socket: `sun_path` of unix(7), with its NUL.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// The longest zone or cluster name: as a label of Kubernetes.
+/// The longest zone or cluster name, as for a Kubernetes label.
 const LABEL_BYTES_MAX: usize = 63;
 
 fn label(text: &str) -> Result<String, String> {
@@ -233,7 +232,7 @@ fn socket_path(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Looked at, so that a node does not find out later; made when it starts.
+/// Validates the data directory now, so that problems show early. It is created when the node starts.
 fn data_dir(text: &str, user: Option<&SystemUser>) -> Result<PathBuf, String> {
     let check = || DataDir::check(Path::new(text)).map_err(|error| error.to_string());
     user.map_or_else(check, |user| user.impersonate(check))?;

@@ -1,7 +1,7 @@
-//! How traces are exported: `--traces-to` and OpenTelemetry's standard variables `OTEL_EXPORTER_OTLP_*`.
+//! Trace export settings: `--traces-to` and OpenTelemetry's standard variables `OTEL_EXPORTER_OTLP_*`.
 //!
-//! Platforms set these variables for all programs, so a wrong one never ends the start: it gives a warning. Must not show the
-//! value of a variable, which can hold a password.
+//! Platforms set these variables for all programs, so an invalid one gives a warning and never prevents the start. A
+//! message never includes a variable's value, which can hold a password.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,19 +18,19 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest timeout, which also stands for 0, the specification's "no limit".
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The most headers.
+/// The maximum number of headers.
 const HEADERS_MAX: usize = 64;
 
 /// Headers that describe the body, which only the exporter knows.
 const RESERVED_HEADERS: [HeaderName; 4] =
     [header::CONTENT_ENCODING, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::TRANSFER_ENCODING];
 
-/// What the option and the variables say together.
+/// The combined result of the option and the variables.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Otlp {
     /// `None` if nothing is traced.
     pub export: Option<TraceExport>,
-    /// Variables that cannot be followed, for the log.
+    /// Warnings about unusable variables, for the log.
     pub warnings: Vec<String>,
 }
 
@@ -39,9 +39,9 @@ pub struct Otlp {
 pub struct TraceExport {
     /// The receiver.
     pub to: TraceReceiver,
-    /// Added to each request.
+    /// Headers to add to each request.
     pub headers: HeaderMap,
-    /// For https.
+    /// The CA and client certificate for HTTPS.
     pub tls: ClientFiles,
     /// How long one request may take.
     pub timeout: Duration,
@@ -60,7 +60,7 @@ struct Variable {
 }
 
 impl Variable {
-    /// The variable for traces comes before the one for all signals.
+    /// Looks up a variable, preferring the one for traces to the one for all signals.
     fn find(environment: Environment<'_>, suffix: &str) -> Option<Self> {
         [("TRACES_", true), ("", false)].into_iter().find_map(|(signal, is_specific)| {
             let name = format!("OTEL_EXPORTER_OTLP_{signal}{suffix}");
@@ -75,7 +75,7 @@ impl Variable {
 }
 
 impl Otlp {
-    /// `option` is `--traces-to`, which comes before the variables. There is no default receiver.
+    /// Reads the settings. `option` is `--traces-to`, which overrides the variables. There is no default receiver.
     pub(super) fn read(option: Option<&TraceReceiver>, environment: Environment<'_>) -> Self {
         let mut warnings = Vec::new();
         let export = export(option, environment, &mut warnings).unwrap_or_else(|why| {
@@ -135,7 +135,7 @@ fn receiver(environment: Environment<'_>) -> Result<Option<TraceReceiver>, Strin
     endpoint(&found.value, found.is_specific).map(Some).map_err(|why| found.error(&why))
 }
 
-/// `NAME=VALUE,NAME=VALUE` with percent-encoded values, as in W3C Baggage.
+/// Parses `NAME=VALUE,NAME=VALUE` with percent-encoded values, as in W3C Baggage.
 fn headers(text: &str) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (number, pair) in (1..).zip(text.split(',').filter(|pair| !pair.trim().is_empty())) {

@@ -1,6 +1,5 @@
-//! Where traces go: `http[s]://HOST[:PORT][/PATH]`, as OpenTelemetry's exporters are told it.
-//!
-//! Must not look names up: each connection does that.
+//! Parses the URL of a trace receiver, `http[s]://HOST[:PORT][/PATH]`, as OpenTelemetry's exporters do. Each connection
+//! resolves the name anew.
 
 use std::fmt;
 
@@ -21,21 +20,21 @@ const DEFAULT_PATH: &str = "/v1/traces";
 pub struct TraceReceiver {
     /// Whether it is reached by https.
     pub is_secure: bool,
-    /// A name or an address; that of IPv6 in brackets.
+    /// A name or an IP address. An IPv6 address is in brackets.
     host: String,
-    /// Its port.
+    /// The TCP port.
     pub port: u16,
-    /// With the query, if there is one.
+    /// The path, including the query string if there is one.
     pub path: String,
 }
 
 impl TraceReceiver {
-    /// As it is looked up.
+    /// Returns the host without brackets, for name resolution.
     pub fn host(&self) -> &str {
         self.host.trim_matches(['[', ']'])
     }
 
-    /// As HTTP names it: without the scheme's default port, which some proxies do not expect.
+    /// Returns the value of the `Host` header. It omits the scheme's default port, which some proxies do not expect.
     pub fn authority(&self) -> String {
         let default_port = if self.is_secure { HTTPS_PORT } else { HTTP_PORT };
         if self.port == default_port { self.host.clone() } else { format!("{}:{}", self.host, self.port) }
@@ -49,7 +48,7 @@ impl fmt::Display for TraceReceiver {
     }
 }
 
-/// The value of `--traces-to`.
+/// Parses the value of `--traces-to`.
 pub(super) fn receiver(text: &str) -> Result<TraceReceiver, String> {
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let mut receiver = parse(&url, OTLP_PORT)?;
@@ -59,7 +58,8 @@ pub(super) fn receiver(text: &str) -> Result<TraceReceiver, String> {
     Ok(receiver)
 }
 
-/// The value of one of OpenTelemetry's variables. The one for traces is used as it is, and the one for all signals is a base.
+/// Parses an OpenTelemetry endpoint variable. The one for traces is a complete URL, and the one for all signals is a
+/// base URL.
 pub(super) fn endpoint(url: &str, is_for_traces: bool) -> Result<TraceReceiver, String> {
     let mut receiver = parse(url, HTTP_PORT)?;
     if !is_for_traces {

@@ -1,7 +1,7 @@
 //! Reads the configuration file of a running node again, and finds what has changed since the start.
 //!
-//! Unchanged options are not validated again: some name files that only root could read before the node changed its user.
-//! Must not know how a change is applied.
+//! Unchanged options are not validated again: some name files that only root could read before the node changed its
+//! user.
 
 use super::layers::{
     ConfigFile, ProvidedValue, ProvidedValues, ValueSourceKind, parse_file, refuse_unknown_keys, take_tables,
@@ -26,7 +26,7 @@ pub struct ConfigSources {
 /// The result of reading the file again.
 #[derive(Debug)]
 pub(crate) struct Reread {
-    /// The configuration that the file asks for now.
+    /// The configuration that the file now specifies.
     pub(crate) config: Config,
     /// Whether the memory limit is only a default.
     pub(crate) is_memory_limit_default: bool,

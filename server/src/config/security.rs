@@ -1,6 +1,6 @@
-//! Certificates, keys and tokens: in which files they are, and which of them go together.
+//! The options for certificates, keys and tokens, and the rules for combining them.
 //!
-//! Must not know connections. The files are read when the config is, so that a wrong one is told before anything starts.
+//! The files are read together with the configuration, so that a bad one is reported before anything starts.
 
 use std::path::{Path, PathBuf};
 
@@ -9,54 +9,54 @@ use memring_tls::{
     Keyring, MinVersion, PeerConfigs, PeerNames, ServerFiles, TlsError, Verify, read_text, server_config,
 };
 
-/// What `--tls-…`, `--peer-…`, `--gossip-keys` and `--admin-token-file` say.
+/// The values of `--tls-…`, `--peer-…`, `--gossip-keys` and `--admin-token-file`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SecurityOptions {
-    /// Whether clients may be required to show a certificate although no CA is trusted, as in memcached. They are all
+    /// Whether client certificates may be required although no CA is trusted, as in memcached. All clients are then
     /// refused.
     pub tls_ca_is_optional: bool,
     /// The certificate of the client and admin ports.
     pub tls_cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of `tls_cert`.
     pub tls_key: Option<PathBuf>,
-    /// The CAs of those who connect.
+    /// The CAs that client certificates are verified against.
     pub tls_ca: Option<PathBuf>,
-    /// Whether clients show a certificate.
+    /// Whether clients must present a certificate.
     pub tls_verify: Verify,
-    /// The oldest TLS that clients may speak.
+    /// The oldest TLS version that clients may use.
     pub tls_min_version: MinVersion,
     /// The cipher suites of TLS 1.2 that clients may use, by their IANA numbers; all if `None`.
     pub tls_ciphers: Option<Vec<u16>>,
-    /// The keys that seal gossip. With them links between nodes are secure.
+    /// The keys that seal gossip. With them, links between nodes use TLS.
     pub gossip_keys: Option<PathBuf>,
     /// The certificate for other nodes.
     pub peer_cert: Option<PathBuf>,
-    /// Its private key.
+    /// The private key of `peer_cert`.
     pub peer_key: Option<PathBuf>,
     /// The CAs of other nodes.
     pub peer_ca: Option<PathBuf>,
-    /// Whether nodes without all that are talked to as well.
+    /// Whether to also talk to nodes that use neither TLS nor gossip keys.
     pub allow_plain_peers: bool,
-    /// The file with the token for what changes state on the admin port.
+    /// The file with the bearer token for admin requests that change state.
     pub admin_token_file: Option<PathBuf>,
     /// Whether probes and metrics are answered without TLS, too.
     pub open_probes: bool,
 }
 
-/// The longest token: a line.
+/// The longest token.
 const TOKEN_BYTES_MAX: usize = 4096;
 
-/// The shortest: less can be guessed.
+/// The shortest token. A shorter one could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 
 impl SecurityOptions {
-    /// The files of the client port, if it is secure. A key may be in the file of its certificate.
+    /// Returns the files of the client port, if it uses TLS. The key may be in the certificate's file.
     pub fn clients(&self) -> Option<ServerFiles> {
         let cert = self.tls_cert.clone()?;
         Some(ServerFiles { key: self.tls_key.clone().unwrap_or_else(|| cert.clone()), cert, ca: self.tls_ca.clone() })
     }
 
-    /// The files of links between nodes, if they are secure: certificate, key and CAs.
+    /// Returns the certificate, key and CA files for links between nodes, if those use TLS.
     pub fn peers(&self) -> Option<[&Path; 3]> {
         self.gossip_keys.as_ref()?;
         let own = self.peer_cert.as_deref().map(|cert| (cert, self.peer_key.as_deref()));
@@ -65,7 +65,7 @@ impl SecurityOptions {
         Some([cert, key.unwrap_or(cert), ca])
     }
 
-    /// What `stats settings` reports.
+    /// Returns the TLS settings that `stats settings` reports.
     pub(super) fn settings(&self) -> TlsSettings {
         let Some(ServerFiles { cert, key, ca }) = self.clients() else { return TlsSettings::default() };
         let text = |path: PathBuf| path.display().to_string();
@@ -86,7 +86,7 @@ impl SecurityOptions {
         }
     }
 
-    /// All files, as options name them.
+    /// Returns each configured file with the name of its option.
     pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let all = [
             ("tls-cert", &self.tls_cert),
@@ -101,7 +101,7 @@ impl SecurityOptions {
         all.into_iter().filter_map(|(name, path)| Some((name, path.as_deref()?)))
     }
 
-    /// Whether the options go together, and the files are what they should be; else one line that names the option.
+    /// Checks that the options are consistent and that the files are valid. An error is one line that names the option.
     pub(super) fn check(&self, cluster: &str) -> Result<(), String> {
         let missing = [
             (self.tls_key.is_some(), self.tls_cert.is_none(), "--tls-key needs --tls-cert, its certificate"),
@@ -133,7 +133,7 @@ impl SecurityOptions {
         self.token().map(drop).map_err(describe)
     }
 
-    /// Reads what a node of this name talks to others with.
+    /// Reads the TLS configuration and the gossip keys with which this node talks to its peers.
     pub fn read_peers(&self, cluster: &str, node: &str) -> Result<Option<(PeerConfigs, Keyring)>, String> {
         let (Some([cert, key, ca]), Some(keys)) = (self.peers(), &self.gossip_keys) else { return Ok(None) };
         let names = PeerNames::new(cluster).map_err(|error| self.describe(&error))?;
@@ -156,7 +156,7 @@ impl SecurityOptions {
         Ok(Some(token.to_owned()))
     }
 
-    /// An error about a file with the option that names it.
+    /// Formats an error, prefixed with the option that names the file concerned.
     pub fn describe(&self, error: &TlsError) -> String {
         match error {
             TlsError::File { path, .. } => match self.files().find(|(_, file)| file == path) {

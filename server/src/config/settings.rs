@@ -1,4 +1,4 @@
-//! The part of the configuration that the engine gets.
+//! Builds the engine's settings from the configuration.
 
 use std::net::SocketAddr;
 
@@ -8,14 +8,14 @@ use memring_protocol::ring::NodeName;
 
 use super::Config;
 
-/// What is known only once the node has its sockets.
+/// The addresses that are known only once the node has bound its sockets.
 #[derive(Clone, Copy, Debug)]
 pub struct BoundAddresses {
-    /// Where peers reach it.
+    /// The address at which peers reach the node.
     pub peer: SocketAddr,
     /// The client port.
     pub client_port: u16,
-    /// See [`Settings::told_client_port`].
+    /// See [`Settings::advertised_client_port`].
     pub advertised_client_port: u16,
     /// See [`Settings::serves_other_hosts`].
     pub serves_other_hosts: bool,
@@ -24,13 +24,13 @@ pub struct BoundAddresses {
 }
 
 impl Config {
-    /// The consistency options, which a running node can replace.
+    /// Returns the consistency options, which a running node can replace.
     pub(crate) fn levels(&self) -> Levels {
         let Self { read, write, unmet, sloppy, .. } = *self;
         Levels { read, write, unmet, sloppy, namespaces: self.namespaces.clone() }
     }
 
-    /// What the engine is told.
+    /// Builds the settings that the engine runs with.
     pub fn settings(&self, name: NodeName, at: BoundAddresses, generation: u64, seed: u64, workers: u16) -> Settings {
         Settings {
             name,

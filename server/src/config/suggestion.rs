@@ -1,11 +1,9 @@
-//! Finds the name that somebody probably meant who wrote an unknown one.
-//!
-//! Must not know what the names stand for.
+//! Suggests a known name for a mistyped one.
 
-/// How alike two names must be, of 1: as the command line's own parser has it.
+/// The Jaro similarity above which a name is suggested, as in clap.
 const SIMILARITY_MIN: f64 = 0.8;
 
-/// The known name that this one is the beginning of, or else the one that is most like it, if one is.
+/// Returns a known name that starts with `name`, or else the most similar one, if any is similar enough.
 pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> Option<&'a str> {
     if let Some(completion) = known.clone().find(|known| known.starts_with(name)) {
         return Some(completion);

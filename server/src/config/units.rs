@@ -1,13 +1,14 @@
-//! Numbers with units in options.
-//!
-//! Must not know which option a number is for: an error says what was expected, and the caller adds the place.
+//! Parsers for sizes, durations and other option values. An error says what was expected, and the caller adds the
+//! option's name.
 
 use std::time::Duration;
 
 const KIB: u64 = 1024;
 
-/// A size in bytes; a bare number counts `bare_unit` bytes each. Units are k, m and g, in either case, as in memcached; Ki, Mi and Gi,
-/// as in Kubernetes, and KB, MB, GB, KiB, MiB, GiB are the same.
+/// Parses a size into bytes. A number without a unit is multiplied by `bare_unit`.
+///
+/// The units are k, m and g in either case, as in memcached. Ki, Mi and Gi (as in Kubernetes), KB, MB, GB, KiB, MiB and
+/// GiB mean the same.
 pub fn bytes(text: &str, bare_unit: u64) -> Result<u64, String> {
     let expected = || "expected a size such as 512k, 64m or 2g".to_owned();
     let (digits, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
@@ -21,7 +22,7 @@ pub fn bytes(text: &str, bare_unit: u64) -> Result<u64, String> {
     digits.parse::<u64>().ok().and_then(|number| number.checked_mul(unit)).ok_or_else(expected)
 }
 
-/// A duration: a whole number with the unit ms, s, m, h or d. A bare number means seconds.
+/// Parses a duration: an integer with the unit ms, s, m, h or d. A bare number means seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let expected = || "expected a duration such as 500ms, 30s or 15m".to_owned();
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -38,7 +39,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(expected)
 }
 
-/// A weight, in hundredths: a decimal from 0.01 to 100.
+/// Parses a weight, a decimal from 0.01 to 100, into hundredths.
 pub(super) fn weight(text: &str) -> Result<u32, String> {
     let expected = || "expected a weight from 0.01 to 100, such as 1 or 0.5".to_owned();
     let (integer, fraction) = text.split_once('.').unwrap_or((text, "0"));
@@ -52,7 +53,7 @@ pub(super) fn weight(text: &str) -> Result<u32, String> {
     weight.filter(|weight| (1..=10_000).contains(weight)).ok_or_else(expected)
 }
 
-/// A truth, for the environment and the file; a flag is true by being there.
+/// Parses a boolean from the environment or the file. A flag is true by being present.
 pub(super) fn boolean(text: &str) -> Result<bool, String> {
     match text {
         "true" | "1" | "yes" | "on" => Ok(true),

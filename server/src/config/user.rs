@@ -1,6 +1,4 @@
-//! The user of memcached's `-u`, to whom a process that starts as root changes.
-//!
-//! Must not know when the change happens, nor what the node opens before and after it.
+//! The user of memcached's `-u`, to whom a process that starts as root switches.
 
 use nix::errno::Errno;
 use nix::unistd::{self, Gid, Uid};
@@ -14,8 +12,8 @@ pub struct SystemUser {
 }
 
 impl SystemUser {
-    /// The user of this name or number. `None` unless the process is root: memcached then ignores `-u`, and charts rely on
-    /// that.
+    /// Looks up the user with this name or number. Returns `None` unless the process is root: memcached then ignores
+    /// `-u`, and charts rely on that.
     pub fn lookup(name: &str) -> Result<Option<Self>, String> {
         if name.is_empty() || !(unistd::getuid().is_root() || unistd::geteuid().is_root()) {
             return Ok(None);
@@ -24,7 +22,7 @@ impl SystemUser {
         let number = if name == "root" { Some(0) } else { name.parse().ok().filter(|number| *number != u32::MAX) };
         let (uid, gid) = match (unistd::User::from_name(name), number.map(Uid::from_raw)) {
             (Ok(Some(user)), _) => (user.uid, user.gid),
-            // An image may have no list of users.
+            // A container image may have no user database.
             (_, Some(uid)) => {
                 let known = unistd::User::from_uid(uid).ok().flatten();
                 (uid, known.map_or(Gid::from_raw(uid.as_raw()), |user| user.gid))
@@ -35,7 +33,7 @@ impl SystemUser {
         Ok(Some(Self { name: name.to_owned(), uid, gid }))
     }
 
-    /// Changes all threads to this user for good, without supplementary groups.
+    /// Permanently switches all threads to this user, without supplementary groups.
     pub(crate) fn drop_privileges(&self) -> Result<(), String> {
         if self.is_root() {
             return Ok(());
@@ -48,7 +46,7 @@ impl SystemUser {
         };
         match unistd::setgroups(&[]) {
             Ok(()) => {}
-            // A user namespace can forbid this and allow the rest. memcached goes on, too.
+            // A user namespace can forbid this and allow the rest. memcached continues too.
             Err(Errno::EPERM) => tracing::warn!("-u {}: not permitted to drop the supplementary groups", self.name),
             Err(error) => return Err(failed(error)),
         }
@@ -56,7 +54,7 @@ impl SystemUser {
         unistd::setresuid(self.uid, self.uid, self.uid).map_err(failed)
     }
 
-    /// Looks at files as this user, and changes back. A root without `CAP_DAC_OVERRIDE`, as in Debian's unit of memcached,
+    /// Runs `action` as this user, and switches back. Root without `CAP_DAC_OVERRIDE`, as in Debian's memcached unit,
     /// cannot open the user's files.
     pub(super) fn impersonate<T>(&self, action: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         if self.is_root() {

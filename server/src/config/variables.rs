@@ -1,15 +1,13 @@
-//! Environment variables with memring's prefix and an unknown name. Most are typing errors.
-//!
-//! Must not know what the others mean.
+//! Warns about unknown environment variables with memring's prefix. Most are typing errors.
 
 use super::layers::{is_service_link, variable};
 use super::options::OPTIONS;
 use super::suggestion::nearest;
 
-/// What all of ours begin with.
+/// The prefix of all of memring's variables.
 const PREFIX: &str = "MEMRING_";
 
-/// What is no option of `serve`: those of other commands, and one that a process in the background is told.
+/// Variables that are not options of `serve`: those of other commands, and one that is passed to a background process.
 const NON_OPTIONS: [&str; 11] = [
     "CONFIG",
     "STATEFULSET",
@@ -24,13 +22,13 @@ const NON_OPTIONS: [&str; 11] = [
     "BACKGROUND_OF",
 ];
 
-/// The most that are told.
+/// The maximum number of variables that are reported.
 const WARNINGS_MAX: usize = 16;
 
-/// The longest name that is told whole.
+/// Longer names are truncated in the warning.
 const NAME_CHARS_MAX: usize = 60;
 
-/// A sentence for each variable of this process that nobody reads.
+/// Returns a warning for each `MEMRING_` variable of this process that nothing reads.
 pub fn unknown_variables() -> Vec<String> {
     let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     unknown(std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))))
@@ -49,7 +47,7 @@ fn unknown(variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
     names.sort_unstable();
     names.truncate(WARNINGS_MAX);
     let warning = |name: &String| {
-        // What they all have in common says nothing.
+        // The common prefix would make all names look similar.
         let near = nearest(&name[PREFIX.len()..], known.iter().map(|known| &known[PREFIX.len()..]));
         let near = near.map(|near| format!("; did you mean {PREFIX}{near}?")).unwrap_or_default();
         format!("{name:.NAME_CHARS_MAX$} in the environment is not an option{near}")
@@ -57,7 +55,7 @@ fn unknown(variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
     names.iter().map(warning).collect()
 }
 
-/// What Kubernetes tells every container of a service whose name begins with memring.
+/// Whether Kubernetes has set this variable for a service whose name begins with memring.
 fn is_service_variable(name: &str, value: &str) -> bool {
     let is_of_port = |rest: &str| {
         let rest = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());

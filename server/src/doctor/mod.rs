@@ -1,11 +1,6 @@
 //! The rules of `memring doctor` and `/api/findings`: what is wrong with a cluster, and what to do about it.
 //!
-//! Pure functions of what nodes report. Must not know how they were asked.
-//!
-//! ```text
-//! report   what one node reports          rules    the findings that follow from all reports
-//! recent   counters of the last minutes   remedy   what an operator does about a finding
-//! ```
+//! The rules are pure functions of the nodes' reports. Must not know how those were fetched.
 
 pub(crate) mod recent;
 mod remedy;
@@ -27,6 +22,6 @@ pub struct DoctorFinding {
     pub node: String,
     /// A sentence that names its subject, such as "n3 is down".
     pub finding: String,
-    /// What to do.
+    /// What the operator should do.
     pub remedy: Remedy,
 }

@@ -1,6 +1,5 @@
-//! How much the counters of refusals and disk errors have grown in the last minutes, so that findings end with their cause.
-//!
-//! Must not know where the counters come from.
+//! Tracks how much the counters of refusals and disk errors have grown in the last minutes, so that a finding
+//! disappears once its cause has.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +15,7 @@ pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_secs(30);
 
 const SAMPLES_MAX: usize = WINDOW_MINUTES * 60 / SAMPLE_PERIOD.as_secs() as usize;
 
-/// Names of `stats`.
+/// The tracked counters, by their names in `stats`.
 const COUNTERS: [&str; 8] = [
     "rejected_connections",
     "store_too_large",

@@ -98,7 +98,7 @@ impl Serialize for Remedy {
     }
 }
 
-/// "n1", "n1 and n2", "n1, n2 and n3".
+/// Formats names as "n1", "n1 and n2" or "n1, n2 and n3".
 pub fn join_names(names: &[impl AsRef<str>]) -> String {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_last() {
@@ -107,7 +107,7 @@ pub fn join_names(names: &[impl AsRef<str>]) -> String {
     }
 }
 
-/// A name as one word for a shell: operators paste these commands, and a name may contain any visible character.
+/// Quotes a name for a shell. Operators paste these commands, and a name may contain any visible character.
 fn shell_quote(name: &str) -> String {
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }

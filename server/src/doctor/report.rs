@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use memring_engine::cluster::membership::OtherRing;
 use serde::{Deserialize, Serialize};
 
-/// The figures of `stats` that the rules read, apart from the counters of `recent`.
+/// The statistics of `stats` that the rules read, apart from the counters of `recent`.
 pub(crate) const STATS: [&str; 7] =
     ["pid", "time", "clock_offset_ms", "curr_connections", "max_connections", "disks_full", "disks_failing"];
 
@@ -15,30 +15,30 @@ pub(crate) const STATS: [&str; 7] =
 pub(crate) const SETTINGS: [&str; 7] =
     ["node_version", "peer_port", "item_size_max", "maxbytes", "replicas", "read_level", "write_level"];
 
-/// The result of asking one node.
+/// The result of querying one node.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NodeResult {
-    /// The address that was asked.
+    /// The address that was queried.
     pub server: String,
-    /// The answer, or why there is none.
+    /// The node's report, or why there is none.
     pub report: Result<NodeReport, String>,
 }
 
-/// The answer of a node, and the JSON of `/api/report`.
+/// A node's report on itself, and the JSON of `/api/report`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
-    /// Its view of the ring.
+    /// The node's view of the ring.
     #[serde(flatten)]
     pub status: RingStatus,
     /// Lines of `stats`.
     pub stats: BTreeMap<String, String>,
     /// Lines of `stats settings`.
     pub settings: BTreeMap<String, String>,
-    /// When the answer arrived, in Unix seconds by the clock of whoever asked.
+    /// When the report arrived, in Unix seconds by the caller's clock.
     #[serde(skip)]
     pub received_at_s: u64,
-    /// Names and peer addresses of live members to which whoever asked cannot connect.
+    /// The names and peer addresses of live members to which the caller cannot connect.
     #[serde(skip)]
     pub unreachable: Vec<(String, String)>,
 }
@@ -65,7 +65,7 @@ pub struct RingStatus {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReportedMember {
-    /// Its name.
+    /// The member's name.
     pub name: String,
     /// alive, suspect, failed, joining, leaving or restarting.
     pub state: String,
@@ -78,24 +78,25 @@ pub struct ReportedMember {
 }
 
 impl ReportedMember {
-    /// Whether it has crashed, is cut off, or has stopped as planned. It stays a suspect if nobody is left to confirm that.
+    /// Whether the member has crashed, is partitioned off, or has stopped as planned. It stays a suspect if nobody is
+    /// left to confirm a failure.
     pub fn is_down(&self) -> bool {
         matches!(self.state.as_str(), "failed" | "suspect" | "restarting")
     }
 }
 
 impl NodeReport {
-    /// A figure of `stats`; 0 if the node has none of this name.
+    /// Returns a statistic of `stats`, or 0 if the node has none of this name.
     pub(super) fn stat(&self, name: &str) -> u64 {
         number(&self.stats, name)
     }
 
-    /// A number of `stats settings`; 0 if the node has none of this name.
+    /// Returns a number from `stats settings`, or 0 if the node has none of this name.
     pub(super) fn setting(&self, name: &str) -> u64 {
         number(&self.settings, name)
     }
 
-    /// The growth of a counter in the last minutes, or its total if the node cannot tell.
+    /// Returns the growth of a counter in the last minutes, or its total if the node does not report growth.
     pub(super) fn recent(&self, name: &str) -> u64 {
         match &self.status.recent {
             Some(recent) => recent.get(name).copied().unwrap_or(0),

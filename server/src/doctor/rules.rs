@@ -1,6 +1,4 @@
-//! The findings that follow from what nodes report. A healthy cluster has none.
-//!
-//! Must not know how nodes were asked.
+//! Derives findings from the nodes' reports. A healthy cluster has none.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,22 +11,22 @@ use super::recent::WINDOW_MINUTES;
 use super::remedy::{Remedy, join_names};
 use super::report::{NodeReport, NodeResult, ReportedMember};
 
-/// Clocks that differ by less disturb nobody.
+/// A smaller clock skew is harmless.
 const CLOCK_SKEW_MAX_S: u64 = 2;
 
 /// The share of the connection limit that is reported before connections are refused.
 const CONNECTIONS_PERCENT_MAX: u64 = 90;
 
-/// Any disk is late or fails now and then. It is reported above one in so many operations.
+/// Any disk is occasionally slow or fails. It is reported above one error in this many operations.
 const DISK_OPERATIONS_PER_ERROR: u64 = 100;
 
 const RING: &str = "the ring";
 const CLUSTER: &str = "the cluster";
 
-/// A node that has answered, with the address that was asked.
+/// A node that has responded: the address that was queried, and its report.
 type Responder<'a> = (&'a str, &'a NodeReport);
 
-/// All findings, each once. A lost quorum comes first.
+/// Returns all findings without duplicates. A lost quorum comes first.
 pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
     let nodes: Vec<Responder<'_>> =
         results.iter().filter_map(|visit| Some((visit.server.as_str(), visit.report.as_ref().ok()?))).collect();
@@ -54,12 +52,12 @@ fn finding(node: &str, finding: String, remedy: Remedy) -> DoctorFinding {
     DoctorFinding { node: node.to_owned(), finding, remedy }
 }
 
-/// "1 value", "2 values".
+/// Formats a count as "1 value" or "2 values".
 fn pluralize(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The time that [`Report::recent`] covers.
+/// The time that [`NodeReport::recent`] covers.
 fn period(report: &NodeReport) -> String {
     match report.status.recent {
         Some(_) => format!("in the last {WINDOW_MINUTES} minutes"),
@@ -72,7 +70,7 @@ fn no_answer(NodeResult { server, report }: &NodeResult) -> Option<DoctorFinding
     Some(finding(server, format!("{server} does not answer: {error}"), Remedy::StartNode))
 }
 
-/// The members that one node misses.
+/// Checks the members that are down or unreachable from one node.
 fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let (node, members) = (&report.status.node, &report.status.members);
     let is_running = |member: &ReportedMember| nodes.iter().any(|(_, other)| other.status.node == member.name);
@@ -90,7 +88,7 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
         );
         found.push(finding(RING, text, Remedy::RestartOrForce(names)));
     } else {
-        // With a majority up, the others count as failed if they stay away.
+        // With a majority up, the others are declared failed if they stay down.
         for ReportedMember { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
             found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
         }
@@ -178,7 +176,7 @@ fn disks(report: &NodeReport) -> Vec<DoctorFinding> {
 fn same_names(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let mut processes: BTreeMap<&str, BTreeMap<(u64, u64), &str>> = BTreeMap::new();
     for (server, report) in nodes {
-        // One process can be asked at several addresses.
+        // One process can be queried at several addresses.
         let process = (report.stat("pid"), report.setting("peer_port"));
         processes.entry(&report.status.node).or_default().insert(process, server);
     }
@@ -220,7 +218,7 @@ fn releases(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
     difference("releases", &releases, Remedy::FinishUpgrade)
 }
 
-/// Options that should be the same on all nodes.
+/// Checks the options that should be the same on all nodes.
 fn options(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let options = [
         ("item_size_max", "limits for values", "--max-item-size"),
@@ -235,7 +233,7 @@ fn options(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     options.into_iter().filter_map(compare).collect()
 }
 
-/// Members that advertise a loopback address although other hosts are involved.
+/// Finds members that advertise a loopback address although other hosts are involved.
 fn loopback(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     let is_loopback = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().is_loopback());
     let mut found = Vec::new();

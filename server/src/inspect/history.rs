@@ -1,6 +1,5 @@
-//! How the node did in the last minutes, in steps of five seconds, and what happened to the members meanwhile.
-//!
-//! Must not know where the totals come from.
+//! The node's recent latency, hit and memory history in five-second intervals, and the state changes of members in that
+//! time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,19 +11,19 @@ use serde::Serialize;
 use super::timeline::{MemberChange, MemberSample, Timeline};
 use crate::stopwatch::BOUNDS_US;
 
-/// How long a step is.
+/// The length of one interval.
 pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Steps that are kept: half an hour, in less than 100 KB.
+/// The number of intervals that are kept: half an hour, in less than 100 KB.
 const INTERVALS_MAX: usize = 360;
 
-/// Steps that tell how it is now.
+/// The number of latest intervals from which the current latency is computed.
 const CURRENT_INTERVALS: usize = 2;
 
-/// Counts by how long clients have waited; the last one has no bound.
+/// Request counts by latency bucket. The last bucket has no upper bound.
 pub(crate) type LatencyBuckets = [u64; BOUNDS_US.len() + 1];
 
-/// What has been counted since the start.
+/// The counters since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct HistoryTotals {
     pub(crate) waits: LatencyBuckets,
@@ -33,19 +32,19 @@ pub(crate) struct HistoryTotals {
     pub(crate) evictions: u64,
 }
 
-/// The store's memory at the end of a step.
+/// The store's memory at the end of an interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub(crate) struct MemoryUse {
     pub(crate) memory_bytes: u64,
     pub(crate) memory_limit_bytes: u64,
 }
 
-/// What was counted in one step.
+/// What was counted in one interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct HistoryInterval {
-    /// Its end, in milliseconds since 1970.
+    /// The end of the interval, in Unix milliseconds.
     pub(crate) at_ms: u64,
-    /// Commands for keys, by how long clients have waited.
+    /// Commands on keys, by latency bucket.
     pub(crate) waits: LatencyBuckets,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
@@ -54,7 +53,7 @@ pub(crate) struct HistoryInterval {
     pub(crate) memory: MemoryUse,
 }
 
-/// The latest steps of this node, and the latest changes of the members.
+/// The latest intervals of this node, and the latest state changes of the members.
 #[derive(Debug, Default)]
 pub(crate) struct History(Mutex<HistoryState>);
 
@@ -66,7 +65,7 @@ struct HistoryState {
 }
 
 impl History {
-    /// A step ends. Totals that were reset count from zero.
+    /// Closes the current interval. Totals that were reset count from zero.
     pub(crate) fn end_interval(&self, now: UnixMillis, totals: HistoryTotals, memory: MemoryUse) {
         let HistoryState { last, intervals, .. } = &mut *self.0.lock();
         let before = std::mem::replace(last, totals);
@@ -91,17 +90,17 @@ impl History {
         self.0.lock().timeline.sample(now, members);
     }
 
-    /// When members started and changed their state.
+    /// Returns the recorded starts and state changes of members.
     pub(crate) fn changes(&self) -> Vec<MemberChange> {
         self.0.lock().timeline.changes()
     }
 
-    /// The steps that have ended after this time.
+    /// Returns the intervals that ended after `at_ms`.
     pub(crate) fn since(&self, at_ms: u64) -> Vec<HistoryInterval> {
         self.0.lock().intervals.iter().filter(|interval| interval.at_ms > at_ms).copied().collect()
     }
 
-    /// How long clients wait now: this share of them at most so many microseconds. `None` if nobody asks.
+    /// Returns a quantile of the current latency in microseconds, or `None` if there were no requests.
     pub(crate) fn percentile_us(&self, quantile: f64) -> Option<u64> {
         let mut waits = LatencyBuckets::default();
         for interval in self.0.lock().intervals.iter().rev().take(CURRENT_INTERVALS) {
@@ -111,7 +110,7 @@ impl History {
     }
 }
 
-/// Within a bucket, times are taken to lie evenly.
+/// Computes a quantile, interpolating linearly within its bucket.
 fn percentile_us(waits: &LatencyBuckets, quantile: f64) -> Option<u64> {
     let total: u64 = waits.iter().sum();
     let rank = ((total as f64 * quantile).ceil() as u64).max(1);

@@ -1,6 +1,6 @@
-//! `stats hotkeys`, `stats slow`, `stats latency` and `stats usage`: lines of names and values.
+//! The replies to `stats hotkeys`, `stats slow`, `stats latency` and `stats usage`.
 //!
-//! Keys are encoded as `lru_crawler metadump` does it, so that a line has no more words than it seems. Must not know who may ask.
+//! Keys are percent-encoded as in `lru_crawler metadump`, so that a key cannot add fields to a line.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use memring_protocol::text::put_uri_encoded;
 use super::{History, SlowRequests};
 use crate::usage::UsageWindow;
 
-/// Hot keys that are told.
+/// The number of hot keys that are reported.
 pub(crate) const HOT_KEYS_MAX: usize = 32;
 
 type StatsReply = Vec<(Cow<'static, str>, String)>;
@@ -23,7 +23,7 @@ pub(crate) fn hot_keys(shared: &Shared) -> StatsReply {
     numbered(hot.map(|hot| format!("reads={} key={}", hot.reads, encoded(&hot.key))))
 }
 
-/// The latest slow requests, the last one first.
+/// The latest slow requests, newest first.
 pub(crate) fn slow_requests(slow: &SlowRequests) -> StatsReply {
     numbered(slow.list().into_iter().map(|slow| {
         let (seconds, rest) = (slow.at_ms / 1000, slow.at_ms % 1000);
@@ -32,7 +32,7 @@ pub(crate) fn slow_requests(slow: &SlowRequests) -> StatsReply {
     }))
 }
 
-/// How long clients have waited in the last seconds. Nothing if nobody has asked for anything.
+/// The latency percentiles of the last seconds. Empty if there were no requests.
 pub(crate) fn latency(history: &History) -> StatsReply {
     let quantiles = [("p50_us", 0.5), ("p99_us", 0.99), ("p999_us", 0.999)];
     let line = |(name, quantile)| Some((Cow::Borrowed(name), history.percentile_us(quantile)?.to_string()));

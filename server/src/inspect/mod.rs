@@ -1,7 +1,6 @@
-//! What people look at to understand a node: how it went lately, which requests were slow, what it has logged.
+//! Recent history for diagnosing a node: latency over time, slow requests, hot keys, and state changes of members.
 //!
-//! All of it is bounded, and kept whether anybody looks or not, so that whoever comes late still sees it. Must not know who
-//! shows it.
+//! All of it is bounded and always recorded, so it is available after an incident. Must not know who displays it.
 
 mod history;
 pub(crate) mod lines;

@@ -1,7 +1,7 @@
-//! The latest requests that clients have waited for too long, with their keys.
+//! The log of recent slow requests, with their keys.
 //!
-//! Requests are slow because they wait for other nodes. One of each turn is remembered until its answer comes: all of them while
-//! a node has little to do, and a sample while it has much. Must not know how they are shown.
+//! Requests are slow because they wait for other nodes. A worker tracks one such request per loop iteration until it is
+//! answered. That covers all of them under light load, and a sample under heavy load.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -13,28 +13,29 @@ use memring_engine::effect::Ticket;
 use memring_engine::now::{Mono, Now};
 use parking_lot::Mutex;
 
-/// What takes so long is slow.
+/// A request that takes at least this long is slow.
 pub(crate) const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 
-/// Slow requests that are kept.
+/// The number of slow requests that are kept.
 const LOG_ENTRIES_MAX: usize = 128;
 
-/// Requests that a worker remembers at a time. More are under way where a node hangs, and these tell enough.
+/// The number of requests that a worker tracks at once. More are in flight if a node hangs, but these are enough to
+/// show that.
 const TRACKED_MAX: usize = 64;
 
-/// One of them.
+/// An entry of the slow request log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SlowRequest {
-    /// When it was answered, in milliseconds since 1970.
+    /// When the request was answered, in Unix milliseconds.
     pub(crate) at_ms: u64,
     pub(crate) us: u64,
     pub(crate) command: &'static str,
     pub(crate) outcome: &'static str,
-    /// The first one.
+    /// The request's first key.
     pub(crate) key: Bytes,
 }
 
-/// Those of the process.
+/// The slow request log, shared by all workers.
 #[derive(Debug, Default)]
 pub(crate) struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
 
@@ -45,16 +46,16 @@ impl SlowRequests {
         entries.push_front(request);
     }
 
-    /// The latest first.
+    /// Returns the entries, newest first.
     pub(crate) fn list(&self) -> Vec<SlowRequest> {
         self.0.lock().iter().cloned().collect()
     }
 }
 
-/// A worker's requests that may become slow.
+/// Tracks a sample of one worker's in-flight requests, and logs the slow ones.
 pub(crate) struct SlowRequestTracker {
     log: Arc<SlowRequests>,
-    /// The turn of which one is remembered.
+    /// The time of the last loop iteration in which a request was sampled.
     sampled_at: Cell<Mono>,
     count: Cell<usize>,
     waiting: RefCell<Vec<(Ticket, Bytes)>>,
@@ -65,7 +66,7 @@ impl SlowRequestTracker {
         Self { log, sampled_at: Cell::new(Mono(u64::MAX)), count: Cell::new(0), waiting: RefCell::default() }
     }
 
-    /// A request is begun, and not answered yet.
+    /// Starts tracking a request that was not answered at once, unless one was already sampled in this iteration.
     pub(crate) fn on_start(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<Bytes>) {
         if self.sampled_at.replace(now) == now {
             return;
@@ -79,7 +80,7 @@ impl SlowRequestTracker {
         }
     }
 
-    /// It is answered.
+    /// Stops tracking an answered request, and logs it if it was slow.
     pub(crate) fn on_response(
         &self,
         ticket: Ticket,
@@ -101,7 +102,7 @@ impl SlowRequestTracker {
         }
     }
 
-    /// Nobody waits for the answers of this connection any more.
+    /// Stops tracking the requests of a closed connection.
     pub(crate) fn forget(&self, connection: u64) {
         if self.count.get() > 0 {
             let mut waiting = self.waiting.borrow_mut();

@@ -1,6 +1,4 @@
-//! When members started and changed their state, as this node saw it. The page marks these times in its charts.
-//!
-//! Must not know how failures are detected.
+//! When members started and changed their state, as this node saw it. The dashboard marks these times in its charts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -65,7 +63,7 @@ impl Timeline {
         }
     }
 
-    /// In the order in which they were seen.
+    /// Returns the changes in the order in which they were seen.
     pub(super) fn changes(&self) -> Vec<MemberChange> {
         self.changes.iter().cloned().collect()
     }

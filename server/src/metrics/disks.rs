@@ -1,6 +1,4 @@
-//! Figures of disks for values. Only with disks.
-//!
-//! Must not know how values get there.
+//! Metrics of the disk tier, which exist only with `--disk`.
 
 use MetricKind::{Counter, Gauge};
 use memring_engine::store::DiskStats;
@@ -8,7 +6,7 @@ use memring_engine::store::DiskStats;
 use super::families::{Families, MetricKind};
 use super::own::{integer, label};
 
-/// Tells all of them.
+/// Adds the disk metrics to `families`.
 pub(super) fn collect(disks: Option<DiskStats>, families: &mut Families) {
     let Some(disks) = disks else { return };
     families.add_one(("memring_disk_limit_bytes", Gauge, "Size of the disk files."), integer(disks.capacity_bytes));

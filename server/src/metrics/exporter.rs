@@ -1,7 +1,6 @@
-//! memcached_exporter's metrics: its names, labels and types, made from the statistics that the exporter reads.
+//! The metrics of memcached_exporter, with its names, labels and types, derived from the same statistics that it reads.
 //!
-//! So they cannot differ from the exporter's, and dashboards and alerts for memcached work unchanged. A metric is left
-//! out where the exporter leaves it out. Must not know where statistics come from.
+//! Dashboards and alerts for memcached therefore work unchanged. A metric is omitted where the exporter omits it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,12 +9,12 @@ use super::families::{Families, Labels, MetricKind, MetricValue};
 
 type StatLines = Vec<(Cow<'static, str>, String)>;
 
-/// A statistic, the metric that tells it, its kind, and a sentence for people.
+/// A statistic's name, and the name, type and help text of its metric.
 type ExporterMetric = (&'static str, &'static str, MetricKind, &'static str);
 
 use MetricKind::{BareCounter, Counter, Gauge};
 
-/// Of plain `stats`.
+/// The metrics from `stats` without arguments.
 #[rustfmt::skip]
 const GENERAL: &[ExporterMetric] = &[
     ("uptime", "memcached_uptime_seconds", BareCounter, "Seconds since the node started."),
@@ -47,7 +46,7 @@ const GENERAL: &[ExporterMetric] = &[
     ("accepting_conns", "memcached_accepting_connections", Gauge, "1 if all listeners can accept connections."),
 ];
 
-/// The same, with disks for values.
+/// The metrics from `stats` that exist only with disks.
 #[rustfmt::skip]
 const EXTSTORE: &[ExporterMetric] = &[
     ("extstore_compact_lost", "memcached_extstore_compact_lost_total", Counter, "Always 0."),
@@ -71,10 +70,10 @@ const EXTSTORE: &[ExporterMetric] = &[
     ("extstore_io_queue", "memcached_extstore_io_queue_depth", Gauge, "Work that waits for the disk."),
 ];
 
-/// Of `stats settings`.
+/// The metrics from `stats settings`.
 const SETTINGS: &[ExporterMetric] = &[("maxconns", "memcached_max_connections", Gauge, "Limit of client connections.")];
 
-/// The same, while there are sweeps.
+/// The metrics from `stats settings` that exist only while sweeps are enabled.
 #[rustfmt::skip]
 const CRAWLER: &[ExporterMetric] = &[
     ("lru_crawler", "memcached_lru_crawler_enabled", Gauge, "1 if sweeps for expired items are enabled."),
@@ -87,7 +86,7 @@ const CRAWLER: &[ExporterMetric] = &[
     ("warm_max_factor", "memcached_lru_crawler_warm_max_factor", Gauge, "Always 0."),
 ];
 
-/// Of `stats slabs`, by size class.
+/// The metrics from `stats slabs`, by size class.
 #[rustfmt::skip]
 const SLABS: &[ExporterMetric] = &[
     ("chunk_size", "memcached_slab_chunk_size_bytes", Gauge, "Largest item size of the class."),
@@ -99,7 +98,7 @@ const SLABS: &[ExporterMetric] = &[
     ("free_chunks_end", "memcached_slab_chunks_free_end", Gauge, "Always 0."),
 ];
 
-/// Of `stats items`, by size class.
+/// The metrics from `stats items`, by size class.
 #[rustfmt::skip]
 const ITEMS: &[ExporterMetric] = &[
     ("number", "memcached_slab_current_items", Gauge, "Items held."),
@@ -124,11 +123,11 @@ const ITEMS: &[ExporterMetric] = &[
     ("age_warm", "memcached_slab_warm_age_seconds", Gauge, "Time since the oldest item in the main queue was read."),
 ];
 
-/// By queue: a statistic of `stats items`, and the queue's name.
+/// The hit statistics of `stats items`, each with its queue label.
 const QUEUE_HITS: &[(&str, &str)] =
     &[("hits_to_hot", "hot"), ("hits_to_warm", "warm"), ("hits_to_cold", "cold"), ("hits_to_temp", "temporary")];
 
-/// By command and outcome: the statistic.
+/// The command label, the status label and the statistic of each command counter.
 const COMMANDS: &[(&str, &str, &str)] = &[
     ("get", "hit", "get_hits"),
     ("get", "miss", "get_misses"),
@@ -146,7 +145,7 @@ const COMMANDS: &[(&str, &str, &str)] = &[
     ("flush", "hit", "cmd_flush"),
 ];
 
-/// The same within a size class.
+/// The command counters of one size class.
 const SLAB_COMMANDS: &[(&str, &str, &str)] = &[
     ("get", "hit", "get_hits"),
     ("delete", "hit", "delete_hits"),
@@ -160,7 +159,7 @@ const SLAB_COMMANDS: &[(&str, &str, &str)] = &[
 /// Statistics by name.
 type StatValues = BTreeMap<String, MetricValue>;
 
-/// Tells all of it, from what `stats` with these arguments answers.
+/// Adds all of the exporter's metrics to `families`. `stats` returns the reply to `stats` with the given arguments.
 pub(super) fn collect(stats: impl Fn(&str) -> StatLines, families: &mut Families) {
     let lines = stats("");
     let version = lines.iter().find(|(name, _)| name == "version").map(|(_, version)| version.clone());
@@ -186,7 +185,7 @@ pub(super) fn collect(stats: impl Fn(&str) -> StatLines, families: &mut Families
     add_class_hits(&items, &slabs, families);
 }
 
-/// What is a number, yes or no.
+/// Parses the statistics whose values are numbers, `yes` or `no`.
 fn parse_stats(lines: StatLines) -> StatValues {
     lines.into_iter().filter_map(|(name, value)| Some((name.into_owned(), parse_value(&value)?))).collect()
 }
@@ -200,7 +199,7 @@ fn parse_value(text: &str) -> Option<MetricValue> {
     text.parse().map(MetricValue::Integer).or_else(|_| text.parse().map(MetricValue::Float)).ok()
 }
 
-/// Statistics of `[prefix:]class:name`, by class; under no class those that have none.
+/// Groups statistics named `[prefix:]class:name` by class. Those without a class go under the empty string.
 fn by_class(lines: StatLines, prefix: Option<&str>) -> BTreeMap<String, StatValues> {
     let mut classes = BTreeMap::<String, StatValues>::new();
     for (name, value) in lines {
@@ -250,7 +249,7 @@ fn slab(class: &str) -> Labels {
     vec![("slab", Cow::Owned(class.to_owned()))]
 }
 
-/// Commands by outcome; sets are those that are no cas.
+/// Returns the command counters by status. The count of sets excludes cas commands.
 fn commands_of(
     stats: &StatValues,
     commands: &[(&'static str, &'static str, &str)],

@@ -1,7 +1,6 @@
-//! Metric families as plain data, and how they are written.
+//! Metric families as plain data, and their encoding as OpenMetrics or Prometheus text.
 //!
-//! Names are those of the samples, as people query them: `…_total` for a counter. Must not know where a value comes
-//! from.
+//! A family has the name of its samples, as in queries, so a counter's name ends in `_total`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,13 +14,13 @@ use prometheus_client::registry::Registry;
 
 use crate::spans::Exemplar;
 
-/// What a family is.
+/// The type of a metric family.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetricKind {
-    /// Only ever rises; its name ends in `_total`.
+    /// A monotonic counter, whose name ends in `_total`.
     Counter,
-    /// The same, under a name of memcached_exporter's that OpenMetrics does not let counters have: there its type is left
-    /// open.
+    /// A counter of memcached_exporter whose name lacks `_total`. OpenMetrics does not allow that, so its type there is
+    /// `unknown`.
     BareCounter,
     Gauge,
     Histogram,
@@ -33,16 +32,16 @@ pub(super) enum MetricValue {
     Integer(u64),
     Float(f64),
     Histogram {
-        /// Of all that was measured.
+        /// The sum of all observations.
         sum: f64,
-        /// Upper bound and number in this bucket alone; the last bound is infinite.
+        /// Each bucket's upper bound and non-cumulative count. The last bound is infinite.
         buckets: Vec<(f64, u64)>,
-        /// A request of each bucket that shows what was measured, if there is one; may be fewer than buckets.
+        /// A traced request for each bucket that has one. The list may be shorter than `buckets`.
         exemplars: Vec<Option<Exemplar>>,
     },
 }
 
-/// Names and values that tell the series of one family apart.
+/// The label names and values that distinguish the series of a family.
 pub(super) type Labels = Vec<(&'static str, Cow<'static, str>)>;
 
 #[derive(Debug)]
@@ -60,7 +59,7 @@ pub(super) struct Families {
 }
 
 impl Families {
-    /// A family; nothing if it has no series.
+    /// Adds a family, unless it has no series.
     pub(super) fn add(
         &mut self,
         (name, kind, help): (&'static str, MetricKind, &'static str),
@@ -73,19 +72,19 @@ impl Families {
         }
     }
 
-    /// One that has a single series.
+    /// Adds a family with a single series without labels.
     pub(super) fn add_one(&mut self, family: (&'static str, MetricKind, &'static str), value: MetricValue) {
         self.add(family, [(Labels::new(), value)]);
     }
 
-    /// OpenMetrics 1.0.
+    /// Encodes all families as OpenMetrics 1.0.
     pub(super) fn open_metrics(self) -> Result<String, fmt::Error> {
         let exemplars = self.exemplars();
         let written = self.encoded()?;
         Ok(if exemplars.iter().any(Option::is_some) { with_exemplars(&written, exemplars) } else { written })
     }
 
-    /// Of all buckets, in the order in which they are told.
+    /// Returns the exemplars of all histogram buckets, in the order in which the buckets are encoded.
     fn exemplars(&self) -> Vec<Option<Exemplar>> {
         let series = self.all.iter().flat_map(|family| &family.series);
         let of_buckets = series.filter_map(|(_, value)| match value {
@@ -105,7 +104,7 @@ impl Families {
         Ok(written)
     }
 
-    /// The text format 0.0.4 of Prometheus, which differs in what it calls counters, and in having no end.
+    /// Encodes all families in the Prometheus text format 0.0.4, which names counters differently and has no `# EOF`.
     pub(super) fn text(self) -> Result<String, fmt::Error> {
         let kinds: Vec<(&str, MetricKind)> = self.all.iter().map(|family| (family.name, family.kind)).collect();
         let open_metrics = self.encoded()?;
@@ -128,7 +127,7 @@ impl Families {
     }
 }
 
-/// Adds them behind the lines of buckets: the library tells only those that it has chosen itself.
+/// Appends exemplars to the bucket lines. prometheus-client encodes only exemplars that it has recorded itself.
 fn with_exemplars(written: &str, exemplars: Vec<Option<Exemplar>>) -> String {
     let (mut output, mut exemplars) = (String::with_capacity(2 * written.len()), exemplars.into_iter());
     for line in written.lines() {

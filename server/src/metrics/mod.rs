@@ -1,13 +1,7 @@
-//! Metrics: everything that this process counts, with the names of memcached's exporter and memring's own.
+//! The `/metrics` endpoint: the metrics of memcached_exporter, and memring's own.
 //!
-//! They are gathered when somebody asks, and nothing is kept between two scrapes. Only the configuration and the ring's
-//! members add series, never what clients send. Must not count anything itself.
-//!
-//! ```text
-//! families   names, types and values; as OpenMetrics by prometheus-client, or as the older text format
-//! exporter   memcached_exporter's, from the same statistics that it would read
-//! own        memring's: namespaces, disks and security have files of their own
-//! ```
+//! Metrics are gathered on each scrape, and nothing is kept in between. Only the configuration and the ring's members
+//! add series, never what clients send. Must not count anything itself.
 
 mod disks;
 mod exporter;
@@ -33,19 +27,19 @@ use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{Latencies, LatencySum};
 use crate::{cgroup, log, process};
 
-/// What OpenMetrics is called. Prometheus asks for it by this name.
+/// The media type by which Prometheus requests OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text";
 const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const TEXT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What metrics are gathered from.
+/// The sources from which metrics are gathered.
 pub(crate) struct Metrics {
     pub(crate) context: Arc<ServerContext>,
-    /// One a worker; none where nothing is timed.
+    /// The latency histograms of each worker; empty if requests are not timed.
     pub(crate) latencies: Vec<Arc<Latencies>>,
 }
 
-/// All that is told besides statistics.
+/// The values that one scrape gathers for memring's own metrics.
 struct ScrapeValues {
     stats: NodeStats,
     latencies: Vec<LatencySum>,
@@ -58,18 +52,18 @@ struct ScrapeValues {
     /// The name of each rate limit, and the reads and writes that it has refused.
     limited: Vec<(String, u64, u64)>,
     resident_bytes: u64,
-    /// Of the control group; 0 without one.
+    /// The memory limit of the control group; 0 without one.
     cgroup_limit_bytes: u64,
     log_lines_suppressed: u64,
     exemplars: BTreeMap<BucketKey, Exemplar>,
-    /// Sent and dropped.
+    /// The numbers of spans sent and dropped.
     spans: (u64, u64),
-    /// Connections by text and by binary protocol.
+    /// The numbers of connections that used the text and the binary protocol.
     protocols: (u64, u64),
 }
 
 impl Metrics {
-    /// Answers a scrape in the format that it asks for.
+    /// Responds to a scrape in the format that it accepts.
     pub(crate) fn respond(&self, now: Now, headers: &HeaderMap) -> Response {
         let families = self.gather(now);
         let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
@@ -87,7 +81,7 @@ impl Metrics {
         }
     }
 
-    /// A step of the history ends now.
+    /// Closes the current interval of the dashboard's history.
     pub(crate) fn end_interval(&self, now: Now) {
         let mut totals = HistoryTotals::default();
         for sum in Latencies::sums(&self.latencies) {

@@ -1,6 +1,4 @@
-//! Figures of the configured key prefixes.
-//!
-//! Must not know how metrics are written.
+//! Metrics by configured key prefix.
 
 use std::borrow::Cow;
 
@@ -11,10 +9,11 @@ use memring_engine::store::MemoryShare;
 use super::families::{Families, MetricKind};
 use super::own::{integer, label};
 
-/// What keys of no namespace are told as. The label is no `namespace`, for Kubernetes gives each target one of that name.
+/// The label value for keys outside all namespaces. The label is called `prefix`, because Kubernetes gives each target
+/// a label `namespace`.
 const NO_NAMESPACE: &str = "default";
 
-/// Tells all of them.
+/// Adds the namespace metrics to `families`.
 pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
     let gets = namespaces.iter().flat_map(|namespace| {
         let name = prefix(namespace);
@@ -68,7 +67,7 @@ pub(super) fn collect(namespaces: &[NamespaceReport], families: &mut Families) {
     );
 }
 
-/// How a namespace is called in labels.
+/// Returns the label value of a namespace.
 fn prefix(namespace: &NamespaceReport) -> String {
     let name = namespace.prefix.as_ref().map(|prefix| format!("{}*", prefix.escape_ascii()));
     name.unwrap_or_else(|| NO_NAMESPACE.to_owned())

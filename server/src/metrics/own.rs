@@ -1,7 +1,6 @@
 //! memring's own metrics, for which memcached has no names.
 //!
-//! Labels with free values are the names of the ring's members and the prefixes of configured namespaces. Must not know
-//! how the figures are gathered.
+//! The only open-ended label values are the names of ring members and the prefixes of configured namespaces.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,7 +15,7 @@ use super::{disks, namespaces};
 use crate::spans::{BucketKey, Exemplar};
 use crate::stopwatch::{BOUNDS_US, LatencySum};
 
-/// Tells all of them.
+/// Adds all of memring's own metrics to `families`.
 pub(super) fn collect(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
     collect_node(scrape, settings, families);
     collect_requests(scrape, families);
@@ -42,7 +41,7 @@ fn seconds(us: u64) -> MetricValue {
     MetricValue::Float(us as f64 / 1e6)
 }
 
-/// A series for each of `all`: 1 for the one that is.
+/// Returns a series for each state in `all`: 1 for the current state, and 0 for the others.
 fn one_of<'a>(
     name: &'static str,
     all: &'a [&'static str],

@@ -1,13 +1,11 @@
-//! What is told of TLS: only where something has it.
-//!
-//! Must not know certificates or keys.
+//! TLS metrics, which exist only if the node uses TLS.
 
 use std::borrow::Cow;
 
 use super::families::{Families, MetricKind, MetricValue};
 use crate::security::Security;
 
-/// Tells all of it.
+/// Adds the TLS metrics to `families`.
 pub(super) fn collect(security: &Security, families: &mut Families) {
     if !security.is_enabled() {
         return;

@@ -1,4 +1,4 @@
-//! Where nothing takes samples that can promise to leave the node alone, there are none.
+//! The replacement for `sampling` on platforms where samples cannot be taken without endangering the node.
 
 use std::convert::Infallible;
 use std::sync::mpsc::Receiver;

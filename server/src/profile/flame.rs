@@ -1,7 +1,7 @@
-//! A profile as a flame graph: an SVG that needs no script, no style sheet and nothing from elsewhere.
+//! Renders a profile as a flame graph: a self-contained SVG without scripts or style sheets.
 //!
-//! Every function is a box below its caller, as wide as its share of the processor time. Positions are percentages, so that the
-//! picture fills any window and its text stays readable. Must not know how samples are taken.
+//! Each function is a box below its caller, as wide as its share of the CPU time. Positions are percentages, so the
+//! graph fills any window and its text stays readable.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -9,25 +9,25 @@ use std::sync::Arc;
 
 use super::Profile;
 
-/// Boxes below this share of all samples are left out: they would be thinner than a point.
+/// Boxes with less than one in this many samples are omitted: they would be thinner than a pixel.
 const RESOLUTION: u64 = 1500;
 
-/// In points.
+/// The heights of a row and of the header, in pixels.
 const ROW_HEIGHT: usize = 18;
 const HEAD_HEIGHT: usize = 64;
 
 /// memring's functions, those of other Rust code, and the rest.
 const COLOURS: [&str; 3] = ["#f4a259", "#f7dc8b", "#b9cde3"];
 
-/// A function where it was called.
+/// A node of the call tree.
 #[derive(Default)]
 struct CallNode {
-    /// In it and in what it called.
+    /// The samples in this function and its callees.
     samples: u64,
     calls: BTreeMap<Arc<str>, Self>,
 }
 
-/// Draws it for people.
+/// Renders the profile of `node` as SVG.
 pub(crate) fn draw(profile: &Profile, node: &str) -> String {
     let mut root = CallNode::default();
     for stack in &profile.stacks {
@@ -66,7 +66,7 @@ struct FlameGraph {
 }
 
 impl FlameGraph {
-    /// Draws what was called, from left to right: `before` is the number of samples to the left.
+    /// Draws the callees of `caller` from left to right. `before` is the number of samples to their left.
     fn draw_calls(&mut self, caller: &CallNode, row: usize, mut before: u64) {
         for (name, call) in &caller.calls {
             if call.samples * RESOLUTION >= self.total_samples {
@@ -78,7 +78,7 @@ impl FlameGraph {
         }
     }
 
-    /// An `svg` inside of another cuts off text that is too long for it.
+    /// Draws one box, as a nested `svg` element so that long text is clipped.
     fn draw_box(&mut self, name: &str, call: &CallNode, row: usize, before: u64) {
         let share = |samples: u64| 100.0 * samples as f64 / self.total_samples as f64;
         let self_samples = call.samples - call.calls.values().map(|call| call.samples).sum::<u64>();
@@ -101,7 +101,8 @@ impl FlameGraph {
     }
 }
 
-/// A name without the modules in front: `<memring_engine::worker::Node as a::b::Machine>::step` is `<worker::Node as b::Machine>::step`.
+/// Shortens each path in a name to its last two segments: `<a::b::Type as c::d::Trait>::step` becomes
+/// `<b::Type as d::Trait>::step`.
 fn short(name: &str) -> String {
     let is_path = |letter: char| letter.is_alphanumeric() || "_:".contains(letter);
     let mut short = String::with_capacity(name.len());
@@ -117,7 +118,7 @@ fn short(name: &str) -> String {
     short
 }
 
-/// Text for XML. What XML cannot hold is left out.
+/// Escapes text for XML, and drops control characters.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {

@@ -1,12 +1,6 @@
-//! Where processor time goes: samples of what the threads run, as a picture for people and in the pprof format for programs.
+//! CPU profiling by stack sampling, rendered as a flame graph or in the pprof format.
 //!
-//! There is no timer and no signal until somebody asks for a profile, nor when it has ended. Must not know who may ask: that is
-//! for `admin/profile`.
-//!
-//! ```text
-//! sampling   takes the samples        elsewhere   says why it cannot
-//! flame      draws them               pprof       writes them for Pyroscope, Parca and go tool pprof
-//! ```
+//! The timer and its signal exist only while a profile is recorded. Must not know who may request one.
 
 #[cfg_attr(
     not(all(target_os = "linux", target_env = "gnu", any(target_arch = "x86_64", target_arch = "aarch64"))),
@@ -25,30 +19,30 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::threads;
 
-/// Seconds that a profile may take.
+/// The allowed durations of a profile, in seconds.
 pub(crate) const SECONDS: RangeInclusive<u32> = 1..=60;
 
-/// What the threads ran.
+/// The stacks that were sampled from all threads.
 pub(crate) struct Profile {
-    /// Since 1970.
+    /// The start, as time since the Unix epoch.
     started_at: Duration,
     duration: Duration,
-    /// Processor time for each sample.
+    /// The CPU time that each sample represents.
     period: Duration,
     stacks: Vec<Stack>,
 }
 
-/// Samples that are alike.
+/// A call stack, and how often it was sampled.
 struct Stack {
-    /// The kind of thread, then what called what.
+    /// The kind of thread, followed by the functions from the outermost to the innermost.
     functions: Vec<Arc<str>>,
     samples: u64,
 }
 
-/// Lets one profile be taken at a time.
+/// Allows only one profile at a time.
 pub(crate) struct Profiler(Arc<Semaphore>);
 
-/// The right to take one.
+/// The permission to record a profile.
 pub(crate) struct ProfilePermit {
     _permit: OwnedSemaphorePermit,
 }
@@ -58,14 +52,15 @@ impl Profiler {
         Self(Arc::new(Semaphore::new(1)))
     }
 
-    /// `None` while another profile is taken.
+    /// Returns a permit, or `None` while another profile is being recorded.
     pub(crate) fn try_acquire(&self) -> Option<ProfilePermit> {
         Arc::clone(&self.0).try_acquire_owned().ok().map(|permit| ProfilePermit { _permit: permit })
     }
 }
 
 impl ProfilePermit {
-    /// Samples for so long and makes something of it, on a thread of its own. Dropped before, it ends at once.
+    /// Samples for `seconds` and renders the profile, both on a new thread. Dropping the future stops the sampling at
+    /// once.
     pub(crate) async fn record<T: Send + 'static>(
         self,
         seconds: u32,
@@ -76,11 +71,11 @@ impl ProfilePermit {
         let work = move || {
             let rendered =
                 sampling::sample(Duration::from_secs(seconds.into()), &cancelled).map(|profile| render(&profile));
-            // Whoever is told may ask for the next one.
+            // Release the permit first: the receiver may request the next profile immediately.
             drop(self);
             let _ = sender.send(rendered);
         };
-        // Not joined: it has told all by then, or nobody listens.
+        // The thread is not joined: it exits once it has sent its result, or when nobody waits for that.
         threads::spawn("profile".to_owned(), work).map_err(|error| format!("cannot start a thread: {error}"))?;
         receiver.await.unwrap_or_else(|_| Err("the thread that samples has ended".to_owned()))
     }

@@ -1,17 +1,17 @@
-//! A profile in the format of pprof, which Pyroscope, Alloy, Parca and `go tool pprof` read.
+//! Encodes a profile in the pprof format, which Pyroscope, Alloy, Parca and `go tool pprof` read.
 //!
-//! The format is protocol buffers in gzip: <https://github.com/google/pprof/blob/main/proto/profile.proto>. The numbers of fields
-//! below are of that file. Must not know how samples are taken.
+//! The format is gzipped protocol buffers. The field numbers below are those of
+//! <https://github.com/google/pprof/blob/main/proto/profile.proto>.
 
 use std::collections::BTreeMap;
 
 use super::Profile;
 use crate::gzip::gzip;
 
-/// The only mapping, by which readers know that names need not be looked up.
+/// The id of the only mapping, which marks the profile as already symbolized.
 const MAPPING: u64 = 1;
 
-/// Writes it for programs.
+/// Encodes and compresses a profile.
 pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
     let mut strings = StringTable::default();
     let mut written = ProtoMessage::default();
@@ -23,7 +23,7 @@ pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
     let mut functions = StringTable::default();
     let period_ns = profile.period.as_nanos() as u64;
     for stack in &profile.stacks {
-        // The innermost comes first. Numbers of functions begin with one.
+        // The innermost function comes first. Function ids start at 1.
         let calls = stack.functions.iter().rev().map(|name| 1 + functions.index(name));
         let mut sample = ProtoMessage::default();
         sample.numbers(1, calls);
@@ -66,7 +66,7 @@ fn value_type(kind: u64, unit: u64) -> ProtoMessage {
     written
 }
 
-/// Texts that are named by their numbers, from 0.
+/// Interns strings, numbering them from 0.
 #[derive(Default)]
 struct StringTable(BTreeMap<String, u64>);
 

@@ -1,9 +1,9 @@
-//! Takes samples by a timer of processor time, whose signal interrupts a thread that runs.
+//! Samples stacks with a CPU-time timer, whose signal interrupts a running thread.
 //!
-//! The signal comes at any moment, in the allocator too, so its handler must neither allocate nor wait for a lock. That of
-//! `rpprof` reads unwind tables that were loaded before, and asks the kernel whether memory can be read before it reads it.
-//! Two things are left to this file: a system whose libgcc takes locks is refused, and what the handler has no room for goes
-//! to a folder in memory instead of a disk. Must not know what the samples are for.
+//! The signal can arrive at any moment, even inside the allocator, so its handler must neither allocate nor wait for a
+//! lock. The handler of `rpprof` reads preloaded unwind tables, and has the kernel validate each address before it
+//! reads it. This module covers the two remaining risks: it refuses a system whose libgcc takes locks, and it puts the
+//! handler's overflow file in a memory-backed directory instead of on a disk.
 
 mod symbols;
 
@@ -20,24 +20,24 @@ use rpprof::{ProfilerGuard, UnresolvedReport};
 use super::{Profile, Stack};
 use crate::threads;
 
-/// Samples for each second of processor time. Not 100, which would keep step with what happens every 10 ms.
+/// Samples per second of CPU time. Not 100, which would run in lockstep with work that happens every 10 ms.
 const HERTZ_MAX: u32 = 99;
 
-/// Samples of one profile, of more than a kilobyte each: machines with many cores take fewer a second.
+/// The maximum number of samples in a profile, each above a kilobyte. Machines with many cores sample at a lower rate.
 const SAMPLES_MAX: u32 = 16_384;
 
-/// Where files are in memory.
+/// A directory that is backed by memory.
 const MEMORY_DIR: &str = "/dev/shm";
 
-/// What libgcc looks functions up with if it needs no lock for that (glibc 2.35 and GCC 12, and later).
+/// The symbol that libgcc uses for lock-free function lookup (since glibc 2.35 and GCC 12).
 const LOCK_FREE_SYMBOL: &[u8] = b"_dl_find_object";
 
-/// What the standard library runs a thread's work in: what is around it is the same for all.
+/// The standard library's wrapper around a thread's closure. The frames outside it are the same for all threads.
 const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 
-/// Samples until the time is over, or nobody waits for them any more.
+/// Samples until `time` has passed, or until the sender of `cancelled` is dropped.
 pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result<Profile, String> {
-    // Of the process, as the handler is.
+    // Global, because the signal handler is.
     static OVERFLOW_DIR: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let dir = OVERFLOW_DIR
         .get_or_init(|| check_lock_free_unwinder().and_then(|()| choose_overflow_dir()))
@@ -47,7 +47,8 @@ pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result
     let processor_seconds = (time.as_secs() as u32).saturating_mul(threads::cores().into()).max(1);
     let hertz = (SAMPLES_MAX / processor_seconds).clamp(1, HERTZ_MAX);
     let failed = |error: rpprof::Error| format!("cannot take samples: {error}");
-    // It opens its file when a profile ends, for the next one. The one of the last time has gone with the folder.
+    // rpprof opens its overflow file when a profile ends, for the next one. The previous file was removed with its
+    // directory, so end an empty profile first.
     drop(ProfilerGuard::new(1).map_err(failed)?);
     let guard = ProfilerGuard::new(hertz as i32).map_err(failed)?;
     if cancelled.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
@@ -64,7 +65,7 @@ pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result
     })
 }
 
-/// A folder for what the handler has no room for, while a profile is taken.
+/// The directory for samples that overflow the handler's buffer. It exists while a profile is recorded.
 struct OverflowDir<'a>(&'a Path);
 
 impl<'a> OverflowDir<'a> {
@@ -75,7 +76,7 @@ impl<'a> OverflowDir<'a> {
 
 impl Drop for OverflowDir<'_> {
     fn drop(&mut self) {
-        // Nobody needs it, should it stay.
+        // If this fails, the directory is merely left behind.
         let _ = fs::remove_dir_all(self.0);
     }
 }
@@ -91,7 +92,7 @@ fn check_lock_free_unwinder() -> Result<(), String> {
     is_safe.then_some(()).ok_or_else(|| "profiles need glibc 2.35 and libgcc 12, or later".to_owned())
 }
 
-/// Tells the handler where its folder will be.
+/// Chooses the overflow directory, and makes it the temporary directory that the handler uses.
 fn choose_overflow_dir() -> Result<PathBuf, String> {
     let make = |parent: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(parent);
     let made = make(Path::new(MEMORY_DIR)).or_else(|_| make(&std::env::temp_dir()));
@@ -103,7 +104,7 @@ fn choose_overflow_dir() -> Result<PathBuf, String> {
 
 fn stacks(report: &UnresolvedReport) -> Vec<Stack> {
     let sampled = report.data.iter().map(|(sample, &count)| {
-        // All but the innermost are where a call returns to: that can be the next function.
+        // All frames but the innermost are return addresses, which may lie in the next function, so subtract one.
         let calls = sample.frames.iter().enumerate().map(|(depth, call)| call.ip as u64 - u64::from(depth > 0));
         (kind_of_thread(&sample.thread_name[..sample.thread_name_length]), calls.collect::<Vec<_>>(), count as u64)
     });
@@ -123,7 +124,7 @@ fn stacks(report: &UnresolvedReport) -> Vec<Stack> {
     named.collect()
 }
 
-/// Workers have numbers, and do the same.
+/// Strips the number from a thread's name, so that all workers are merged.
 fn kind_of_thread(name: &[u8]) -> Arc<str> {
     let name = String::from_utf8_lossy(name);
     name.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '-').into()

@@ -1,6 +1,4 @@
-//! Gossip's packets on their way: sealed where the cluster has keys, and as they are where it has none.
-//!
-//! Must not know what a packet says.
+//! The gossip socket, which seals and opens packets if the cluster has gossip keys, and passes them through otherwise.
 
 use std::cell::RefCell;
 use std::io;
@@ -13,12 +11,12 @@ use super::Security;
 use crate::clock::Clock;
 use crate::gossip_socket::GossipSocket;
 
-/// The socket of gossip with its seal.
+/// A gossip socket that encrypts and authenticates packets.
 pub(crate) struct SecureGossipSocket {
     socket: GossipSocket,
     security: Arc<Security>,
     clock: Clock,
-    /// With the keys that it has: others may have been read since.
+    /// The seal and the keyring that it uses. A reload may have replaced the keyring since.
     seal: RefCell<Option<(Arc<Keyring>, GossipSeal)>>,
 }
 
@@ -42,7 +40,7 @@ impl SecureGossipSocket {
         }
     }
 
-    /// The next packet's length, and who sent it.
+    /// Receives the next valid packet, and returns its length and sender.
     pub(crate) async fn recv_from(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let (length, from) = self.socket.recv_from(packet).await?;
@@ -80,7 +78,7 @@ impl SecureGossipSocket {
         self.seal.borrow().is_none() || self.security.plain_peers().is_some_and(|plain| plain.is_plain(to))
     }
 
-    /// With the keys of the moment.
+    /// Runs `work` on the seal after updating it to the current keys. Returns `None` without gossip keys.
     fn with_seal<T>(&self, work: impl FnOnce(&mut GossipSeal) -> T) -> Option<T> {
         let mut seal = self.seal.borrow_mut();
         let (known, seal) = seal.as_mut()?;

@@ -1,7 +1,7 @@
-//! Handshakes of TLS, on a thread of their own: each takes as long as hundreds of requests, and whoever is connected is served
+//! Runs TLS handshakes on a dedicated thread. Each costs as much as hundreds of requests, and connected clients come
 //! first.
 //!
-//! When too many are under way, the oldest ends: honest clients take milliseconds. Must not know who connects, nor to what.
+//! If too many are in progress, the oldest is aborted: an honest client needs only milliseconds.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -18,19 +18,19 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::threads;
 
-/// The most at a time.
+/// The maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 1024;
 
-/// How long one may take.
+/// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Handshakes that wait for the thread.
+/// The maximum number of handshakes that are queued for the thread.
 const QUEUE_MAX: usize = 1024;
 
-/// How much the thread gives way to others (nice(2)).
+/// How much the thread's priority is lowered (nice(2)).
 const NICE: i32 = 5;
 
-/// A connection whose handshake is over, between runtimes.
+/// A connection that has completed its handshake, in a form that can move between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
 struct HandshakeJob {
@@ -39,7 +39,7 @@ struct HandshakeJob {
     done: oneshot::Sender<io::Result<Secured>>,
 }
 
-/// See the top of the file. The thread ends with it.
+/// A handle to the thread that performs TLS handshakes. Dropping it stops the thread.
 pub(crate) struct HandshakeThread {
     jobs: Option<mpsc::Sender<HandshakeJob>>,
     thread: Option<JoinHandle<()>>,
@@ -56,7 +56,7 @@ impl HandshakeThread {
         Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }
 
-    /// Shakes hands on a connection.
+    /// Performs the handshake of a connection on the thread.
     pub(crate) async fn handshake(&self, stream: net::TcpStream, session: Session) -> io::Result<Secured> {
         let (done, result) = oneshot::channel();
         let Some(jobs) = &self.jobs else { return Err(io::ErrorKind::BrokenPipe.into()) };
@@ -77,14 +77,14 @@ impl Drop for HandshakeThread {
 }
 
 async fn work(mut waiting: mpsc::Receiver<HandshakeJob>) {
-    // Where it may not, it works all the same.
+    // If the priority cannot be changed, the thread still works.
     let _ = rustix::process::nice(NICE);
     let queue = Rc::new(ActiveHandshakes::default());
     while let Some(HandshakeJob { stream, session, done }) = waiting.recv().await {
         let queue = Rc::clone(&queue);
         tokio::task::spawn_local(async move {
             let result = queue.run_bounded(handshake(stream, session)).await;
-            // Whoever wanted it may be gone.
+            // The caller may have stopped waiting.
             let _ = done.send(result);
         });
     }
@@ -96,7 +96,7 @@ async fn handshake(stream: net::TcpStream, session: Session) -> io::Result<Secur
     Ok((stream.into_std()?, session))
 }
 
-/// Those under way, the oldest first.
+/// The handshakes in progress, oldest first.
 #[derive(Default)]
 struct ActiveHandshakes {
     active: RefCell<VecDeque<(u64, Rc<Notify>)>>,

@@ -1,13 +1,8 @@
-//! Who may talk to this node: certificates and keys as they are now, and sessions of TLS made with them.
+//! The node's current certificates, keys and admin token, and the TLS sessions that are created from them.
 //!
-//! Files are read again when they change, at SIGHUP and at `refresh_certs`. Connections that are up stay so. A file that is
-//! wrong changes nothing, and neither does a certificate that clients or other nodes would refuse.
-//! Must not know sockets, nor what is said.
-//!
-//! ```text
-//! mod  certificates, keys, token          gossip      packets between nodes
-//! handshakes  of TLS, on their own thread  plain_peers  who is talked to without TLS, during a move
-//! ```
+//! The files are reloaded when they change, at SIGHUP and at `refresh_certs`. Established connections are unaffected.
+//! An invalid file changes nothing, and neither does a certificate that clients or other nodes would refuse. Must not
+//! know sockets or application protocols.
 
 pub(crate) mod gossip;
 pub(crate) mod handshakes;
@@ -31,21 +26,21 @@ use crate::clock::Clock;
 use crate::config::{Config, ListenTls, SecurityOptions};
 use crate::gauges::SharedCounter;
 
-/// How often it is looked whether files have changed. They are read when they have rested for so long: a certificate and its
-/// key are two files.
+/// How often the files are checked for changes. They are reloaded only after being unchanged for one interval, because
+/// a certificate and its key are separate files.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The same about the same is told again after so long.
+/// An identical warning is logged again after this long.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// So many things are remembered as told.
+/// The maximum number of warnings that are remembered for deduplication.
 const WARNINGS_MAX: usize = 1024;
 
 /// A client leaves out a certificate whose key the handshake does not offer, so the server never learns the algorithm.
 const WITHHELD_CERTIFICATES: &str = "; if it has one with an unsupported key (P-521, RSA-PSS, Ed448), use P-256, P-384, \
                                      Ed25519 or RSA";
 
-/// See the top of the file.
+/// The node's TLS state: its current credentials, which can be reloaded, and counters of handshakes and refusals.
 pub(crate) struct Security {
     options: SecurityOptions,
     cluster: String,
@@ -54,27 +49,28 @@ pub(crate) struct Security {
     current: Mutex<Arc<LoadedCredentials>>,
     plain_peers: Option<PlainPeers>,
     warned: Mutex<BTreeMap<String, Mono>>,
-    /// Clients and peers whose handshakes are over.
+    /// Completed handshakes with clients and peers.
     pub(crate) handshakes: SharedCounter,
-    /// Those that failed.
+    /// Failed handshakes.
     pub(crate) failed_handshakes: SharedCounter,
-    /// Connections of clients that TLS ended after their handshakes.
+    /// Client connections that failed with a TLS error after their handshake.
     pub(crate) protocol_errors: SharedCounter,
     /// Links and packets that were refused.
     pub(crate) refused_peers: SharedCounter,
 }
 
-/// What the files said when they were read.
+/// The content of the certificate, key and token files at one time.
 pub(crate) struct LoadedCredentials {
-    /// As `--tls-verify` says, without clients' certificates, and with them.
+    /// The client listeners' configurations: as `--tls-verify` says, without client certificates, and with required
+    /// ones.
     clients: Option<[Arc<ServerConfig>; 3]>,
     admin: Option<Arc<ServerConfig>>,
-    /// What those were made of.
+    /// The credentials from which `clients` and `admin` were built.
     credentials: Option<ServerCredentials>,
     peers: Option<PeerConfigs>,
     pub(crate) keys: Option<Arc<Keyring>>,
     token: Option<String>,
-    /// In seconds since 1970.
+    /// The earliest expiry of the certificates, in Unix seconds.
     certificate_expiry: Option<u64>,
     loaded_at: Mono,
 }
@@ -102,7 +98,7 @@ impl Security {
         })
     }
 
-    /// Whether anything here has TLS.
+    /// Whether client or peer connections use TLS.
     pub(crate) fn is_enabled(&self) -> bool {
         self.options.clients().is_some() || self.options.peers().is_some()
     }
@@ -115,7 +111,7 @@ impl Security {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reads the files again. Whoever connects from now on finds what they say, unless one is wrong.
+    /// Reloads the files for all future connections. If one is invalid, the previous credentials stay in use.
     pub(crate) fn reload(&self) -> Result<(), String> {
         if self.options.files().next().is_none() {
             return Ok(());
@@ -136,10 +132,10 @@ impl Security {
         Ok(())
     }
 
-    /// Reloads files that have changed, for ever.
+    /// Reloads the files whenever they change. Returns only if there are none.
     pub(crate) async fn watch_files(&self) {
         let file_states = || -> Vec<Option<(u64, i64, i64, u64)>> {
-            // By what a link leads to: Kubernetes replaces the link.
+            // Follow symbolic links: Kubernetes updates a Secret by replacing the link.
             let state =
                 |path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.len()));
             self.options.files().map(|(_, path)| state(path)).collect()
@@ -162,7 +158,7 @@ impl Security {
         }
     }
 
-    /// For a client of a listener; `None` if that is not secure.
+    /// Creates a session for a client of `listener`, or returns `None` if that is plaintext.
     pub(crate) fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
         let [as_set, basic, mutual] = self.current().clients.clone()?;
         let config = match listener {
@@ -175,17 +171,17 @@ impl Security {
         Some(Session::server(config).map(Session::by_record))
     }
 
-    /// For somebody at the admin port; `None` if that is not secure.
+    /// Creates a session for an admin client, or returns `None` if the admin port is plaintext.
     pub(crate) fn admin_session(&self) -> Option<Result<Session, TlsError>> {
         self.current().admin.clone().map(Session::server)
     }
 
-    /// For a node that has dialled.
+    /// Creates a session for an incoming peer link, or returns `None` if links are plaintext.
     pub(crate) fn peer_session(&self) -> Option<Result<Session, TlsError>> {
         self.current().peers.as_ref().map(PeerConfigs::accept)
     }
 
-    /// For a link to a node that this one dials; `None` for a plain one.
+    /// Creates a session for an outgoing link to `peer`, or returns `None` if the link is plaintext.
     pub(crate) fn dial(&self, peer: SocketAddr) -> Option<Result<Session, TlsError>> {
         if self.plain_peers.as_ref().is_some_and(|plain| plain.is_plain(peer)) {
             return None;
@@ -193,12 +189,13 @@ impl Security {
         self.current().peers.as_ref().map(PeerConfigs::dial)
     }
 
-    /// Who is known to talk without TLS; `None` if nobody may.
+    /// Returns the record of which peers use plaintext, or `None` without `--allow-plain-peers`.
     pub(crate) fn plain_peers(&self) -> Option<&PlainPeers> {
         self.plain_peers.as_ref()
     }
 
-    /// Whether the other side of a link is the node that it says it is. Without TLS anybody is, where that is allowed.
+    /// Checks that the other side of a link is the node that it claims to be. A plaintext link passes wherever
+    /// plaintext is allowed.
     pub(crate) fn check_peer(&self, session: Option<&Session>, node: &NodeName) -> io::Result<()> {
         let wrong = |error: TlsError| io::Error::new(io::ErrorKind::PermissionDenied, error);
         match (session, &self.current().peers) {
@@ -210,7 +207,7 @@ impl Security {
         }
     }
 
-    /// Whether a token was given that must be shown, or certificates can be.
+    /// Whether admin clients can authenticate, by a token or by a certificate.
     pub(crate) fn has_admin_auth(&self) -> bool {
         self.options.admin_token_file.is_some() || self.options.tls_ca.is_some() && self.options.tls_cert.is_some()
     }
@@ -220,7 +217,7 @@ impl Security {
         self.current().token.as_ref().is_some_and(|token| constant_time_eq(token.as_bytes(), presented))
     }
 
-    /// `stats tls`: names and values.
+    /// Returns the names and values of `stats tls`.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let current = self.current();
         let expiry = current.certificate_expiry.map(|expiry| ("cert_expires", expiry.to_string()));
@@ -235,21 +232,21 @@ impl Security {
         lines
     }
 
-    /// Since the files that are in use were read.
+    /// Returns the seconds since the current credentials were loaded.
     pub(crate) fn seconds_since_read(&self) -> u64 {
         let read = self.current().loaded_at;
         self.clock.mono().since(read).as_secs()
     }
 
-    /// When the certificate that ends first does, in seconds since 1970.
+    /// Returns the earliest expiry of the certificates, in Unix seconds.
     pub(crate) fn certificate_expiry(&self) -> Option<u64> {
         self.current().certificate_expiry
     }
 
-    /// A peer was refused: logged once, however often it comes again.
+    /// Counts a refused peer, and logs it without repeating the warning for each attempt.
     pub(crate) fn refuse_peer(&self, from: SocketAddr, why: &dyn std::fmt::Display) {
         self.refused_peers.increment();
-        // Its links come from ports that change.
+        // Omit the port, which changes with each connection.
         self.warn_once(format!("refused a node at {}: {why}", from.ip()));
     }
 
@@ -305,14 +302,14 @@ impl LoadedCredentials {
         })
     }
 
-    /// Why others would refuse the certificates now.
+    /// Returns the reasons for which clients or peers would refuse the certificates now.
     fn refusals(&self, options: &SecurityOptions) -> impl Iterator<Item = String> {
         let by_peers = self.peers.as_ref().and_then(PeerConfigs::refusal);
         let by_clients = self.credentials.as_ref().and_then(ServerCredentials::refusal);
         by_peers.into_iter().chain(by_clients).map(|error| options.describe(&error))
     }
 
-    /// Logs what is wrong with files that are used all the same.
+    /// Logs the problems of files that are used anyway.
     fn warn(&self, options: &SecurityOptions) {
         let unusable = self.credentials.as_ref().and_then(ServerCredentials::unusable_ca);
         for why in self.refusals(options).chain(unusable.map(|error| options.describe(&error))) {
@@ -325,7 +322,7 @@ fn warn_of_reload(why: &str) {
     tracing::warn!("cannot read certificates and keys again: {why}; keeping the previous ones");
 }
 
-/// Compares without telling by the time how much of it was right.
+/// Compares in constant time, so that timing does not reveal how many bytes were right.
 fn constant_time_eq(secret: &[u8], presented: &[u8]) -> bool {
     let different = secret
         .iter()

@@ -1,27 +1,27 @@
-//! Who talks to this node without TLS while a cluster moves to it, or back.
+//! Tracks which peers use plaintext while a cluster migrates to or from TLS.
 //!
-//! A node that seals its gossip speaks TLS too. Until it is heard to, it gets both, each packet twice, and plain links:
-//! everybody understands one of them. Must not know packets.
+//! A node that seals its gossip also supports TLS. Until a peer is seen to do so, it gets each packet both sealed and
+//! in plaintext, and plaintext links, so that it understands at least one form.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
-/// The most nodes that are remembered: far above any cluster.
+/// The maximum number of nodes that are remembered, far above any cluster's size.
 const PEERS_MAX: usize = 8 * 1024;
 
-/// Whether each node was last heard to seal.
+/// Whether each peer's last gossip packet was sealed.
 #[derive(Debug, Default)]
 pub(crate) struct PlainPeers(Mutex<BTreeMap<SocketAddr, bool>>);
 
 impl PlainPeers {
-    /// Whether a node is to be talked to without TLS.
+    /// Whether to use plaintext with `peer`.
     pub(crate) fn is_plain(&self, peer: SocketAddr) -> bool {
         !self.0.lock().get(&peer).copied().unwrap_or_default()
     }
 
-    /// A node was heard, with or without a seal.
+    /// Records whether a packet from `peer` was sealed.
     pub(crate) fn record(&self, peer: SocketAddr, is_sealed: bool) {
         let mut peers = self.0.lock();
         if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {

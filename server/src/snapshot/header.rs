@@ -1,6 +1,4 @@
-//! The first bytes of a snapshot: what it belongs to, and whether it may be read.
-//!
-//! Must not know items or files.
+//! The header of a snapshot file, and the checks that decide whether the file may be restored.
 
 use std::time::Duration;
 
@@ -12,28 +10,28 @@ use memring_protocol::version::Stamp;
 
 const MAGIC: [u8; 16] = *b"memring snapshot";
 
-/// The version in which a ring's only member writes. It has not changed, so that earlier releases can read its items.
+/// The version that a ring's only member writes. It has not changed, so that earlier releases can read its items.
 const VERSION_ALONE: u16 = 2;
 
-/// The version in which any other member writes.
+/// The version that any other member writes.
 const VERSION_MEMBER: u16 = 3;
 
-/// Where it is noted how often reading was begun: what ends the process each time must not do so for ever.
+/// The offset of the count of restore attempts. It stops a file that crashes the process from doing so at every start.
 pub(super) const ATTEMPTS_OFFSET: u64 = 18;
 
-/// See [`READINGS_AT`].
+/// The number of unfinished restore attempts after which the file is rejected.
 const ATTEMPTS_MAX: u16 = 3;
 
-/// Bytes of a head of version 1, and of what all versions have.
+/// The length of a version 1 header, whose fields all versions share.
 const V1_BYTES: usize = 36;
 
-/// Bytes of a head of later versions.
+/// The length of the header in later versions.
 pub(super) const BYTES: usize = 96;
 
-/// What of a head its checksum is of.
+/// The bytes of the header that its checksum covers.
 const CHECKSUMMED: std::ops::Range<usize> = 20..92;
 
-/// Why a file is left aside.
+/// Why a snapshot file is not restored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SnapshotRejection {
     #[error("it is not a snapshot")]
@@ -54,27 +52,27 @@ pub(super) enum SnapshotRejection {
     AlreadyUsed,
 }
 
-/// See the top of the file.
+/// The header of a snapshot file. The parent module documents its layout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SnapshotHeader {
     pub(super) version: u16,
-    /// How often reading it was begun.
+    /// How many times a restore of the file was started.
     pub(super) attempts: u16,
     pub(super) cluster: u64,
     pub(super) written_at: UnixMillis,
-    /// Items that were held when it was written; version 1 does not say.
+    /// The number of items held when the file was written. Version 1 lacks it.
     pub(super) items: Option<u64>,
     pub(super) flush: FlushState,
 }
 
 impl SnapshotHeader {
-    /// Of a snapshot that is written now.
+    /// Creates the header for a ring's only member.
     pub(super) fn new(cluster: &str, written_at: UnixMillis, items: u64, flush: FlushState) -> Self {
         let cluster = cluster_hash(cluster);
         Self { version: VERSION_ALONE, attempts: 0, cluster, written_at, items: Some(items), flush }
     }
 
-    /// The same for a member of a larger ring. Its flushes are in its sections.
+    /// Creates the header for a member of a larger ring, whose flush state is stored in the file's sections.
     pub(super) fn of_member(cluster: &str, written_at: UnixMillis, items: u64) -> Self {
         Self { version: VERSION_MEMBER, ..Self::new(cluster, written_at, items, FlushState::default()) }
     }
@@ -83,7 +81,7 @@ impl SnapshotHeader {
         self.version == VERSION_MEMBER
     }
 
-    /// What tells this snapshot from the node's others.
+    /// Returns the id that distinguishes this snapshot from the node's others.
     pub(super) fn id(&self) -> u64 {
         self.written_at.0
     }
@@ -105,7 +103,7 @@ impl SnapshotHeader {
         bytes
     }
 
-    /// Reads the head that a file begins with; of a file that is shorter than [`BYTES`], all of it.
+    /// Parses the header from the first [`BYTES`] bytes of a file, or from all of a shorter file.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
         let first =
             bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(SnapshotRejection::BadMagic)?;
@@ -136,12 +134,12 @@ impl SnapshotHeader {
         Ok(Self { items: Some(number(36)), flush, ..header })
     }
 
-    /// Its length in the file.
+    /// Returns the header's length in the file.
     pub(super) fn len(&self) -> u64 {
         if self.version == 1 { V1_BYTES as u64 } else { BYTES as u64 }
     }
 
-    /// Whether a node with these settings may read the file now.
+    /// Checks whether a node with these settings may restore the file now.
     pub(super) fn check(&self, settings: &Settings, now: UnixMillis) -> Result<(), SnapshotRejection> {
         if self.cluster != cluster_hash(&settings.cluster) {
             return Err(SnapshotRejection::WrongCluster);
@@ -155,7 +153,7 @@ impl SnapshotHeader {
         if self.attempts >= ATTEMPTS_MAX {
             return Err(SnapshotRejection::CrashLoop(self.attempts));
         }
-        // A clock that was set back meanwhile makes it no older.
+        // The absolute difference also gives an age if the clock was set back meanwhile.
         let age = Duration::from_millis(now.0.abs_diff(self.written_at.0));
         match settings.remove_after {
             Some(remove_after) if age > remove_after => Err(SnapshotRejection::TooOld(age, remove_after)),
@@ -165,7 +163,8 @@ impl SnapshotHeader {
 }
 
 impl SnapshotHeader {
-    /// Whether something in it was to be flushed later. Version 1 tells it with the items: it may be so.
+    /// Whether a delayed flush was pending when the file was written. Version 1 stores that with the items, so it may
+    /// have been.
     fn has_pending_flush(&self) -> bool {
         let pending = self.flush.pending.is_some_and(|(_, at)| at > self.written_at);
         self.version == 1 || pending || self.flush.running(self.written_at).is_some()

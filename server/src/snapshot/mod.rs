@@ -1,20 +1,20 @@
-//! The file in which a node keeps its items while its process is down.
+//! The snapshot file, in which a node keeps its items across a planned restart.
 //!
-//! A node that stops writes it, with the items first that would be evicted last, for as long as the stop may take. The
-//! next start reads it and removes it before the node serves: after a crash no old items come back. If a start is
-//! stopped while it reads, the file stays for the next one. A file of an unknown version, or older than `--remove-after`, is
-//! left aside with a log line.
+//! A stopping node writes it for as long as the stop may take, starting with the items that would be evicted last. The
+//! next start restores and removes it before the node serves, so that no stale items come back after a crash. If that
+//! start is interrupted, the file stays for the next one. A file of an unknown version, or older than `--remove-after`,
+//! is ignored with a log line.
 //!
-//! A ring's only member writes version 2. Damaged pages are left out and reported, and if the node finds a ring with other
-//! members, the engine drops the items. Any other member writes version 3, which is used whole or not at all. The engine
-//! decides which of its partitions count.
+//! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
+//! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
+//! not at all. The engine decides which of its partitions count.
 //!
-//! Until the items are back only the admin port is open: clients and peers are refused and do not wait. Other threads
-//! read and write, and the calling thread answers probes meanwhile.
+//! Until the items are restored, only the admin port is open: clients and peers are refused instead of waiting. Other
+//! threads do the file I/O, while the calling thread answers probes.
 //!
 //! ```text
-//! "memring snapshot" 16 bytes, version u16, readings begun u16, cluster u64, written at u64 (unix milliseconds)
-//! from version 2 on: items held u64; flushes: floor u64, pending (asked u64, at u64), paced (stamp u64, from u64, over u64);
+//! "memring snapshot" 16 bytes, version u16, restore attempts u16, cluster u64, written at u64 (unix milliseconds)
+//! from version 2 on: items held u64; flushes: floor u64, pending (stamp u64, at u64), paced (stamp u64, from u64, over u64);
 //!     crc32 u32 of all from the cluster on
 //! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes;
 //!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
@@ -22,7 +22,7 @@
 //! version 2, only while a prefix flush is delayed: one more page, with the exported table of prefix flushes
 //! ```
 //!
-//! All numbers are little-endian. Must not know what a page says.
+//! All numbers are little-endian. Must not know the content of a page.
 
 mod header;
 mod read;
@@ -49,10 +49,10 @@ const NAME: &str = "items.snapshot";
 /// More threads would wait for the disk, or for each other.
 const READERS_MAX: u16 = 8;
 
-/// The time that a member has for writing if it has used up `--stop-wait` waiting for other nodes.
+/// The time that a member gets for writing even if it has used up `--stop-wait` waiting for other nodes.
 const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
 
-/// Where a node's snapshot is.
+/// The path of a node's snapshot, with the operations that save and restore it.
 pub(crate) struct SnapshotFile {
     path: PathBuf,
     location: SnapshotLocation,
@@ -62,12 +62,12 @@ pub(crate) struct SnapshotFile {
 enum SnapshotLocation {
     /// In the data directory, which an earlier process may have used.
     InDataDir { was_used: bool },
-    /// Beside the first file of values, which names the snapshot of its last run. Releases that do not know this place leave
-    /// the snapshot there while they run.
+    /// Beside the first disk file, which records the id of its last run's snapshot. Releases that do not know this
+    /// location leave the snapshot there while they run.
     BesideDisk { id: u64 },
 }
 
-/// What a stop has saved.
+/// What a stopping node has saved in its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotContent {
     Nothing,
@@ -82,13 +82,14 @@ impl SnapshotFile {
         Self { path: dir.path().join(NAME), location: SnapshotLocation::InDataDir { was_used: !dir.is_new() } }
     }
 
-    /// For a node without a data directory. `None` if the disk is no regular file.
+    /// Returns the snapshot of a node without a data directory, or `None` if the disk is not a regular file.
     pub(crate) fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
         disk.is_file()
             .then(|| Self { path: with_suffix(disk, ".snapshot"), location: SnapshotLocation::BesideDisk { id } })
     }
 
-    /// Saves the node's items, until a moment at most, or the next reason to stop. `saved` is from a member of a larger ring.
+    /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
+    /// larger ring.
     pub(crate) async fn save(
         &self,
         shared: &Arc<Shared>,
@@ -113,7 +114,8 @@ impl SnapshotFile {
         SnapshotContent::Items
     }
 
-    /// Takes back what the last run has kept, if it may, and removes the file. False if the node is to stop instead.
+    /// Restores the last run's items if the snapshot is usable, and removes the file. Returns false if the node must
+    /// stop instead.
     pub(crate) async fn restore(
         &self,
         shared: &Arc<Shared>,
@@ -140,15 +142,16 @@ impl SnapshotFile {
         };
         let result = waiting.restore(progress, work).await;
         if matches!(result, Ok(true)) {
-            // Here, where signals are seen: a stop before this line leaves the file, a later one finds a node to be kept anew.
+            // Discard the file on the thread that sees signals. A stop before this line leaves the file, and a later
+            // one saves a new snapshot.
             self.discard();
         }
         result
     }
 
-    /// Puts the snapshot out of the way at once, and removes it later: of a large file that takes its time.
+    /// Renames the snapshot at once, and deletes it in the background, because that is slow for a large file.
     pub(crate) fn discard(&self) {
-        // The first releases gave this name to a snapshot that they were writing: of no use either.
+        // The first releases gave this name to a snapshot that was being written, which is equally useless.
         let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
         if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.

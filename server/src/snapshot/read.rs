@@ -1,9 +1,9 @@
-//! Reads a snapshot back, on several threads.
+//! Restores a snapshot, on several threads.
 //!
-//! The file begins with the items that would be evicted last, so a file that was cut short has lost the least. It is
-//! read from its end, because a queue evicts first what came first. So this process evicts the same items next, also
-//! with less memory. A store that never evicts refuses what comes last, so there the file is read from its beginning.
-//! Must not know what a page says.
+//! The file begins with the items that would be evicted last, so a truncated file has lost the least valuable ones. It
+//! is read from its end, because the eviction queues are FIFO: this process then evicts in the same order as the last
+//! one, even with less memory. A store that never evicts refuses what comes last, so for such a store the file is read
+//! from its beginning.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -24,16 +24,16 @@ use parking_lot::Mutex;
 use super::FileJob;
 use super::header::{self, ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
 
-/// Bytes before each page: its length and its checksum.
+/// The bytes before each page: its length and its checksum.
 const PAGE_PREFIX_BYTES: u64 = 8;
 
-/// The length of no page: what comes is the count of items.
+/// The page length that marks the end of the pages. The count of items follows.
 const END_MARKER: u32 = 0;
 
-/// Pages that come to more than this part of the memory limit are not read: what they hold takes about as much there.
+/// Pages beyond this fraction of the memory limit are not read, because their items take about as much space in memory.
 const READ_LIMIT_RATIO: (u64, u64) = (5, 4);
 
-/// Where a page lies, without its fields.
+/// The position and checksum of a page, without its prefix.
 #[derive(Clone, Copy, Debug)]
 struct PageExtent {
     offset: u64,
@@ -42,7 +42,7 @@ struct PageExtent {
 }
 
 impl PageExtent {
-    /// The page whose fields are at `at`, if it ends where the file does.
+    /// Reads the prefix at `at`, and returns its page if that ends exactly at the end of the file.
     fn read_if_last(file: &File, at: u64, file_bytes: u64) -> io::Result<Option<Self>> {
         if at + PAGE_PREFIX_BYTES >= file_bytes {
             return Ok(None);
@@ -61,27 +61,27 @@ impl PageExtent {
     }
 }
 
-/// What is known of the file's pages before any is read.
+/// The layout of the file's pages, found by scanning their prefixes.
 #[derive(Debug, Default)]
 struct PageIndex {
     pages: Vec<PageExtent>,
-    /// How many items there are, if the file is whole.
+    /// The number of items, if the file is complete.
     items: Option<u64>,
     /// The table of prefix flushes, if one was delayed.
     prefix_flushes: Option<PageExtent>,
-    /// Why the file is not whole.
+    /// Why the file is incomplete, if it is.
     truncation: Option<&'static str>,
 }
 
-/// What has come of the pages that were read.
+/// The totals of the pages that were read.
 #[derive(Debug, Default)]
 struct RestoreTally {
     restored: RestoreStats,
-    /// Pages that were lost, and why the first one was.
+    /// The number of unreadable pages, and the error of the first.
     lost: Option<(usize, String)>,
 }
 
-/// A snapshot that is being read, by as many threads as call [`Reading::work`].
+/// A snapshot that is being read, by as many threads as call [`SnapshotReader::work`].
 pub(super) struct SnapshotReader<'a> {
     path: PathBuf,
     file: File,
@@ -93,23 +93,24 @@ pub(super) struct SnapshotReader<'a> {
     order: Vec<PageExtent>,
     next: AtomicUsize,
     tally: Mutex<RestoreTally>,
-    /// Held by the thread that reads a value of its own: with one for each thread, there could be little room for them.
+    /// Held while a large value is read into its own buffer. One such buffer for each thread could exhaust memory.
     large: Mutex<()>,
     now: UnixMillis,
     shared: &'a Shared,
     attempt: &'a FileJob,
 }
 
-/// What is found under a name.
+/// The result of opening a snapshot.
 pub(super) enum OpenedSnapshot<'a> {
     Missing,
-    /// Left aside, and gone.
+    /// The file was unusable, and has been removed.
     Rejected,
     Readable(Box<SnapshotReader<'a>>),
 }
 
 impl<'a> SnapshotReader<'a> {
-    /// Looks for a snapshot that may be read, with this id if one is given. What may not is removed, or a later start would find it.
+    /// Opens the snapshot at `path`, which must have this `id` if one is given. An unusable file is removed, so that no
+    /// later start finds it.
     pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a FileJob) -> OpenedSnapshot<'a> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
@@ -188,7 +189,7 @@ impl<'a> SnapshotReader<'a> {
         Ok((head, index, loading, order))
     }
 
-    /// Reads one page after the other, until there are no more.
+    /// Restores pages until none are left. Several threads may call this at once.
     pub(super) fn work(&self) {
         while !self.attempt.is_cancelled() {
             let position = self.next.fetch_add(1, Ordering::Relaxed);
@@ -222,7 +223,7 @@ impl<'a> SnapshotReader<'a> {
         }
     }
 
-    /// Reads a page of one item, whose value goes into memory of its own.
+    /// Restores a page with a single large item, whose value gets its own allocation.
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
         let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
@@ -246,11 +247,11 @@ impl<'a> SnapshotReader<'a> {
         self.restore(head, &value.into())
     }
 
-    /// After all threads have ended: says what came of it.
+    /// Completes the restore and logs its result, after all threads have finished.
     pub(super) fn finish(self) {
         if self.attempt.is_cancelled() {
             tracing::info!("keeping {} for the next start", self.path.display());
-            // That it was begun was nobody's fault.
+            // Undo the attempt count: the file did not cause the interruption.
             let _ = self.file.write_all_at(&self.head.attempts.to_le_bytes(), ATTEMPTS_OFFSET);
             return;
         }
@@ -290,7 +291,7 @@ impl<'a> SnapshotReader<'a> {
 }
 
 impl PageIndex {
-    /// Goes from page to page.
+    /// Builds the index by walking from each page prefix to the next.
     fn scan(file: &File, length: u64, head: &SnapshotHeader) -> io::Result<Self> {
         let (mut index, mut at) = (Self::default(), head.len());
         while at + PAGE_PREFIX_BYTES <= length {
@@ -320,7 +321,7 @@ impl PageIndex {
         Ok(index)
     }
 
-    /// The first pages, as many as a memory of this size may hold.
+    /// Returns as many of the first pages as may fit within the memory limit.
     fn fitting(&self, memory_limit_bytes: usize) -> Vec<PageExtent> {
         let budget = (memory_limit_bytes as u64).saturating_mul(READ_LIMIT_RATIO.0) / READ_LIMIT_RATIO.1;
         let mut bytes = 0;
@@ -339,7 +340,7 @@ fn read_page(file: &File, page: &PageExtent) -> Result<BytesMut, String> {
     Ok(bytes)
 }
 
-/// A page of version 1: the reply to a fetch, as it goes between nodes.
+/// Decodes a version 1 page: a fetch reply in the wire format.
 fn decode_v1_page(frame: &mut BytesMut) -> Result<FetchReply, String> {
     match frame::decode(frame) {
         Ok(Some(Message::Reply(_, Reply::Fetch(page)))) if frame.is_empty() => Ok(page),
@@ -352,7 +353,7 @@ fn verify_checksum(checksum: u32, page: &PageExtent) -> Result<(), String> {
     if checksum == page.checksum { Ok(()) } else { Err("wrong checksum".to_owned()) }
 }
 
-/// Removes a snapshot, or at least what is in it: after a crash it would be older than what was served.
+/// Removes a snapshot, or at least empties it: after a crash, its items would be older than those that were served.
 pub(super) fn remove(path: &Path, file: Option<&File>) {
     if let Err(error) = std::fs::remove_file(path) {
         tracing::error!("cannot delete {}: {error}", path.display());

@@ -1,7 +1,7 @@
-//! Writes a snapshot when the node stops and nothing changes any more.
+//! Writes a snapshot when the node stops and the store no longer changes.
 //!
-//! Nothing is synced. Written data outlives the process, and a machine that shuts down writes it to the disk. Checksums
-//! show what a power failure has lost. Must not know what a page says.
+//! Nothing is synced. Written data outlives the process, and a machine that shuts down flushes it to the disk.
+//! Checksums reveal what a power failure has lost.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,15 +16,15 @@ use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 use super::FileJob;
 use super::header::{self, SnapshotHeader};
 
-/// What a snapshot came to.
+/// How much of a snapshot was written.
 struct WriteSummary {
     items: u64,
     bytes: u64,
-    /// Why that is not all.
+    /// Why the file is incomplete, if it is.
     truncation: Option<String>,
 }
 
-/// Writes the items of a ring's only member, until the attempt is called off or its time is over.
+/// Writes the items of a ring's only member, until the attempt is cancelled or the deadline passes.
 pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &FileJob, deadline: Mono) {
     let (now, held) = (attempt.clock.now().cluster, shared.items_held());
     let header =
@@ -58,8 +58,8 @@ fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Writ
     write_page(&mut File::options().append(true).open(path)?, &table).map(drop)
 }
 
-/// Does the same with the copies of any other member, and returns the id of the file. A part of them proves nothing, so a file that is
-/// not whole is removed.
+/// Writes the copies of a member of a larger ring, and returns the id of the file. A partial copy proves nothing, so an
+/// incomplete file is removed.
 pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
@@ -87,7 +87,8 @@ fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &FileJob) {
     tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.elapsed().as_millis());
 }
 
-/// An error is one before the first item.
+/// Writes the header, the pages and the trailer. A failure to write a page is reported as truncation, and not as an
+/// error.
 fn write_file(
     path: &Path,
     header: SnapshotHeader,
@@ -114,7 +115,7 @@ fn write_file(
                 attempt.set_progress(written.items, header.items.unwrap_or(0));
             }
             Err(why) => {
-                // Without a half page at its end it is as good as a whole one of fewer items.
+                // Without the partial page, the file is a valid snapshot of fewer items.
                 file.set_len(written.bytes)?;
                 return Ok(WriteSummary { truncation: Some(why), ..written });
             }

@@ -1,12 +1,10 @@
-//! The latest trace of each bucket of the latency histograms: the way from a figure to a request that shows it.
-//!
-//! Must not know how histograms are told.
+//! The latest trace in each bucket of the latency histograms, which links a metric to an example request.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-/// The place of a time among all histograms: command, level, outcome and bucket. There are as many as there are buckets.
+/// Identifies a bucket among all histograms: command, level, outcome and bucket index.
 pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 
 /// A request that was traced.
@@ -14,11 +12,11 @@ pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 pub(crate) struct Exemplar {
     pub(crate) trace: [u8; 16],
     pub(crate) us: u64,
-    /// When it was answered, in microseconds since 1970.
+    /// When the request was answered, in Unix microseconds.
     pub(crate) at_us: u64,
 }
 
-/// Those of the process.
+/// The latest exemplar of each bucket, shared by all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Exemplars(Mutex<BTreeMap<BucketKey, Exemplar>>);
 
@@ -27,7 +25,7 @@ impl Exemplars {
         self.0.lock().insert(bucket, exemplar);
     }
 
-    /// All of them.
+    /// Returns a copy of all exemplars.
     pub(crate) fn all(&self) -> BTreeMap<BucketKey, Exemplar> {
         self.0.lock().clone()
     }

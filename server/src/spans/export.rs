@@ -1,6 +1,6 @@
-//! Sends spans to a receiver in batches, and retries as the specification of OTLP says.
+//! Sends spans to a receiver in batches, and retries as the OTLP specification says.
 //!
-//! Requests never wait for it: what finds no room is dropped and counted. Must not know what spans say.
+//! Requests never wait for the exporter: spans that do not fit in its queue are dropped and counted.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -22,13 +22,13 @@ use crate::config::TraceExport;
 use crate::gauges::SharedCounter;
 use crate::gzip::gzip;
 
-/// Spans that wait to be sent: about 2 MiB.
+/// The capacity of the queue in spans: about 2 MiB.
 const QUEUE_MAX: usize = 16 * 1024;
 
-/// So many spans are sent without waiting for more.
+/// A batch of this size is sent without waiting for more spans.
 const BATCH_MIN: usize = 512;
 
-/// The most spans of one request: a tenth of the 4 MiB that strict receivers take.
+/// The largest batch: a tenth of the 4 MiB that strict receivers accept.
 const BATCH_MAX: usize = 2048;
 
 /// How long the first span of a request waits for others.
@@ -40,20 +40,20 @@ const ATTEMPTS_MAX: u32 = 5;
 /// The wait after the first attempt. It doubles with each further one, and varies by half of it either way.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A problem with the same status is logged again after so long.
+/// A problem with the same status is logged again after this long.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Where OTLP is spoken over gRPC.
+/// The default port of OTLP over gRPC.
 const GRPC_PORT: u16 = 4317;
 
-/// What became of spans.
+/// The numbers of spans that were sent and dropped.
 #[derive(Debug, Default)]
 pub(crate) struct SpanCounts {
     pub(crate) sent: SharedCounter,
     pub(crate) dropped: SharedCounter,
 }
 
-/// Where threads put what they have done.
+/// The handle through which a thread queues finished spans.
 #[derive(Clone)]
 pub(crate) struct SpanSink {
     spans: Sender<Span>,
@@ -61,7 +61,7 @@ pub(crate) struct SpanSink {
 }
 
 impl SpanSink {
-    /// An outlet, and where its spans come out.
+    /// Creates a sink, and the receiving end of its queue.
     pub(super) fn new(counts: &Arc<SpanCounts>) -> (Self, Receiver<Span>) {
         let (spans, queue) = mpsc::channel(QUEUE_MAX);
         (Self { spans, counts: Arc::clone(counts) }, queue)
@@ -73,7 +73,7 @@ impl SpanSink {
         }
     }
 
-    /// There was no room for one.
+    /// Counts a span that was dropped at a limit.
     pub(super) fn count_dropped(&self) {
         self.counts.dropped.increment();
     }
@@ -104,7 +104,7 @@ impl SpanExporter {
         Self { transport: OtlpTransport::new(export), service, counts, clock, rng, stopping, warned: None }
     }
 
-    /// Sends spans until the node stops, and then those that wait, unless the receiver fails.
+    /// Sends spans until the node stops, and then the queued ones, unless the receiver fails.
     pub(super) async fn run(mut self, mut queue: Receiver<Span>) {
         let mut batch = Vec::new();
         loop {
@@ -124,7 +124,8 @@ impl SpanExporter {
         }
     }
 
-    /// Sends one batch until it counts as sent or dropped. False if the node stops and the receiver takes nothing now.
+    /// Sends one batch, retrying until it is accepted or dropped. Returns false if the node is stopping and the
+    /// receiver is unavailable.
     async fn deliver(&mut self, batch: &[Span]) -> bool {
         let (body, spans) = (encode(&self.service, batch), batch.len() as u64);
         let body = Bytes::from(if self.transport.export().gzip { gzip(&body) } else { body });
@@ -147,13 +148,14 @@ impl SpanExporter {
         true
     }
 
-    /// Waits for the next attempt; false if there is none. A stop ends our own wait early, but not one that the receiver asked for.
+    /// Waits before a retry, and returns false if there is to be none. A stop shortens our own backoff, but not a wait
+    /// that the receiver requested.
     async fn back_off(&mut self, attempt: u32, retry_after: Option<Duration>) -> bool {
         if *self.stopping.borrow() {
             return false;
         }
         let backoff = (FIRST_BACKOFF * (1 << (attempt - 1))).mul_f64(0.5 + self.rng.next_fraction());
-        // A receiver that asks for no wait at all must not be asked in a loop.
+        // A `Retry-After` of zero must not cause a busy loop.
         let wait = retry_after.map_or(backoff, |requested| requested.max(FIRST_BACKOFF));
         tokio::select! {
             () = sleep(wait) => true,

@@ -1,12 +1,10 @@
-//! The messages of OTLP (opentelemetry-proto 1.x), as far as memring uses them. The numbers of the fields are the protocol's.
-//!
-//! Must not know how they get to the receiver.
+//! The subset of the OTLP messages (opentelemetry-proto 1.x) that memring uses. The field numbers are the protocol's.
 
 use prost::Message;
 
 use super::span::{RequestSummary, Span, SpanRole};
 
-/// Who tells it.
+/// The node and cluster that the exported spans come from.
 #[derive(Clone, Debug)]
 pub(super) struct ServiceIdentity {
     pub(super) node: String,
@@ -130,25 +128,25 @@ struct PartialSuccess {
     error_message: String,
 }
 
-/// `google.rpc.Status`, the body of a failure.
+/// `google.rpc.SpanStatus`, the body of a failure.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatus {
     #[prost(string, tag = "2")]
     message: String,
 }
 
-/// How many spans the body of a success rejects, and why. Any other body rejects none.
+/// Returns how many spans a successful response rejects, and why. A body that cannot be decoded rejects none.
 pub(super) fn decode_partial_success(body: &[u8]) -> (u64, String) {
     let partial = ExportResponse::decode(body).ok().and_then(|response| response.partial_success).unwrap_or_default();
     (partial.rejected_spans.try_into().unwrap_or(0), partial.error_message)
 }
 
-/// The reason in the body of a failure.
+/// Returns the reason from the body of an error response.
 pub(super) fn decode_status(body: &[u8]) -> Option<String> {
     RpcStatus::decode(body).ok().map(|status| status.message)
 }
 
-/// The body of one request to the receiver.
+/// Encodes the body of one export request.
 pub(super) fn encode(service: &ServiceIdentity, spans: &[Span]) -> Vec<u8> {
     let resource = Resource {
         attributes: vec![

@@ -1,15 +1,7 @@
-//! The way of single requests over the nodes, as spans of OpenTelemetry. Off unless a receiver is named.
+//! Distributed tracing of requests, exported as OpenTelemetry spans. It is off unless a receiver is configured.
 //!
-//! Few requests are traced, and the others pay one comparison. A node tells the next one by a frame before the request which trace
-//! that belongs to; each node sends what it has done itself to the receiver. Must not know how a request is answered.
-//!
-//! ```text
-//! sampler   which requests are traced         tracer     one thread's: what is under way
-//! span      what has been done                exemplars  the latest traces of each latency
-//! messages  the same as the receiver reads it    export  sends it there in batches
-//! transport one request by HTTP               outcome    what its response means
-//! traces    puts them together
-//! ```
+//! Few requests are traced, and the others cost one comparison. A node propagates the trace context to a peer in a
+//! frame that precedes the request, and each node exports its own spans. Must not know how a request is answered.
 
 mod exemplars;
 mod export;

@@ -1,6 +1,4 @@
-//! What a receiver's response means for the spans of a request, by the specification of OTLP/HTTP.
-//!
-//! Must not know connections, nor wait.
+//! Interprets a receiver's response to an export request, as the OTLP/HTTP specification says.
 
 use std::io;
 use std::time::{Duration, SystemTime};
@@ -10,29 +8,29 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 
 use super::messages::{decode_partial_success, decode_status};
 
-/// The longest wait that a receiver can ask for.
+/// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// So much of a receiver's reason goes into the log.
+/// The receiver's reason is truncated to this length in the log.
 const REASON_CHARS_MAX: usize = 300;
 
-/// See the top of the file.
+/// The result of one export request: how many spans were accepted, and whether to retry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ExportOutcome {
     /// `None` if there was no response.
     pub(super) status: Option<StatusCode>,
-    /// The spans that the receiver has taken.
+    /// The number of spans that the receiver has accepted.
     pub(super) accepted: u64,
     /// Whether the same request may be sent again.
     pub(super) is_retryable: bool,
-    /// How long the receiver wants no request.
+    /// How long the receiver wants the exporter to wait.
     pub(super) retry_after: Option<Duration>,
-    /// What an operator should know.
+    /// A problem to log, if there was one.
     pub(super) problem: Option<String>,
 }
 
 impl ExportOutcome {
-    /// Of a request with so many spans. `now` is the wall clock.
+    /// Interprets the response to a request with `spans` spans. `now` is the wall clock.
     pub(super) fn of(response: &io::Result<Response<Bytes>>, spans: u64, now: SystemTime) -> Self {
         let failed = Self { status: None, accepted: 0, is_retryable: true, retry_after: None, problem: None };
         let response = match response {
@@ -69,13 +67,13 @@ fn reason(response: &Response<Bytes>) -> String {
     status.unwrap_or_else(|| String::from_utf8_lossy(response.body()).into_owned())
 }
 
-/// The receiver's words as a part of one line.
+/// Formats the receiver's reason as the end of a log line.
 fn quoted(reason: &str) -> String {
     let short: String = reason.trim().chars().take(REASON_CHARS_MAX).collect();
     if short.is_empty() { short } else { format!(": {short:?}") }
 }
 
-/// Seconds or a date (RFC 9110, 10.2.3).
+/// Parses `Retry-After`, which is seconds or a date (RFC 9110, 10.2.3).
 fn retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     let text = value.to_str().ok()?.trim();
     let wait = match text.parse() {

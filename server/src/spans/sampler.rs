@@ -1,6 +1,6 @@
-//! Which requests are traced: those that clients mark, and a share of the others by chance.
+//! Chooses the requests to trace: those that clients mark, and a random fraction of the others.
 //!
-//! It counts the requests that go by until the next one, so most of them cost a subtraction. Must not know what a request asks for.
+//! It counts down to the next sampled request, so most requests cost one subtraction.
 
 use std::cell::Cell;
 
@@ -8,12 +8,12 @@ use memring_protocol::text::Command;
 
 use crate::chance::Rng;
 
-/// One thread's.
+/// The trace sampler of one thread.
 pub(crate) struct TraceSampler {
-    /// How many of all requests are traced, from 0 to 1.
+    /// The fraction of requests that are traced, from 0 to 1.
     ratio: f64,
     rng: Rng,
-    /// Requests that go by before the next one is traced.
+    /// The number of requests to skip before the next traced one.
     countdown: Cell<u64>,
 }
 
@@ -24,12 +24,13 @@ impl TraceSampler {
         sampler
     }
 
-    /// Draws how many go by, so that each is traced with the same chance, whatever came before it.
+    /// Draws the next gap from a geometric distribution, so that each request is traced independently with the same
+    /// probability.
     fn draw(&self) {
         let countdown = match self.ratio {
             0.0 => u64::MAX,
             1.0 => 0,
-            // A float that is too large becomes the largest number.
+            // The cast saturates if the float is too large.
             ratio => (self.rng.next_fraction().ln() / (-ratio).ln_1p()) as u64,
         };
         self.countdown.set(countdown);
@@ -40,12 +41,12 @@ impl TraceSampler {
         self.countdown.get() < commands.len() as u64 || commands.iter().any(|command| command.trace().is_some())
     }
 
-    /// So many requests went by.
+    /// Counts requests that were not traced.
     pub(super) fn skip(&self, count: usize) {
         self.countdown.set(self.countdown.get().saturating_sub(count as u64));
     }
 
-    /// The trace of a request that is begun now; `None` if it is not traced.
+    /// Returns the trace id for a request that starts now, or `None` if it is not traced.
     pub(super) fn pick(&self, command: &Command<'_>) -> Option<[u8; 16]> {
         let marked = command.trace();
         if marked.is_some() {
@@ -62,7 +63,7 @@ impl TraceSampler {
         Some(trace)
     }
 
-    /// The number of a new span, which is never zero.
+    /// Returns a new span id, which is never zero.
     pub(super) fn span_id(&self) -> [u8; 8] {
         self.rng.next_u64().max(1).to_be_bytes()
     }

@@ -1,43 +1,41 @@
-//! What one node has done for a traced request.
-//!
-//! Must not know where spans go.
+//! A span: the work of one node for a traced request.
 
 use std::net::SocketAddr;
 
 use memring_protocol::frame::TraceContext;
 
-/// Something that is over.
+/// A finished span.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Span {
-    /// Its trace and its own number.
+    /// The trace id and the span's own id.
     pub(super) context: TraceContext,
-    /// The span that it was done for; `None` for a client's request.
+    /// The id of the parent span; `None` for a client's request.
     pub(super) parent: Option<[u8; 8]>,
     pub(super) name: &'static str,
     pub(super) role: SpanRole,
-    /// By the wall clock, in microseconds since 1970.
+    /// The start by the wall clock, in Unix microseconds.
     pub(super) start_us: u64,
     pub(super) end_us: u64,
 }
 
-/// Who tells it, and what is to be said of it.
+/// This node's role in a span, with the attributes of that role.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum SpanRole {
-    /// The node that a client asked.
+    /// The node handled a client's request.
     Coordinator(RequestSummary),
-    /// A node that asked another one.
+    /// The node sent a request to this peer.
     PeerCall(SocketAddr),
-    /// The node that was asked.
+    /// The node handled a peer's request.
     PeerHandler,
 }
 
-/// How a client's request went.
+/// The attributes of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RequestSummary {
-    /// What it waited for.
+    /// The consistency level.
     pub(super) level: &'static str,
-    /// As in the histograms.
+    /// The outcome, as labelled in the latency histograms.
     pub(super) outcome: &'static str,
-    /// Of its first key: what log lines name it by.
+    /// The token of the first key, by which log lines identify it.
     pub(super) token: Option<u64>,
 }

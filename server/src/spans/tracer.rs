@@ -1,7 +1,7 @@
-//! The traced requests that are under way on one thread.
+//! Tracks the traced requests that are in flight on one thread.
 //!
-//! It looks at what goes into the node and comes out of it, and the node knows nothing of traces: which question belongs to which
-//! request, its operations tell (`engine::worker::causes`). Must not know how spans are sent.
+//! The tracer observes the engine's inputs and effects, so the engine knows nothing of traces. It only reports which
+//! request caused each call to a peer (`Machine::causes`).
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -23,20 +23,20 @@ use crate::clock::Clock;
 use crate::machine::Machine;
 use crate::stopwatch::{CommandLabel, CommandOutcome, bucket_of};
 
-/// Traced requests of a thread at a time, and questions to peers that they cause; more are not traced.
+/// The limits for one thread's traced requests, and for the peer calls that they cause. Further ones are not traced.
 const REQUESTS_MAX: usize = 64;
 const CALLS_MAX: usize = 512;
 
-/// A peer's request whose answer takes longer has none: its link has ended.
+/// A request that is unanswered after this long never will be, because its link has closed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One thread's.
+/// The tracer of one thread.
 pub(crate) struct Tracer {
     sampler: TraceSampler,
     sink: SpanSink,
     exemplars: Arc<Exemplars>,
     clock: Clock,
-    /// Whether anything is under way.
+    /// Whether any span is open.
     is_busy: Cell<bool>,
     open: RefCell<OpenSpans>,
 }
@@ -45,19 +45,20 @@ pub(crate) struct Tracer {
 struct OpenSpans {
     requests: Vec<TracedRequest>,
     calls: Vec<TracedCall>,
-    /// What was begun in this turn: what the node asks for it may have no other sign of that.
+    /// The request that started in this loop iteration. Calls for which the engine reports no cause are attributed to
+    /// it.
     current: Option<SpanOrigin>,
 }
 
-/// Where a span stands, and how its times are told by the wall clock.
+/// A span's trace context, and the offset that converts its times to the wall clock.
 #[derive(Clone, Copy)]
 struct SpanOrigin {
     context: TraceContext,
-    /// What the wall clock shows beyond the monotonic one, in microseconds.
+    /// The wall clock minus the monotonic clock, in microseconds.
     wall_offset_us: u64,
 }
 
-/// A request, of a client or a peer.
+/// A traced request from a client or a peer.
 struct TracedRequest {
     cause: Cause,
     origin: SpanOrigin,
@@ -67,12 +68,12 @@ struct TracedRequest {
     labels: Option<(CommandLabel, Option<u64>)>,
 }
 
-/// A question to a peer.
+/// A traced request from this node to a peer.
 struct TracedCall {
     id: RequestId,
     peer: SocketAddr,
     name: &'static str,
-    /// Of the span that asks.
+    /// The id of the calling span.
     parent: [u8; 8],
     origin: SpanOrigin,
     started: Mono,
@@ -83,22 +84,22 @@ impl Tracer {
         Self { sampler, sink, exemplars, clock, is_busy: Cell::new(false), open: RefCell::default() }
     }
 
-    /// Whether one of these commands is to be traced: they must go the way on which that can be seen.
+    /// Whether one of these commands is to be traced. They must then take the path that the tracer observes.
     pub(crate) fn picks_one_of(&self, commands: &[Command<'_>]) -> bool {
         self.sampler.picks_one_of(commands)
     }
 
-    /// So many commands were answered untraced.
+    /// Counts commands that were answered without tracing.
     pub(crate) fn skip(&self, count: usize) {
         self.sampler.skip(count);
     }
 
-    /// Whether anything is under way: then every turn is to be followed.
+    /// Whether any span is open, in which case all effects must be passed to [`Self::follow`].
     pub(crate) fn is_busy(&self) -> bool {
         self.is_busy.get()
     }
 
-    /// A client's command goes to the node.
+    /// Opens a span for a client's command that is passed to the engine, if the command is sampled.
     pub(crate) fn begin(
         &self,
         now: Mono,
@@ -107,18 +108,18 @@ impl Tracer {
         labels: impl FnOnce() -> (Option<CommandLabel>, Option<u64>),
     ) {
         let Some(trace) = self.sampler.pick(command) else { return };
-        // What is not timed is about the server itself.
+        // Commands that are not timed concern the server itself, and are not traced.
         let (Some(labels), token) = labels() else { return };
         let context = TraceContext { trace, span: self.sampler.span_id() };
         self.open_request(Cause::Client(ticket), context, None, now, Some((labels, token)));
     }
 
-    /// The node has not taken it after all.
+    /// Drops the span of a command that the engine did not accept.
     pub(crate) fn forget(&self, ticket: Ticket) {
         self.open.borrow_mut().take(Cause::Client(ticket));
     }
 
-    /// A peer says that this request, which comes next, belongs to a trace.
+    /// Opens a span for a peer's request, whose trace context has arrived just ahead of it.
     pub(crate) fn begin_peer(&self, now: Mono, link: LinkId, id: RequestId, parent: &TraceContext) {
         let context = TraceContext { trace: parent.trace, span: self.sampler.span_id() };
         self.open_request(Cause::Peer(link, id), context, Some(parent.span), now, None);
@@ -142,8 +143,8 @@ impl Tracer {
         self.is_busy.set(true);
     }
 
-    /// Looks at what a turn of the node has come to, before that is performed. `tell` tells a peer which trace the request of this
-    /// id belongs to.
+    /// Opens and closes spans for the engine's effects, before those are performed. `propagate` sends a peer the trace
+    /// context of a request.
     pub(crate) fn follow<M: Machine>(
         &self,
         effects: &[Effect],
@@ -260,7 +261,7 @@ impl SpanOrigin {
 
 const REPLICATE: &str = "replicate";
 
-/// What a peer is asked for.
+/// Returns the span name for a request to a peer.
 fn name_of(request: &Request) -> &'static str {
     match request {
         Request::Read(_) => "read",
@@ -276,7 +277,7 @@ fn name_of(request: &Request) -> &'static str {
     }
 }
 
-/// What a peer was asked for, by the answer.
+/// Returns the span name for a peer's request, derived from the reply.
 fn name_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Read(_) => "read",

@@ -1,6 +1,4 @@
-//! What a node that traces requests has: a tracer for each thread, and one exporter for all.
-//!
-//! Must not know how a request is followed.
+//! Sets up tracing for a node: a tracer for each thread, and one exporter for all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +17,7 @@ use crate::context::ServerContext;
 /// How long a stop waits for the receiver.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// See the top of the file.
+/// Owns the span exporter, and creates the tracers that feed it.
 pub(crate) struct Traces {
     ratio: f64,
     sink: SpanSink,
@@ -30,7 +28,7 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    /// Begins to send what tracers find, from this thread; `None` where nothing is to be traced.
+    /// Starts the exporter on this thread. Returns `None` if tracing is off.
     pub(crate) fn start(config: &Config, context: &Arc<ServerContext>, clock: Clock) -> Option<Self> {
         config.otlp.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let export = config.otlp.export.clone()?;
@@ -44,7 +42,7 @@ impl Traces {
         Some(Self { ratio: config.traces_ratio, sink, context: Arc::clone(context), clock, stopping, exporter })
     }
 
-    /// Sends the spans that wait, if the node traces. The workers have ended.
+    /// Sends the queued spans, if tracing is on. Call it after the workers have stopped.
     pub(crate) async fn flush(traces: Option<Self>) {
         let Some(Self { stopping, exporter, .. }) = traces else { return };
         stopping.send_replace(true);
@@ -53,7 +51,7 @@ impl Traces {
         }
     }
 
-    /// The tracer of one thread. Each needs a seed of its own, or their traces would have the same numbers.
+    /// Creates the tracer of one thread. Each needs its own seed, or their trace ids would collide.
     pub(crate) fn tracer(&self, seed: u64) -> Box<Tracer> {
         let sampler = TraceSampler::new(self.ratio, seed);
         Box::new(Tracer::new(sampler, self.sink.clone(), Arc::clone(&self.context.exemplars), self.clock))

@@ -1,6 +1,4 @@
-//! One request to the receiver by HTTP or HTTPS, on a connection that is kept for the next one.
-//!
-//! Must not know what is sent, nor what a status means.
+//! Posts export requests to the receiver over HTTP or HTTPS, reusing the connection.
 
 use std::io;
 use std::time::Duration;
@@ -19,18 +17,18 @@ use crate::config::TraceExport;
 /// The longest body of a response that is read. Receivers answer with one sentence.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// How long a body may take after its status, which counts without it.
+/// How long the body may take after the status has arrived. The status counts even without it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const USER_AGENT: &str = concat!("memring/", env!("CARGO_PKG_VERSION"), " (Rust)");
 
-/// See the top of the file.
+/// The HTTP client for the trace receiver. It keeps one idle connection.
 pub(super) struct OtlpTransport {
     export: TraceExport,
     idle: Option<HttpConnection>,
 }
 
-/// Closed when it is dropped.
+/// An HTTP/1 connection, which is closed when it is dropped.
 struct HttpConnection {
     sender: SendRequest<Body>,
     driver: JoinHandle<()>,
@@ -117,7 +115,7 @@ impl Drop for HttpConnection {
     }
 }
 
-/// hyper's own text leaves the cause out, such as a refused certificate.
+/// Adds the cause, such as a refused certificate, which hyper's own message omits.
 fn with_cause(error: hyper::Error) -> io::Error {
     match std::error::Error::source(&error) {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),

@@ -1,9 +1,4 @@
-//! Who uses the cache: the busiest client addresses, users and key prefixes, estimated from a sample of the requests.
-//!
-//! ```text
-//! sampler   chooses the requests of one worker      sample   what a chosen request has done
-//! window    sums the samples of the last seconds     report   rates by name, and their sum over nodes
-//! ```
+//! The busiest client addresses, users and key prefixes, estimated from a sample of the requests.
 
 mod report;
 mod sample;

@@ -12,10 +12,10 @@ const ROWS_MAX: usize = 32;
 const ENCODED: &percent_encoding::AsciiSet =
     &NON_ALPHANUMERIC.remove(b'.').remove(b':').remove(b'/').remove(b'-').remove(b'_');
 
-/// Who has used one node or a cluster, the busiest first.
+/// The busiest clients, users and key prefixes of one node or a cluster, in descending order.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct UsageReport {
-    /// The length of the window that the rates are of.
+    /// The length of the window over which the rates were measured.
     pub seconds: u64,
     /// By client address.
     pub clients: Vec<UsageRow>,
@@ -38,7 +38,7 @@ pub struct UsageRow {
     pub reads_per_second: f64,
     /// The reads that found a value.
     pub hits_per_second: f64,
-    /// Hits by reads; `None` without reads.
+    /// Hits divided by reads; `None` without reads.
     pub hit_rate: Option<f64>,
 }
 
@@ -68,7 +68,7 @@ impl UsageReport {
         stats
     }
 
-    /// Reads the answer to `stats usage`. Lines and fields that it does not know are skipped.
+    /// Parses the reply to `stats usage`, skipping unknown lines and fields.
     pub fn from_stats(stats: &[(String, String)]) -> Self {
         let mut report = Self::default();
         for (name, value) in stats {
@@ -85,7 +85,7 @@ impl UsageReport {
 }
 
 impl UsageRow {
-    /// From the rates of operations, bytes, reads and hits.
+    /// Creates a row from the rates of operations, bytes, reads and hits.
     pub(super) fn new(name: String, [operations, bytes, reads, hits]: [f64; 4]) -> Self {
         Self {
             name,

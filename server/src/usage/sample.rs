@@ -14,12 +14,12 @@ const DELIMITERS: &[u8] = b":/|";
 /// Distinct prefixes of one request. Further keys count only for the client and the user.
 const PREFIXES_MAX: usize = 32;
 
-/// What clients have done.
+/// The operations, bytes, reads and hits of some requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct UsageCounts {
     /// One for each key of a request.
     pub(super) operations: u64,
-    /// Of keys and values, in both directions.
+    /// The bytes of keys and values, in both directions.
     pub(super) bytes: u64,
     pub(super) reads: u64,
     pub(super) hits: u64,
@@ -34,10 +34,10 @@ impl UsageCounts {
     }
 }
 
-/// A request for keys.
+/// A sampled request that reads or writes keys.
 #[derive(Debug)]
 pub(crate) struct UsageSample {
-    /// The requests that it stands for.
+    /// The number of requests that the sample represents.
     pub(super) weight: u64,
     pub(super) client: Endpoint,
     pub(super) user: Option<Arc<[u8]>>,
@@ -47,7 +47,7 @@ pub(crate) struct UsageSample {
 }
 
 impl UsageSample {
-    /// `None` for a command that neither reads nor writes keys.
+    /// Samples a command, or returns `None` if it neither reads nor writes keys.
     pub(crate) fn of(command: &Command<'_>, weight: u64, client: &Endpoint, user: Option<&Arc<[u8]>>) -> Option<Self> {
         let (client, user) = (client.clone(), user.cloned());
         let mut sample = Self { weight, client, user, total: UsageCounts::default(), prefixes: Vec::new() };

@@ -118,7 +118,7 @@ impl RequestSampler {
         self.countdown.set(weight as i64 - 1 - self.offset);
     }
 
-    /// Whether the effects of a turn must be shown to [`Self::follow`] or to the tracer.
+    /// Whether the effects of a loop iteration must be passed to [`Self::follow`] or to the tracer.
     #[inline(always)]
     pub(crate) fn is_following(&self) -> bool {
         self.is_following.get()
@@ -133,7 +133,7 @@ impl RequestSampler {
         }
     }
 
-    /// Drops the sample of a request that the node has not taken.
+    /// Drops the sample of a request that the engine did not accept.
     pub(crate) fn forget(&self, ticket: Ticket) {
         self.pending.borrow_mut().retain(|(waiting, ..)| *waiting != ticket);
     }

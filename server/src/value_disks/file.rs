@@ -1,6 +1,4 @@
-//! A real file for values.
-//!
-//! Must not know what is in it.
+//! The engine's `DiskFile` on a real file.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
@@ -11,18 +9,19 @@ use memring_engine::disk::DiskFile;
 use rustix::buffer::spare_capacity;
 use rustix::io::{Errno, pread, pwritev, retry_on_intr};
 
-/// See the top of the file.
+/// An exclusively locked file that stores values.
 pub(super) struct ValueFile {
     name: String,
-    /// Why it could not be opened: its work then fails, and is counted as that.
+    /// The file, or why it could not be opened. All operations then fail, and are counted as failures.
     file: Result<File, String>,
-    /// The file, if it could be opened only for reading. Its head tells whether the node may run without writing it.
+    /// The file, if it could be opened only for reading. Its header shows whether the node may run without writing to
+    /// it.
     read_only: Option<File>,
 }
 
 impl ValueFile {
-    /// Takes a file of so many bytes for this process alone. A mistake in the options is an error, unless it `may_fail`. Trouble
-    /// of the disk never is: the node serves from memory.
+    /// Opens and locks a file of `bytes` bytes. A configuration mistake is an error, unless `may_fail` is set. A disk
+    /// fault never is: the node then serves from memory.
     pub(super) fn open(path: &Path, bytes: u64, may_fail: bool) -> Result<Self, String> {
         let name = path.display().to_string();
         let is_disk_fault =
@@ -71,7 +70,7 @@ impl DiskFile for ValueFile {
 
     fn read(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<()> {
         let file = self.read_only.as_ref().map_or_else(|| self.file(), Ok)?;
-        // A buffer that fits need not be cleared first.
+        // If the buffer has exactly the right capacity, read into it without zeroing it first.
         if into.capacity() == len {
             retry_on_intr(|| pread(file, spare_capacity(into), offset))?;
         }

@@ -1,6 +1,7 @@
-//! Files for values that memory has no room for, and the threads that read and write them.
+//! The files for values that do not fit in memory, and the threads that read and write them.
 //!
-//! Workers never wait for a disk: they leave what they want read, and are told. Must not know what is written.
+//! Workers never wait for a disk: they queue a read, and are woken when its result is in their inbox. Must not know the
+//! format of the files.
 
 mod file;
 mod queue;
@@ -23,20 +24,20 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::threads;
 
-/// How often late reads are looked for.
+/// How often queued reads are checked for timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often the log tells of a slow disk at most.
+/// The minimum time between two warnings about a slow disk.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Where a thread finds what it wanted.
+/// The completed reads of one thread.
 #[derive(Default)]
 struct ReadInbox {
     completed: Mutex<Vec<(DiskRead, LoadOutcome)>>,
     wake: OnceLock<WakeFn>,
 }
 
-/// Has a thread look into its inbox.
+/// Wakes a thread so that it checks its inbox.
 type WakeFn = Box<dyn Fn() + Send + Sync>;
 
 struct Disk {
@@ -48,13 +49,13 @@ struct Disk {
     has_reads: Condvar,
     inboxes: Arc<[ReadInbox]>,
     is_stopping: AtomicBool,
-    /// See [`disk::Found::stays_closed`].
+    /// See [`disk::DiskScan::stays_closed`].
     stays_closed: AtomicBool,
-    /// See [`disk::Found::snapshot`].
+    /// See [`disk::DiskScan::snapshot`].
     snapshot: AtomicU64,
 }
 
-/// See the top of the file.
+/// The node's disk files with their reader and writer threads.
 pub(crate) struct ValueDisks {
     disks: Vec<Arc<Disk>>,
     inboxes: Arc<[ReadInbox]>,
@@ -62,7 +63,8 @@ pub(crate) struct ValueDisks {
 }
 
 impl ValueDisks {
-    /// Opens the files of the configuration; `None` if there are none. They take values after [`ValueDisks::take_back`].
+    /// Opens the configured files, or returns `None` if there are none. They accept values after
+    /// [`ValueDisks::restore`].
     pub(crate) fn start(config: &Config, shared: &Arc<Shared>, clock: Clock) -> Result<Option<Self>, String> {
         if config.disks.is_empty() {
             return Ok(None);
@@ -108,12 +110,13 @@ impl ValueDisks {
         Ok(())
     }
 
-    /// Tells how to call a thread that something was read for: a worker by its number, or the control thread behind them.
+    /// Registers the function that wakes a thread when its reads complete. `thread` is a worker's index, or the number
+    /// of workers for the control thread.
     pub(crate) fn register(&self, thread: usize, wake: WakeFn) {
         assert!(self.inboxes[thread].wake.set(wake).is_ok(), "a thread starts once");
     }
 
-    /// Has something read for a thread.
+    /// Queues a read for `thread`.
     pub(crate) fn read(&self, thread: usize, read: DiskRead) {
         let disk = &self.disks[read.disk()];
         if disk.queue.lock().push(self.clock.mono(), read, thread) {
@@ -123,7 +126,8 @@ impl ValueDisks {
         }
     }
 
-    /// For ever answers the reads that have taken too long, and tells of slow disks: their own threads may hang.
+    /// Fails the reads that have timed out, and logs slow disks. The disks' own threads cannot do this, because they
+    /// may hang. Never returns.
     pub(crate) async fn expire_reads(&self) {
         let mut warned = vec![(0, Mono(0)); self.disks.len()];
         loop {
@@ -145,14 +149,14 @@ impl ValueDisks {
         }
     }
 
-    /// What was read for a thread since the last call.
+    /// Returns the reads that have completed for `thread` since the last call.
     pub(crate) fn take_completed(&self, thread: usize) -> Vec<(DiskRead, LoadOutcome)> {
         std::mem::take(&mut *self.inboxes[thread].completed.lock())
     }
 }
 
 impl Drop for ValueDisks {
-    /// Nobody waits for the threads: a disk may hang.
+    /// Stops the threads without joining them, because a disk may hang.
     fn drop(&mut self) {
         for disk in &self.disks {
             let _queue = disk.queue.lock();

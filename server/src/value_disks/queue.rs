@@ -1,23 +1,22 @@
-//! The reads that wait for one disk: each value once for all threads, and none for long.
-//!
-//! Must not know files, clocks or threads but by their numbers.
+//! The queue of reads for one disk. It merges reads of the same value, and bounds their wait.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use memring_engine::now::Mono;
 
-/// A read is given up after this time, well before its request is.
+/// A read fails after this time, well before its request times out.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// While a read has not begun for this long, new ones are refused: on a slow disk all would wait as long as they may.
+/// New reads are refused while the oldest has waited this long to start. On a slow disk, all would otherwise wait until
+/// their timeout.
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// See the top of the file.
+/// The pending reads of one disk, with the threads that wait for each.
 pub(super) struct ReadQueue<R> {
-    /// Since when each read is wanted, and by which threads.
+    /// When each read was queued, and the threads that wait for it.
     pending: BTreeMap<R, (Mono, Vec<usize>)>,
-    /// Those that have not begun, given up or not.
+    /// The reads that have not started, oldest first, including those that have timed out.
     unstarted: VecDeque<(Mono, R)>,
 }
 
@@ -26,7 +25,7 @@ impl<R: Ord + Copy> ReadQueue<R> {
         Self { pending: BTreeMap::new(), unstarted: VecDeque::new() }
     }
 
-    /// False if the disk is behind.
+    /// Queues a read for `thread`. Returns false if the disk is too far behind.
     pub(super) fn push(&mut self, now: Mono, read: R, thread: usize) -> bool {
         if self.unstarted.front().is_some_and(|(since, _)| now.since(*since) > QUEUE_DELAY_MAX) {
             return false;
@@ -45,12 +44,12 @@ impl<R: Ord + Copy> ReadQueue<R> {
             .find(|read| self.pending.contains_key(read))
     }
 
-    /// A read is done: who still wants it.
+    /// Removes a finished read, and returns the threads that still wait for it.
     pub(super) fn complete(&mut self, read: R) -> Vec<usize> {
         self.pending.remove(&read).map(|(_, threads)| threads).unwrap_or_default()
     }
 
-    /// Gives up the reads that are late, and says who wanted each.
+    /// Removes the reads that have timed out, and returns each with its waiting threads.
     pub(super) fn expire(&mut self, now: Mono) -> Vec<(R, Vec<usize>)> {
         let late = self.pending.extract_if(.., |_, (since, _)| now.since(*since) > READ_TIMEOUT);
         late.map(|(read, (_, threads))| (read, threads)).collect()

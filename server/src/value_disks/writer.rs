@@ -1,6 +1,5 @@
-//! The life of each file's writer: what the last run has left is read back, values are written, and a planned stop keeps them.
-//!
-//! Must not know which of them count.
+//! The lifecycle of each disk file's writer: it restores the last run's values, writes new ones, and saves them at a
+//! planned stop.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,14 +15,14 @@ use crate::clock::Clock;
 use crate::snapshot::SnapshotContent;
 use crate::threads;
 
-/// Values wait so long at most for more to be written with: what a crash costs.
+/// How long values wait at most to be batched with others. A crash loses the writes of this interval.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The time for footers if `--stop-wait` is over already. Without them a node that is alone loses all.
+/// The time for writing footers even if `--stop-wait` is over. Without them, a standalone node loses all its values.
 const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
-    /// Reads back what the files hold, and has them written from then on. False if the node is to stop instead.
+    /// Restores the values in the files, and starts the writer threads. Returns false if the node must stop instead.
     pub(crate) async fn restore(&self, progress: &RestoreProgress, mut waiting: JobRunner<'_>) -> Result<bool, String> {
         let no_thread = |error| format!("cannot start a thread: {error}");
         if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
@@ -50,8 +49,8 @@ impl ValueDisks {
         self.disks.first().map_or(0, |disk| disk.snapshot.load(Ordering::Relaxed))
     }
 
-    /// Leaves the files for the next run, until a moment or the next reason to stop. The values in memory are written too, unless
-    /// a snapshot holds them.
+    /// Closes the files for the next run, within the deadline or until the next stop signal. The values in memory are
+    /// written too, unless a snapshot holds them.
     pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: JobRunner<'_>) {
         let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
         let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, deadline, snapshot_content)));
@@ -60,7 +59,7 @@ impl ValueDisks {
         }
     }
 
-    /// Work for all disks at a time.
+    /// Returns a job that runs `work` on all disks in parallel.
     fn on_each<F: Fn(&Disk, &FileJob) + Send + Sync>(&self, work: F) -> impl FnOnce(&FileJob) + use<F> {
         let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
         move |attempt| {
@@ -101,7 +100,7 @@ impl Disk {
     fn close(&self, attempt: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
         let Some(mut writer) = self.writer.lock().take() else { return };
         let (clock, name) = (attempt.clock, self.file.name());
-        // Each of the two parts has half of the time and of the progress.
+        // Writing out and closing each get half of the time and of the progress range.
         let on_progress = |from: u64, deadline: Mono| {
             move |done: u64, total: u64| {
                 attempt.set_progress(from + done * 50 / total.max(1), 100);

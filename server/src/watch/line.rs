@@ -1,6 +1,6 @@
-//! A watcher's line for an event, exactly as memcached 1.6.45 writes it.
+//! Formats events for watchers, exactly as memcached 1.6.45 does.
 //!
-//! A line has only numbers, names and encoded keys, so no key can end it early. Must not know who watches.
+//! A line has only numbers, names and encoded keys, so no key can terminate it early.
 
 use std::fmt::Write;
 
@@ -67,7 +67,7 @@ pub(super) fn put_event(event: &Event, line: &mut BytesMut) {
             let fetched = if *fetched { "yes" } else { "no" };
             put(line, format_args!("fetch={fetched} ttl={ttl_s} la={idle_s} clsid={class} size={size}\n"));
         }
-        // Told as lines that were skipped.
+        // These are reported as skipped lines.
         Event::EvictionsMissed(_) => {}
     }
 }

@@ -1,7 +1,7 @@
-//! Watchers: an event on any thread becomes a line in the buffer of each watcher that wants it.
+//! The `watch` command: an event on any thread becomes a line in the buffer of each watcher that subscribes to it.
 //!
-//! If nobody watches, no event is made: the engine and the connections check an atomic first. A watcher that reads too
-//! slowly misses lines, and is told how many. The lock is held for one line. Must not know sockets.
+//! Without watchers, no event is created: the engine and the connections check an atomic first. A watcher that reads
+//! too slowly misses lines, and gets their count. The lock is held for one line. Must not know sockets.
 
 mod line;
 
@@ -17,24 +17,24 @@ use parking_lot::Mutex;
 use crate::client_socket::Endpoint;
 use crate::clock::Clock;
 
-/// The most watchers at once, as in memcached.
+/// The maximum number of watchers, as in memcached.
 const WATCHERS_MAX: usize = 20;
 
 /// Bytes of lines that a watcher may not have read yet, as in memcached (watcher_logbuf_size).
 const WATCH_BUFFER_BYTES_MAX: usize = 256 * 1024;
 
-/// Room that is kept for telling how many lines were skipped.
+/// Buffer space that is reserved for the count of skipped lines.
 const SKIPPED_LINE_BYTES: usize = 128;
 
 /// The most bytes that a watcher's connection takes at once.
 const WATCH_WRITE_BYTES: usize = 16 * 1024;
 
-/// Why a connection ended, in memcached's words.
+/// Why a connection was closed, in memcached's terms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CloseReason {
-    /// The client closed it, or said quit.
+    /// The client closed it, or sent `quit`.
     Normal,
-    /// It broke, or what the client sent was no protocol.
+    /// It failed, or the client violated the protocol.
     Error,
     /// The client was silent for too long.
     IdleTimeout,
@@ -51,10 +51,10 @@ pub(crate) struct Watchers {
 
 #[derive(Default)]
 struct WatcherTable {
-    /// The number of the last line, or of the last watcher that came.
+    /// The id of the last line or watcher. They share one sequence.
     gid: u64,
     registrations: Vec<Registration>,
-    /// Kept for its memory.
+    /// A scratch buffer, kept to reuse its allocation.
     line: BytesMut,
 }
 
@@ -63,9 +63,9 @@ struct Registration {
     kinds: WatchKinds,
     buffer: BytesMut,
     skipped: u64,
-    /// Called when there are lines.
+    /// Woken when the buffer has new lines.
     waker: Waker,
-    /// Its client has ended its side: it listens, or is gone.
+    /// Whether the client has shut down its sending side. It may still be listening, or be gone.
     is_half_closed: bool,
 }
 
@@ -74,7 +74,8 @@ impl Watchers {
         Self { shared, clock, table: Mutex::default() }
     }
 
-    /// Adds a watcher, with its `OK` in its buffer; `None` if there are too many. One that may be gone makes way.
+    /// Adds a watcher, with `OK` in its buffer. At the limit, it replaces a half-closed watcher, or returns `None` if
+    /// there is none.
     pub(crate) fn register(self: &Arc<Self>, kinds: WatchKinds, waker: Waker) -> Option<WatchHandle> {
         let mut table = self.table.lock();
         if table.registrations.len() >= WATCHERS_MAX {
@@ -88,21 +89,21 @@ impl Watchers {
         Some(WatchHandle { watchers: Arc::clone(self), gid })
     }
 
-    /// A client has come.
+    /// Publishes that a client has connected.
     pub(crate) fn publish_opened(&self, connection: u64, from: &Endpoint) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_opened(connection, from, line));
         }
     }
 
-    /// A client has gone.
+    /// Publishes that a client's connection has closed.
     pub(crate) fn publish_closed(&self, connection: u64, from: &Endpoint, reason: CloseReason) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_closed(connection, from, reason, line));
         }
     }
 
-    /// An event of a node.
+    /// Publishes an event of the engine.
     pub(crate) fn publish(&self, event: &Event) {
         match event {
             Event::EvictionsMissed(count) => {
@@ -130,7 +131,7 @@ impl Watchers {
         }
     }
 
-    /// Called with the table locked, so that of two changes the later one holds.
+    /// Publishes which kinds of events have watchers. The table must be locked, so that the later of two changes wins.
     fn set_watched(&self, table: &WatcherTable) {
         let kinds = table.registrations.iter().fold(WatchKinds::NONE, |kinds, watcher| kinds.with(watcher.kinds));
         self.shared.set_watched(kinds);
@@ -152,7 +153,7 @@ impl Registration {
     }
 }
 
-/// A watcher's place; given up when dropped.
+/// A watcher's handle. Dropping it unregisters the watcher.
 pub(crate) struct WatchHandle {
     watchers: Arc<Watchers>,
     gid: u64,
@@ -171,7 +172,7 @@ impl WatchHandle {
         watcher.buffer.advance(count);
     }
 
-    /// Notes that the client has ended its side.
+    /// Records that the client has shut down its sending side.
     pub(crate) fn mark_half_closed(&self) {
         let mut table = self.watchers.table.lock();
         table
@@ -181,7 +182,7 @@ impl WatchHandle {
             .for_each(|watcher| watcher.is_half_closed = true);
     }
 
-    /// Whether another has taken its place.
+    /// Whether a newer watcher has replaced this one.
     pub(crate) fn is_evicted(&self) -> bool {
         !self.watchers.table.lock().registrations.iter().any(|watcher| watcher.gid == self.gid)
     }

@@ -1,6 +1,4 @@
-//! Drives the states of rustls's unbuffered connections, for servers and clients alike.
-//!
-//! Must not know where bytes are kept between calls.
+//! Drives the state machine of rustls's unbuffered connections, for both servers and clients.
 
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
@@ -9,7 +7,7 @@ use rustls::unbuffered::{ConnectionState, EncodeError, InsufficientSizeError, Un
 use super::{DriveState, Endpoint, PlaintextSink};
 use crate::TlsError;
 
-/// What both of rustls's types can do.
+/// The operations that rustls's client and server connections have in common.
 pub(super) trait Unbuffered {
     type Data;
 
@@ -43,9 +41,9 @@ impl Unbuffered for UnbufferedClientConnection {
     }
 }
 
-/// How far rustls got.
+/// The result of processing received bytes.
 pub(super) struct Processed {
-    /// Sealed bytes that it needs no more.
+    /// The number of ciphertext bytes that rustls no longer needs.
     pub(super) consumed: usize,
     pub(super) step: Result<DriveState, TlsError>,
 }
@@ -64,7 +62,7 @@ impl Endpoint {
     }
 }
 
-/// Lets rustls do all that it can with these bytes.
+/// Runs rustls on the received bytes until it can make no more progress.
 fn process(
     connection: &mut impl Unbuffered,
     ciphertext: &mut [u8],
@@ -79,7 +77,8 @@ fn process(
         match step {
             Ok(DriveState::Continue) => {}
             Err(error) => {
-                // An alert may tell the other side. Asked for more, rustls would read the bad record again.
+                // Collect any alert for the other side, but stop there: rustls would otherwise read the bad record
+                // again.
                 while connection.has_message() {
                     let UnbufferedStatus { state: Ok(state), .. } = connection.next(&mut ciphertext[consumed..]) else {
                         break;
@@ -103,7 +102,7 @@ pub(super) fn encrypt(
     ciphertext: &mut [u8],
     outgoing: &mut Vec<u8>,
 ) -> Result<Option<usize>, TlsError> {
-    // Nothing is received here: what is whole of it was processed when it came.
+    // Nothing is decrypted here: all complete records were processed when they arrived.
     while outgoing.is_empty() {
         match connection.next(partial).state? {
             ConnectionState::WriteTraffic(mut traffic) => {
@@ -125,13 +124,13 @@ pub(super) fn encrypt(
 pub(super) fn queue_close_notify(connection: &mut impl Unbuffered, partial: &mut [u8], outgoing: &mut Vec<u8>) {
     let mut notice = [0; 64];
     if let Ok(ConnectionState::WriteTraffic(mut traffic)) = connection.next(partial).state {
-        // Without it the other side learns the end from the socket.
+        // If this fails, the other side still sees the socket close.
         let written = traffic.queue_close_notify(&mut notice).unwrap_or(0);
         outgoing.extend_from_slice(&notice[..written]);
     }
 }
 
-/// Does what a state asks for.
+/// Handles one state of rustls.
 fn advance<Data>(
     state: Result<ConnectionState<'_, '_, Data>, rustls::Error>,
     outgoing: &mut Vec<u8>,
@@ -148,7 +147,7 @@ fn advance<Data>(
     }
 }
 
-/// The same where nothing was received.
+/// Handles a state that carries no received data.
 fn handle_control<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec<u8>) -> Result<DriveState, TlsError> {
     match state {
         ConnectionState::EncodeTlsData(mut data) => {
@@ -173,7 +172,7 @@ fn handle_control<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec
         ConnectionState::BlockedHandshake => Ok(DriveState::Blocked),
         ConnectionState::WriteTraffic(_) => Ok(DriveState::Established),
         ConnectionState::PeerClosed | ConnectionState::Closed => Ok(DriveState::Closed),
-        // No configuration of ours allows early data.
+        // None of our configurations allows early data.
         _ => Err(rustls::Error::General("unexpected state".to_owned()).into()),
     }
 }

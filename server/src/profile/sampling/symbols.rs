@@ -1,6 +1,6 @@
-//! Names of functions by addresses in them, from the symbol tables of the program and its libraries.
+//! Resolves addresses to function names, using the symbol tables of the program and its libraries.
 //!
-//! They are read when they are needed, and not kept. Must not know where the addresses are from.
+//! The tables are read on demand and not cached.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -10,21 +10,21 @@ use std::sync::Arc;
 
 use object::{Object, ObjectSegment, ObjectSymbol, ReadCache, SymbolKind};
 
-/// A part of a file in memory.
+/// A mapping of a part of a file into memory.
 #[derive(Debug, PartialEq, Eq)]
 struct Mapping<'a> {
     addresses: Range<u64>,
     offset: u64,
-    /// The file, or what the kernel calls it.
+    /// The file's path, or the kernel's name for the mapping.
     path: &'a str,
 }
 
-/// Finds what it can. Where there is no name, that of the file has to do.
+/// Returns a name for each mapped address. An address without a symbol gets the name of its file.
 pub(super) fn resolve(addresses: &BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> {
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let mappings: Vec<_> = maps.lines().filter_map(Mapping::parse).collect();
     let mut names = BTreeMap::new();
-    // Each file begins with its head.
+    // The mapping at offset 0 holds the file's header.
     for mapping in mappings.iter().filter(|mapping| mapping.offset == 0 && mapping.path.starts_with('/')) {
         // A file that cannot be read has no names.
         let _ = read_symbols(mapping, addresses, &mut names);
@@ -45,7 +45,7 @@ fn read_symbols(
 ) -> Result<(), Box<dyn std::error::Error>> {
     let bytes = ReadCache::new(File::open(head.path)?);
     let file = object::File::parse(&bytes)?;
-    // Addresses in the file count from there.
+    // Symbol addresses are relative to the first segment.
     let first = file.segments().map(|segment| segment.address()).min().unwrap_or(0);
     let load_bias = head.addresses.start.wrapping_sub(first);
     for symbol in file.symbols().chain(file.dynamic_symbols()).filter(|symbol| symbol.kind() == SymbolKind::Text) {
