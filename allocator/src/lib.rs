@@ -20,7 +20,7 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// - `oversize_threshold`: memory of 16 KB and more, which means large values and the store's segments, goes back to
 ///   the system page by page when it is freed. Each thread keeps some buffers of up to 32 KB.
 /// - `thp`: a huge page would keep the memory around a freed value.
-/// - `dirty_decay_ms`, `max_background_threads`: for [`give_back_when_idle`].
+/// - `dirty_decay_ms`, `max_background_threads`: for [`enable_background_purge`].
 #[expect(unsafe_code, reason = "the linker takes this for jemalloc's own variable: it is of the same type")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]

@@ -1,7 +1,6 @@
-//! Accepts connections and deals them to the workers in turn, as memcached does.
+//! Accepts connections and distributes them to the workers round robin, as memcached does.
 //!
-//! With SO_REUSEPORT the kernel deals them by hash, and few clients would leave workers idle. Must not know what is
-//! said on a connection, except whose link it is.
+//! With `SO_REUSEPORT` the kernel would distribute them by hash, and a few clients would leave workers idle.
 
 use std::cell::Cell;
 use std::io;
@@ -28,19 +27,19 @@ use crate::security::Security;
 use crate::security::handshakes::{HandshakeThread, Secured};
 use crate::worker::{Handoff, Phase};
 
-/// How long to wait when the system has no file or memory for another connection.
+/// How long to wait when the system has no file descriptor or memory for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// memcached's words.
+/// The reply to a connection over the limit, as memcached sends it.
 const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
 
-/// Hands sockets to workers in turn.
+/// Distributes sockets to the workers round robin.
 pub(crate) struct Dispatcher {
     workers: Vec<WorkerHandle>,
     next: Cell<usize>,
 }
 
-/// How a worker gets sockets.
+/// The channel and the waker with which sockets are passed to one worker.
 pub(crate) struct WorkerHandle {
     pub(crate) handoffs: mpsc::Sender<Handoff>,
     pub(crate) remote: Arc<ThreadWaker>,
@@ -51,7 +50,7 @@ impl Dispatcher {
         Self { workers, next: Cell::new(0) }
     }
 
-    /// Gives a socket to the next worker; closes it if that one is too far behind.
+    /// Passes a socket to the next worker, or closes it if that worker's queue is full.
     fn dispatch(&self, handoff: Handoff) {
         let index = self.next.get();
         self.next.set((index + 1) % self.workers.len());
@@ -63,7 +62,7 @@ impl Dispatcher {
     }
 }
 
-/// What clients come to.
+/// Accepts the clients of one listener.
 pub(crate) struct ClientAcceptor {
     pub(crate) dispatcher: Rc<Dispatcher>,
     pub(crate) connections: Arc<Connections>,
@@ -75,10 +74,10 @@ pub(crate) struct ClientAcceptor {
     pub(crate) refuses_all: bool,
 }
 
-/// What shakes hands with those who come.
+/// Performs the TLS handshakes of incoming connections.
 pub(crate) struct TlsAcceptor {
     pub(crate) security: Arc<Security>,
-    /// Absent where nothing is secure.
+    /// `None` if no port uses TLS.
     pub(crate) handshakes: Option<HandshakeThread>,
 }
 
@@ -88,7 +87,7 @@ impl TlsAcceptor {
         Ok(Self { security: Arc::clone(security), handshakes })
     }
 
-    /// A connection after its handshake; the error is for the log.
+    /// Performs a handshake and counts its result. The caller logs the error.
     pub(crate) async fn handshake(
         &self,
         stream: std::net::TcpStream,
@@ -103,7 +102,7 @@ impl TlsAcceptor {
 }
 
 impl ClientAcceptor {
-    /// Accepts clients of one listener for ever; closes them at once when the node is about to end.
+    /// Accepts clients for ever. While the node is stopping they are closed at once.
     pub(crate) async fn accept_clients(self, listener: Rc<ClientListener>) {
         let Self { dispatcher, connections, clock, conn_limit, phase, tls, refuses_all } = self;
         if refuses_all {
@@ -120,7 +119,7 @@ impl ClientAcceptor {
             }
             let now = clock.now().mono;
             let Some(mut admission) = connections.admit(conn_limit as u64, client.from, client.to, now) else {
-                // A fresh socket takes this line at once; one that does not is closed without it.
+                // A new socket accepts this line at once. One that does not is closed without it.
                 let _ = client.stream.write(TOO_MANY);
                 continue;
             };
@@ -153,10 +152,10 @@ impl ClientAcceptor {
     }
 }
 
-/// Whom peers' links go to, and which are taken.
+/// Checks incoming links, and passes them to a worker or to the control thread.
 pub(crate) struct PeerAcceptor {
     cluster: String,
-    /// What nodes of other clusters are told.
+    /// The encoded response to nodes of other clusters.
     refusal: Bytes,
     addresses: Arc<PeerAddresses>,
     dispatcher: Rc<Dispatcher>,
@@ -250,13 +249,13 @@ fn refuse(acceptor: &PeerAcceptor, from: Option<SocketAddr>, why: &dyn std::fmt:
     }
 }
 
-/// What another node has dialled.
+/// A connection that another node has dialled.
 enum PeerStream {
     Plain(TcpStream),
     Tls(SecureStream<TcpStream>),
 }
 
-/// Shakes hands if this node's links are secure. While plain ones are allowed, the first byte tells which one it is.
+/// Performs the TLS handshake if links use TLS. While plaintext links are also allowed, the first byte decides.
 async fn negotiate_tls(stream: TcpStream, first: u8, tls: &TlsAcceptor) -> io::Result<PeerStream> {
     let Some(session) = tls.security.peer_session() else { return Ok(PeerStream::Plain(stream)) };
     if tls.security.plain_peers().is_some() && first != TLS_HANDSHAKE {
@@ -266,7 +265,7 @@ async fn negotiate_tls(stream: TcpStream, first: u8, tls: &TlsAcceptor) -> io::R
     Ok(PeerStream::Tls(SecureStream::new(TcpStream::from_std(stream)?, session)))
 }
 
-/// The next connection, however long the system has no means for one; `gauge` is told of that.
+/// Returns the next connection, retrying while the system is out of resources. Such pauses are counted in `gauge`.
 async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, callers: &str, gauge: Option<&Connections>) -> T {
     let mut paused = false;
     loop {
@@ -295,7 +294,7 @@ async fn accept<T>(next: impl AsyncFn() -> io::Result<T>, callers: &str, gauge: 
     }
 }
 
-/// The other side gave up before it was accepted: accept(2) says to go on.
+/// Whether the error concerns only the connection that was being accepted. accept(2) says to retry then.
 fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -306,8 +305,8 @@ fn is_connection_error(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the other side has left without a complaint. The TCP check of a load balancer does so every few seconds, which is
-/// nothing to log.
+/// Whether the other side has simply disconnected. The TCP check of a load balancer does so every few seconds, which is
+/// not worth logging.
 pub(crate) fn has_hung_up(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }

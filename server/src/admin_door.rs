@@ -1,6 +1,4 @@
-//! Who comes to the admin port: so many at once, with TLS if the port has it, and nobody who says nothing.
-//!
-//! Must not know what is asked.
+//! The listener of the admin port: limits its connections, adds TLS, and closes idle ones.
 
 use std::future::Future;
 use std::io;
@@ -21,36 +19,36 @@ use tokio::time::Sleep;
 
 use crate::acceptor::{TlsAcceptor, has_hung_up};
 
-/// HTTP connections at once: probes and scrapers need a few, and the next one waits.
+/// The most HTTP connections at once. Probes and scrapers need a few, and further ones wait.
 const CONNECTIONS_MAX: usize = 128;
 
 /// How long an HTTP connection may send nothing.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// How long the system may be without means for another connection before it is asked again.
+/// How long to wait when the system has no resources for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What somebody is told who speaks plain HTTP where only TLS is spoken.
+/// The response to plaintext HTTP on a port that requires TLS.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks HTTPS.\n";
 
-/// What is known of a connection.
+/// What the handlers know about an HTTP connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdminClient {
-    /// It speaks without TLS, and the port has it.
+    /// The connection is plaintext although the port has TLS.
     pub(crate) lacks_tls: bool,
-    /// It has shown a certificate of our CA.
+    /// The client has presented a certificate of our CA.
     pub(crate) has_certificate: bool,
-    /// Answers that take long and that it has been promised: until it has them, it need not say anything.
+    /// The number of slow responses in progress. While there are any, the idle timeout is suspended.
     slow_responses: Arc<AtomicU32>,
 }
 
 impl AdminClient {
-    /// Makes an answer that takes long.
+    /// Awaits a slow response, and suspends the idle timeout meanwhile.
     pub(crate) async fn wait_for<T>(&self, response: impl Future<Output = T>) -> T {
         self.slow_responses.fetch_add(1, Ordering::Relaxed);
         let result = response.await;
         let slow_responses = Arc::clone(&self.slow_responses);
-        // So long it may take to arrive.
+        // Give the response time to reach the client.
         tokio::spawn(async move {
             tokio::time::sleep(IDLE_MAX).await;
             slow_responses.fetch_sub(1, Ordering::Relaxed);
@@ -65,13 +63,13 @@ impl Connected<IncomingStream<'_, AdminListener>> for AdminClient {
     }
 }
 
-/// See the top of the file.
+/// An axum listener that yields connections whose TLS handshake, if any, is complete.
 pub(crate) struct AdminListener {
     clients: mpsc::Receiver<(IdleTimeoutStream, AdminClient)>,
 }
 
 impl AdminListener {
-    /// Takes who comes from now on.
+    /// Starts accepting connections.
     pub(crate) fn open(listener: TcpListener, tls: Rc<TlsAcceptor>) -> Self {
         let (sender, clients) = mpsc::channel(CONNECTIONS_MAX);
         tokio::task::spawn_local(accept_loop(listener, tls, sender));
@@ -96,7 +94,7 @@ async fn accept_loop(
         tokio::task::spawn_local(async move {
             match tokio::time::timeout(IDLE_MAX, negotiate_tls(stream, &tls)).await {
                 Ok(Ok((stream, client))) => {
-                    // The server goes on as long as the process.
+                    // The receiver is never dropped before the process exits.
                     let _ = sender.send((IdleTimeoutStream::new(stream, &client, permit), client)).await;
                 }
                 Ok(Err(error)) if tls.security.warn_of_certificate(Some(from.ip()), &error) => {}
@@ -119,7 +117,7 @@ async fn negotiate_tls(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<(
         if tls.security.options().open_probes {
             return Ok((HttpStream::Plain(stream), AdminClient { lacks_tls: true, ..plain }));
         }
-        // It has most likely gone if it takes nothing.
+        // If the write fails, the client has most likely disconnected.
         let _ = stream.write_all(TLS_REQUIRED).await;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS"));
     }
@@ -149,7 +147,7 @@ enum HttpStream {
     Tls(Box<SecureStream<TcpStream>>),
 }
 
-/// A stream whose reads fail after [`IDLE_MAX`] without a byte, unless the other side has been promised an answer.
+/// A stream whose reads fail after [`IDLE_MAX`] without a byte, unless the client waits for a slow response.
 pub(crate) struct IdleTimeoutStream {
     stream: HttpStream,
     idle_timer: Pin<Box<Sleep>>,

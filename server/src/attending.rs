@@ -1,6 +1,5 @@
-//! Long work on files at a start or a stop: other threads do it, and the calling one answers probes and signals meanwhile.
-//!
-//! Must not know the files.
+//! Runs the saving or restoring of items on another thread, while the calling thread keeps answering probes and
+//! signals.
 
 use std::io;
 use std::sync::Arc;
@@ -14,31 +13,31 @@ use crate::clock::Clock;
 use crate::signals::Signals;
 use crate::threads;
 
-/// How often the event loops are said to turn while they have nothing to do.
+/// How often the heartbeats of the event loops are updated while those do not run.
 const HEARTBEAT: Duration = Duration::from_millis(500);
 
-/// How often a long read or write says how far it is, in beats.
+/// The number of heartbeats between two log lines about the progress.
 const LOG_EVERY: u32 = 10;
 
-/// How much of the items is back, for those who ask whether the node has started.
+/// How much of the saved items has been restored, for the health probes.
 #[derive(Debug)]
 pub(crate) struct RestoreProgress(AtomicU8);
 
 impl RestoreProgress {
-    /// Nothing is being read.
+    /// No restore is in progress.
     const NONE: u8 = u8::MAX;
 
     pub(crate) fn new() -> Self {
         Self(AtomicU8::new(Self::NONE))
     }
 
-    /// In hundredths, while items are being read back.
+    /// Returns the percentage, or `None` if no restore is in progress.
     pub(crate) fn percent(&self) -> Option<u8> {
         Some(self.0.load(Ordering::Relaxed)).filter(|&percent| percent != Self::NONE)
     }
 }
 
-/// One writing or reading, as its threads and the one that waits for them see it.
+/// The progress and cancellation flag of one save or restore, shared between its threads and the one that waits.
 pub(crate) struct FileJob {
     pub(crate) clock: Clock,
     started: Mono,
@@ -61,7 +60,7 @@ impl FileJob {
         self.cancelled.load(Ordering::Relaxed)
     }
 
-    /// Notes how far it is.
+    /// Records that `done` of `total` is finished.
     pub(crate) fn set_progress(&self, done: u64, total: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.done.fetch_max(done, Ordering::Relaxed);
@@ -73,16 +72,16 @@ impl FileJob {
     }
 }
 
-/// The thread that waits, and what it does meanwhile.
+/// Runs a [`FileJob`] and waits for it, handling signals and heartbeats meanwhile.
 pub(crate) struct JobRunner<'a> {
     pub(crate) clock: Clock,
-    /// Of loops that do not run: this thread turns in their place.
+    /// The heartbeats of the event loops that are not running. The waiting thread updates them instead.
     pub(crate) heartbeats: &'a [Arc<AtomicU64>],
     pub(crate) signals: &'a mut Signals,
 }
 
 impl JobRunner<'_> {
-    /// Waits for items to be saved.
+    /// Runs a job that saves items.
     pub(crate) async fn save(&mut self, work: impl FnOnce(&FileJob) + Send + 'static) {
         let report = |percent, should_log: bool| {
             if should_log {
@@ -94,7 +93,7 @@ impl JobRunner<'_> {
         }
     }
 
-    /// Waits for items to be read back. False if the node is to stop instead.
+    /// Runs a job that restores items. Returns false if the node must stop instead.
     pub(crate) async fn restore(
         &mut self,
         progress: &RestoreProgress,
@@ -112,7 +111,7 @@ impl JobRunner<'_> {
         outcome
     }
 
-    /// Has a thread work, and waits for it. It is called off at a reason to stop; false if it was.
+    /// Runs `work` on a new thread and waits for it. A stop signal cancels it, and then the result is false.
     async fn run(
         &mut self,
         work: impl FnOnce(&FileJob) + Send + 'static,
@@ -131,7 +130,7 @@ impl JobRunner<'_> {
                 _ = finished.recv() => return Ok(!job.is_cancelled()),
                 stop = self.signals.next() => {
                     tracing::info!("{stop}");
-                    // Whoever asks twice does not wait for a disk that hangs.
+                    // A second signal does not wait for a disk that hangs.
                     if job.cancelled.swap(true, Ordering::Relaxed) {
                         return Ok(false);
                     }

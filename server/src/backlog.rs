@@ -1,27 +1,27 @@
-//! Bytes that wait for clients, counted over all connections and limited, so that clients that do not read cannot fill the
-//! machine's memory. What clients have sent of unfinished requests is counted in the same way.
+//! Counts and limits the unsent reply bytes of all connections, so that clients that do not read cannot fill the
+//! memory. A second instance counts the bytes of partly received requests.
 //!
-//! Above the limit of replies a connection may owe its client at most [`CROWDED_BYTES_MAX`] and one reply, and a client that takes
-//! nothing is closed after [`CROWDED_PATIENCE`]. Values that are sent from the store count too, although they are not
-//! copied. Must not know sockets or replies.
+//! Above the limit, a connection may have at most [`OVERLOAD_BYTES_MAX`] and one reply unsent, and a client that reads
+//! nothing is closed after [`OVERLOAD_TIMEOUT`]. Values that are sent from the store count too, although they are not
+//! copied.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The limit is at least this, …
+/// The lowest limit.
 const LIMIT_BYTES_MIN: usize = 64 << 20;
 
-/// … and this part of the memory limit.
+/// The limit is the memory limit divided by this, if that is more than the minimum.
 const MEMORY_DIVISOR: usize = 8;
 
-/// What one connection may owe its client before it stops taking requests, while too much waits for clients.
+/// The unsent bytes at which a connection stops starting requests while the backlog is over its limit.
 const OVERLOAD_BYTES_MAX: usize = 64 * 1024;
 
-/// How long a client may take nothing of what waits for it, while too much waits for clients.
+/// How long a client may read nothing while the backlog is over its limit.
 pub(crate) const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What waits for all clients.
+/// The bytes that are buffered for all connections, with their limit.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     bytes: AtomicUsize,
@@ -29,34 +29,34 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Nothing waits, in a process that may use so much memory for items.
+    /// Creates an empty backlog for a node with this memory limit.
     pub(crate) fn new(memory_limit_bytes: usize) -> Arc<Self> {
         let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_DIVISOR);
         Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
     }
 
-    /// Whether too much waits.
+    /// Whether the limit is exceeded.
     pub(crate) fn is_over(&self) -> bool {
         self.bytes() > self.limit_bytes
     }
 
-    /// What one connection may owe its client now, if `usually` is what it may owe otherwise.
+    /// Returns how many bytes one connection may buffer now: `normal`, or less while the limit is exceeded.
     pub(crate) fn connection_limit(&self, normal: usize) -> usize {
         if self.is_over() { normal.min(OVERLOAD_BYTES_MAX) } else { normal }
     }
 
-    /// How much may.
+    /// Returns the limit.
     pub(crate) fn limit_bytes(&self) -> usize {
         self.limit_bytes
     }
 
-    /// How much waits.
+    /// Returns the buffered bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 }
 
-/// One connection's part; nothing once it is dropped.
+/// One connection's share of a [`Backlog`]. Dropping it releases the share.
 #[derive(Debug)]
 pub(crate) struct BacklogShare {
     backlog: Arc<Backlog>,
@@ -64,17 +64,17 @@ pub(crate) struct BacklogShare {
 }
 
 impl BacklogShare {
-    /// A connection that owes nothing.
+    /// Creates an empty share.
     pub(crate) fn new(backlog: &Arc<Backlog>) -> Self {
         Self { backlog: Arc::clone(backlog), bytes: 0 }
     }
 
-    /// How much it owes.
+    /// Returns the size of the share.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// It owes so much now.
+    /// Sets the size of the share.
     pub(crate) fn set(&mut self, bytes: usize) {
         if bytes > self.bytes {
             self.backlog.bytes.fetch_add(bytes - self.bytes, Ordering::Relaxed);

@@ -1,48 +1,48 @@
-//! A budget that fills again at a steady rate, for limits by time.
+//! A token bucket for rate limits, implemented as the generic cell rate algorithm (ITU-T I.371, annex A).
 //!
-//! One number holds it all: until when it is spent (the generic cell rate algorithm, ITU-T I.371, annex A). So threads
-//! share a budget without a lock, and an idle one needs no timer. Must not know what is counted, nor read a clock.
+//! Its entire state is one timestamp: when the bucket will be full again. So threads share it without a lock, and an
+//! idle one needs no timer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_engine::now::Mono;
 
-/// A single thing may cost more than the whole budget, and is paid off later: for so many budgets at most, so that one
-/// large value does not lock its client out for long.
+/// One request may cost more than the entire bucket, and is paid off later. The debt is capped at this many periods, so
+/// that one large value does not lock its client out for long.
 const DEBT_PERIODS_MAX: u64 = 10;
 
-/// So much may be spent over so long: at any rate, as long as the budget lasts.
+/// A number of tokens per period. All of them may be spent in one burst.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Rate {
     count: u64,
     over_ns: u64,
 }
 
-/// See the top of the file.
+/// A lock-free token bucket.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     rate: Rate,
-    /// In nanoseconds of the monotonic clock.
+    /// When the bucket will be full again, in nanoseconds of the monotonic clock.
     spent_until: AtomicU64,
 }
 
-/// Who wants something of a budget.
+/// The priority of a request for tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Priority {
-    /// Gets something while anything is left.
+    /// Allowed while any tokens are left.
     High,
-    /// Gets something while more than half is left.
+    /// Allowed while more than half of the tokens are left.
     Low,
 }
 
 impl Rate {
-    /// So many in so much time; at least one.
+    /// Creates a rate of `count` tokens, at least one, per `over`.
     pub(crate) fn new(count: u64, over: Duration) -> Self {
         Self { count: count.max(1), over_ns: u64::try_from(over.as_nanos()).unwrap_or(u64::MAX) }
     }
 
-    /// How long it takes to earn so many.
+    /// Returns the nanoseconds that it takes to refill `count` tokens.
     fn time_for(self, count: u64) -> u64 {
         let ns = u128::from(count) * u128::from(self.over_ns) / u128::from(self.count);
         u64::try_from(ns).unwrap_or(u64::MAX)
@@ -50,12 +50,12 @@ impl Rate {
 }
 
 impl RateLimiter {
-    /// A full one.
+    /// Creates a full bucket.
     pub(crate) fn new(rate: Rate) -> Self {
         Self { rate, spent_until: AtomicU64::new(0) }
     }
 
-    /// Whether there is something left for this claim.
+    /// Whether enough tokens are left for a request of this priority.
     pub(crate) fn allows(&self, now: Mono, priority: Priority) -> bool {
         let spent = self.spent_until.load(Ordering::Relaxed).saturating_sub(nanoseconds(now));
         let budget = self.rate.over_ns;
@@ -65,7 +65,7 @@ impl RateLimiter {
         }
     }
 
-    /// Takes so many out, whether they are there or not.
+    /// Takes `count` tokens, and goes into debt if there are too few.
     pub(crate) fn spend(&self, now: Mono, count: u64) {
         let (now, cost) = (nanoseconds(now), self.rate.time_for(count));
         let latest = now.saturating_add(self.rate.over_ns.saturating_mul(DEBT_PERIODS_MAX));
@@ -73,7 +73,7 @@ impl RateLimiter {
         let _ = self.spent_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
 
-    /// Whether all of it is there: nobody can tell it from a new one.
+    /// Whether the bucket is full, and so equivalent to a new one.
     pub(crate) fn is_full(&self, now: Mono) -> bool {
         self.spent_until.load(Ordering::Relaxed) <= nanoseconds(now)
     }
@@ -113,7 +113,7 @@ mod tests {
             let first = served(&budget, Priority::High, 1, 10) as u64;
             assert!((rate * 11 - 1..=rate * 11 + 1).contains(&first), "{rate} a second: {first} in 10 s");
         }
-        // Whoever asks for less is never refused.
+        // A client that stays below the rate is never refused.
         let budget = RateLimiter::new(Rate::new(100, SECOND));
         assert_eq!(served(&budget, Priority::Low, 11, 10), 10_000_usize.div_ceil(11));
     }

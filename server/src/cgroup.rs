@@ -1,8 +1,8 @@
-//! How much memory the process's control group allows (Linux), and the part of the memory limit that fits into it.
+//! Reads the memory limit of the process's control group (Linux), and fits the node's memory limit into it.
 //!
 //! The kernel kills a process that exceeds its group's limit, and all its data is lost. So a memory limit that is too
-//! high is lowered, with a warning. Must not know what the memory is for. Version 2 of control groups as in the
-//! kernel's `admin-guide/cgroup-v2.rst`, `memory.max`; version 1 as in `admin-guide/cgroup-v1/memory.rst`.
+//! high is lowered, with a warning. Version 2 of control groups is described in the kernel's
+//! `admin-guide/cgroup-v2.rst` (`memory.max`), version 1 in `admin-guide/cgroup-v1/memory.rst`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,19 +14,19 @@ const MIB: u64 = 1 << 20;
 /// What a node takes besides items and hints: 15 MB when idle, and 4 KB for each of some thousand connections.
 const BASE_BYTES: u64 = 32 * MIB;
 
-/// Values on their way to and from one disk.
+/// The memory for values in transit to and from one disk.
 const DISK_BYTES: u64 = 64 * MIB;
 
-/// Items of so many bytes take a twentieth more of resident memory.
+/// Items take an additional twentieth of their size in resident memory.
 const RESIDENT_PART: u64 = 20;
 
-/// Hints take no more than this part of a limit that is too small for all.
+/// If the limit is too small for everything, hints get at most an eighth of it.
 const HINTS_PART: u64 = 8;
 
-/// Version 1 tells no limit by a number near the largest there is.
+/// Version 1 reports "no limit" as a number near the maximum.
 const UNLIMITED_ABOVE: u64 = 1 << 60;
 
-/// The configuration with a memory limit that fits into the control group's; `None` if it does.
+/// Returns the configuration with its limits lowered to fit the control group, or `None` if it fits already.
 pub(crate) fn fit(config: &Config) -> Option<Config> {
     let limit = limit_bytes()?;
     let available = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
@@ -57,13 +57,13 @@ pub(crate) fn memory_limit_max(config: &Config) -> Option<usize> {
     usize::try_from(memory).ok()
 }
 
-/// The most memory that this process may have now, if there is a limit: it can be changed while the process runs.
+/// Reads the control group's memory limit, if it has one. It can change while the process runs.
 pub(crate) fn limit_bytes() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").ok()?;
     least_limit(Path::new("/sys/fs/cgroup"), &own)
 }
 
-/// Memory for items and for hints that a process under `limit` can keep; `None` if it can keep these.
+/// Returns the memory for items and for hints that fits under `limit`, or `None` if the given sizes fit.
 fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
     if memory.saturating_add(memory / RESIDENT_PART).saturating_add(hints).saturating_add(BASE_BYTES) <= limit {
         return None;
@@ -74,7 +74,7 @@ fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
     Some((memory.min(fits.max(MIB)), hints))
 }
 
-/// The least limit of the process's group and the groups around it; `own` is what /proc/self/cgroup says.
+/// Returns the lowest limit of the process's group and its ancestors. `own` is the content of /proc/self/cgroup.
 fn least_limit(root: &Path, own: &str) -> Option<u64> {
     own.lines().filter_map(|line| limit_of(root, line)).min()
 }

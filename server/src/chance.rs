@@ -1,4 +1,4 @@
-//! Numbers by chance, for one thread. Must not be used where guessing them would help an attacker.
+//! Pseudo-random numbers for one thread. They are predictable, so they must not be used for security.
 
 use std::cell::Cell;
 
@@ -18,7 +18,7 @@ impl Rng {
         mixed ^ (mixed >> 31)
     }
 
-    /// Above 0, and not above 1.
+    /// Returns a uniformly distributed number in (0, 1].
     pub(crate) fn next_fraction(&self) -> f64 {
         ((self.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }

@@ -1,6 +1,4 @@
-//! Clients' sockets: TCP and Unix sockets as one type of stream.
-//!
-//! Must not know what is said on them, or who may connect (`acceptor`).
+//! The listeners for clients: TCP and Unix sockets behind one type.
 
 use std::fmt;
 use std::fs;
@@ -14,21 +12,21 @@ use tokio::net::{TcpListener, UnixListener};
 use crate::config::ListenTls;
 use crate::reactor::RawStream;
 
-/// One end of a connection, or where a listener listens; shown as memcached shows it.
+/// One end of a connection, or the address of a listener. It is displayed as memcached does.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Endpoint {
     Tcp(SocketAddr),
-    /// The path of the socket; clients have none of their own and are shown with it too.
+    /// The path of the socket. Clients have none of their own, and are shown with the listener's.
     Unix(Arc<str>),
 }
 
 impl Endpoint {
-    /// A listener on `::` tells addresses of IPv4 as such of IPv6.
+    /// Converts the IPv4-mapped addresses that a listener on `::` reports back to IPv4.
     fn of(address: SocketAddr) -> Self {
         Self::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port()))
     }
 
-    /// Its address, if it has one of its own.
+    /// Returns the IP address of a TCP endpoint.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         match self {
             Self::Tcp(address) => Some(address.ip()),
@@ -47,7 +45,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// What goes before each key that the clients of a listener name.
+/// The prefix that a listener adds to each key of its clients.
 pub(crate) type KeyPrefix = Arc<[u8]>;
 
 /// Listens for clients.
@@ -59,11 +57,11 @@ pub(crate) enum ClientListener {
         protocol: Option<&'static str>,
         prefix: Option<KeyPrefix>,
     },
-    /// The file goes first, so that nobody finds one that is about to be nobody's.
+    /// The file is dropped first, so that no client finds a socket file without a listener.
     Unix(SocketFile, UnixListener),
 }
 
-/// A client that has come, with both its ends.
+/// A newly accepted client, with both endpoints.
 pub(crate) struct AcceptedClient {
     pub(crate) stream: RawStream,
     pub(crate) from: Endpoint,
@@ -71,7 +69,7 @@ pub(crate) struct AcceptedClient {
 }
 
 impl ClientListener {
-    /// Where it listens.
+    /// Returns the listener's address.
     pub(crate) fn endpoint(&self) -> Endpoint {
         match self {
             Self::Tcp { address, .. } => Endpoint::Tcp(*address),
@@ -79,33 +77,33 @@ impl ClientListener {
         }
     }
 
-    /// The same as `--listen` has it, with what goes before keys.
+    /// Formats the address with its key prefix, as in `--listen`.
     pub(crate) fn describe(&self) -> String {
         let prefix = self.prefix().map(|prefix| format!("/{}", prefix.escape_ascii()));
         format!("{}{}", self.endpoint(), prefix.unwrap_or_default())
     }
 
-    /// What of TLS its clients speak. Those of this host are among themselves.
+    /// Returns the listener's TLS mode. Unix sockets are local and never use TLS.
     pub(crate) fn tls(&self) -> ListenTls {
         if let Self::Tcp { tls, .. } = self { *tls } else { ListenTls::Disabled }
     }
 
-    /// The protocol of its clients, if it has one of its own.
+    /// Returns the listener's protocol, if it overrides `--protocol`.
     pub(crate) fn protocol(&self) -> Option<&'static str> {
         if let Self::Tcp { protocol, .. } = self { *protocol } else { None }
     }
 
-    /// What goes before the keys that its clients name.
+    /// Returns the listener's key prefix.
     pub(crate) fn prefix(&self) -> Option<&KeyPrefix> {
         if let Self::Tcp { prefix, .. } = self { prefix.as_ref() } else { None }
     }
 
-    /// The next client.
+    /// Accepts the next client.
     pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
         match self {
             Self::Tcp { listener, address, .. } => {
                 let (stream, from) = listener.accept().await?;
-                // Which of the host's addresses it came to, where all of them are listened on.
+                // A wildcard listener has several local addresses.
                 let to = stream.local_addr().unwrap_or(*address);
                 let stream = RawStream::Tcp(stream.into_std()?);
                 Ok(AcceptedClient { stream, from: Endpoint::of(from), to: Endpoint::of(to) })
@@ -120,7 +118,7 @@ impl ClientListener {
     }
 }
 
-/// The file of a Unix socket of ours; removed when dropped, unless another has taken its place.
+/// The file of one of our Unix sockets. Dropping it removes the file, unless another has replaced it.
 #[derive(Debug)]
 pub(crate) struct SocketFile {
     path: Arc<str>,

@@ -1,8 +1,7 @@
-//! The only place that reads clocks.
+//! The only module that reads clocks.
 //!
-//! Time is the wall clock at the start plus the monotonic clock since then. So nothing that waits or expires moves when
-//! somebody sets the wall clock. The engine decides what cluster time is, and also gets the wall clock's present
-//! reading. Must not know what time is used for.
+//! Time is the wall clock at the start plus the monotonic clock since then, so setting the wall clock moves no timeout
+//! or expiry. The engine decides what cluster time is, and also gets the wall clock's current reading.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,19 +11,19 @@ use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
-/// Both clocks of this process. A copy reads the same time.
+/// The monotonic and cluster clocks of this process. Copies read the same time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// What the monotonic clock showed then, in microseconds.
+    /// The monotonic clock at the start, in microseconds.
     start_us: u64,
-    /// How long the machine had been suspended then, since it was started, in microseconds.
+    /// The machine's total suspended time at the start, in microseconds.
     suspended_us: u64,
     wall_at_start: UnixMillis,
-    /// Lives as long as the process, as its clocks do.
+    /// Leaked, because it is needed as long as the process runs.
     cluster: &'static ClusterClock,
 }
 
-/// Cluster time, as all threads count it.
+/// The cluster time that all threads share.
 #[derive(Debug)]
 struct ClusterClock {
     /// The base while it runs at full speed, which is nearly always; 0 while it is slowed.
@@ -33,7 +32,7 @@ struct ClusterClock {
 }
 
 impl Clock {
-    /// Starts counting: once a process.
+    /// Starts the clocks. Call it once for each process.
     pub(crate) fn start() -> Self {
         let wall_at_start = UnixMillis(millis(wall()).max(1));
         let cluster = ClusterClock {
@@ -48,21 +47,21 @@ impl Clock {
         }
     }
 
-    /// Both clocks, now.
+    /// Reads both clocks.
     #[inline]
     pub(crate) fn now(&self) -> Now {
         self.at(self.mono())
     }
 
-    /// The monotonic clock alone, which is the cheaper one.
+    /// Reads only the monotonic clock, which is cheaper.
     #[inline]
     pub(crate) fn mono(&self) -> Mono {
         Mono(monotonic_us().saturating_sub(self.start_us))
     }
 
-    /// From now on cluster time is this.
+    /// Sets the cluster time for all threads.
     pub(crate) fn set_time(&self, time: ClusterTime) {
-        // In this order: who sees that it is slowed finds by how much.
+        // In this order, so that a reader that sees a base of 0 also sees the slowed time.
         *self.cluster.slowed.lock() = time;
         self.cluster.steady_base.store(time.steady_base().unwrap_or(0), Ordering::Release);
     }
@@ -72,18 +71,18 @@ impl Clock {
         u64::try_from(wall().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// What the engine is to be told again and again.
+    /// Reads the wall clock and the suspended time, which the engine needs periodically.
     pub(crate) fn read_system(&self) -> LocalClock {
         let suspended = Duration::from_micros(suspended_us().saturating_sub(self.suspended_us));
         LocalClock { wall: UnixMillis(millis(wall())), suspended }
     }
 
-    /// The wall clock's reading at the start: the generation of this life of the node.
+    /// Returns the wall clock's reading at the start, which is the generation of this process.
     pub(crate) fn wall_at_start(&self) -> UnixMillis {
         self.wall_at_start
     }
 
-    /// How long to wait for a moment; zero if it is past.
+    /// Returns the time until `moment`, or zero if it is past.
     pub(crate) fn until(&self, moment: Mono) -> Duration {
         moment.since(self.now().mono)
     }
@@ -113,8 +112,8 @@ fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// How long this machine has been suspended since it was started: what the one clock counts and the other does not. Never too
-/// much: whatever delays this thread between the two makes it less.
+/// Returns how long the machine has been suspended since boot: the difference of the boot time and monotonic clocks. It
+/// never overestimates, since a delay between the two readings lowers it.
 #[cfg(target_os = "linux")]
 #[expect(clippy::disallowed_methods, reason = "this is the module that reads clocks")]
 fn suspended_us() -> u64 {
@@ -122,7 +121,7 @@ fn suspended_us() -> u64 {
     (with_suspends.tv_sec as u64 * 1_000_000 + with_suspends.tv_nsec as u64 / 1000).saturating_sub(monotonic_us())
 }
 
-/// Elsewhere it shows only in the wall clock.
+/// On other systems a suspension shows only in the wall clock.
 #[cfg(not(target_os = "linux"))]
 fn suspended_us() -> u64 {
     0

@@ -1,7 +1,4 @@
-//! What all client connections of the process share: who may log in, who is connected, what is limited, and how to stop
-//! the node.
-//!
-//! Must not know sockets, or what a command means.
+//! The state that all threads of a node share: accounts, limits, telemetry, and the channel for stop requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +19,17 @@ use crate::usage::UsageWindow;
 use crate::value_disks::ValueDisks;
 use crate::watch::Watchers;
 
-/// Shared by the workers and the control thread.
+/// The state that the workers and the control thread share.
 pub(crate) struct ServerContext {
     pub(crate) resources: Resources,
-    /// Those who may log in; `None` lets everyone do everything.
+    /// The accounts that may log in. With `None` every client has full rights.
     pub(crate) auth: Option<Auth>,
     pub(crate) login_throttle: LoginThrottle,
     /// How long a client may take to send a command.
     pub(crate) request_timeout: Option<Duration>,
     /// How long a client may send no command.
     pub(crate) idle_timeout: Option<Duration>,
-    /// Why the process is to stop; the first reason is enough.
+    /// Requests the process to stop. The first request is enough.
     pub(crate) stops: mpsc::Sender<StopReason>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) watchers: Arc<Watchers>,
@@ -82,10 +79,10 @@ impl ServerContext {
     }
 }
 
-/// The accounts of the moment.
+/// The current accounts of `--auth-file`.
 pub(crate) struct Auth {
     path: String,
-    /// Taken for a pointer's copy at a login, and when the file is read again.
+    /// Locked only to clone the pointer at a login, and to replace it at a reload.
     accounts: Mutex<Arc<Accounts>>,
 }
 
@@ -106,7 +103,8 @@ impl Auth {
         }
     }
 
-    /// Reads the file again; keeps what it said before if it is bad. Whoever is logged in stays so, with the same rights.
+    /// Reads the file again, and keeps the previous accounts if it is invalid. Clients that are logged in keep their
+    /// rights.
     pub(crate) fn reload(&self) {
         match Accounts::read(&self.path) {
             Ok(accounts) => {

@@ -1,6 +1,5 @@
-//! The control thread's loop: gossip, and stopping.
-//!
-//! It brings packets and addresses to the engine's control. Must not know how membership is decided.
+//! The tasks of the control thread, which pass gossip packets, clock readings, disk reads and admin calls to the
+//! engine's control.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -23,7 +22,7 @@ pub(crate) type ControlLoop = EventLoop<Control, ControlEffects>;
 /// The largest packet that UDP carries.
 const PACKET_BYTES_MAX: usize = 64 * 1024;
 
-/// How often the wall clock is read: a correction counts as soon.
+/// How often the wall clock is read, and so how soon a correction takes effect.
 const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a call of the admin port waits for the control loop: less than the command line waits for the admin port.
@@ -34,7 +33,7 @@ pub(crate) struct ControlEffects {
     udp: Rc<SecureGossipSocket>,
     hint_disk: Option<HintDisk>,
     context: Arc<ServerContext>,
-    /// Told why the process must end.
+    /// Receives the reason when the process must exit.
     exit: Cell<Option<oneshot::Sender<String>>>,
 }
 
@@ -53,7 +52,7 @@ impl EffectHandler for ControlEffects {
     fn perform(&self, _now: Now, effect: Effect) {
         match effect {
             Effect::Packet(to, packet) => {
-                // Gossip expects losses: a socket that is full loses this one.
+                // Gossip tolerates loss, so a packet for a full socket is dropped.
                 if let Err(error) = self.udp.try_send_to(&packet, to) {
                     tracing::debug!(%to, %error, "cannot send a packet");
                 }
@@ -69,10 +68,10 @@ impl EffectHandler for ControlEffects {
                 }
             }
             Effect::Exit(reason) => {
-                // Whoever waits for it may have a reason already.
+                // The receiver is gone if the process is exiting already.
                 let _ = self.exit.take().map(|exit| exit.send(reason));
             }
-            // Not shown: effects can hold values.
+            // The effect is not logged, because it can hold values.
             _ => tracing::error!("unexpected effect in the control thread"),
         }
     }
@@ -93,7 +92,8 @@ impl ControlHandle {
         (Self(sender), ControlCalls(receiver))
     }
 
-    /// The result of a call; `None` if the control loop does not run, as while items are restored. The call is then never made.
+    /// Runs `call` on the control loop and returns its result. Returns `None` without ever running it if the loop is
+    /// not running, as while items are restored.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T + Send + 'static,
@@ -112,7 +112,7 @@ impl ControlHandle {
     }
 }
 
-/// Does all of this for ever.
+/// Spawns the control thread's tasks, which run for ever.
 pub(crate) fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
     tokio::task::spawn_local(run_loop(Rc::clone(thread)));
     tokio::task::spawn_local(receive_packets(Rc::clone(thread)));
@@ -120,7 +120,7 @@ pub(crate) fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
     tokio::task::spawn_local(run_calls(Rc::clone(thread), calls));
 }
 
-/// Turns the loop for ever. If it cannot, its heartbeat stops, and `/livez` says so.
+/// Runs the event loop for ever. If it fails, its heartbeat stops, and `/livez` reports that.
 async fn run_loop(thread: Rc<ControlLoop>) {
     let Err(error) = thread.run_in_tokio().await;
     tracing::error!(%error, "the control thread cannot wait for sockets");
@@ -135,14 +135,15 @@ async fn receive_packets(thread: Rc<ControlLoop>) {
             Ok((length, from)) => {
                 thread.call(|control, now, fx| control.on_packet(now, from, &packet[..length], fx));
             }
-            // A port that nobody listens on answers so; the packet was lost, nothing else.
+            // This is how a closed port answers. It only means that a packet was lost.
             Err(error) => tracing::debug!(%error, "cannot receive a packet"),
         }
         tokio::task::consume_budget().await;
     }
 }
 
-/// Reads this machine's own clocks for the engine, for ever: the kernel does not tell of every change, nor on every system.
+/// Passes readings of the system clocks to the engine for ever. It polls because the kernel does not report every
+/// change on every system.
 async fn poll_clock(thread: Rc<ControlLoop>) {
     loop {
         tokio::time::sleep(CLOCK_READ_EVERY).await;

@@ -1,6 +1,4 @@
-//! The folder for data that outlives a process. Only one process may use it.
-//!
-//! Must not know what is kept there.
+//! The data directory, which holds what outlives a process. Only one process may use it.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -8,20 +6,21 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
-/// The file whose lock stands for the folder. It stays when the process ends; its lock does not.
+/// The name of the lock file. The file stays when the process exits, and the lock is released.
 const LOCK: &str = "lock";
 
-/// A folder that this process alone uses, for as long as this lives.
+/// A data directory that this process holds exclusively until the value is dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
     is_new: bool,
-    /// Locked.
+    /// Holds the lock.
     _lock: File,
 }
 
 impl DataDir {
-    /// Whether the folder can be used, or made. Changes nothing: who asks may be somebody else than who will run the node.
+    /// Checks that the directory can be used or created. It changes nothing, because the node may later run as another
+    /// user.
     pub(crate) fn check(path: &Path) -> io::Result<()> {
         if path.as_os_str().is_empty() {
             return Err(io::Error::other("expected a folder"));
@@ -30,7 +29,7 @@ impl DataDir {
         if lock.exists() {
             access(&lock, Access::WRITE_OK)?;
         }
-        // The nearest folder that is there.
+        // Check the nearest ancestor that exists.
         for directory in path.ancestors() {
             let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
             match std::fs::metadata(directory) {
@@ -43,7 +42,7 @@ impl DataDir {
         Err(io::ErrorKind::NotFound.into())
     }
 
-    /// Takes the folder, which another process must not have.
+    /// Creates the directory if necessary, and locks it. Fails if another process holds the lock.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let is_new = !path.join(LOCK).exists();
         std::fs::create_dir_all(path)?;
@@ -55,17 +54,17 @@ impl DataDir {
         }
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether no process has had it before.
+    /// Whether no process has used the directory before.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// A folder of this name in it, made if need be.
+    /// Returns the path of a subdirectory, and creates it if necessary.
     pub(crate) fn subdirectory(&self, name: &str) -> io::Result<PathBuf> {
         let directory = self.path.join(name);
         std::fs::create_dir_all(&directory)?;
@@ -73,7 +72,7 @@ impl DataDir {
     }
 }
 
-/// Whether this process may make files in a folder.
+/// Checks that this process may create files in a directory.
 pub(crate) fn may_write(directory: &Path) -> io::Result<()> {
     Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?)
 }

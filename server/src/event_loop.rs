@@ -1,9 +1,11 @@
-//! One turn of a thread: inputs go into its machine, and the effects that come out are performed.
+//! The event loop of one thread: passes inputs to its state machine, and performs the effects that come out.
 //!
-//! Workers and the control thread share this code for peers' links and timers. What only one of them has (clients,
-//! gossip) is its [`Surroundings`]. A worker does nothing but turn; on the control thread, which has tokio, the loop is a guest.
-//! The machine returns before its effects are performed, and no effect calls a machine: its consequences, such as a lost
-//! peer, are reported in the next turn. So effects cannot recurse. Must not know what requests mean.
+//! Workers and the control thread share this code for links and timers. Effects that only one of them has (clients,
+//! gossip) go to its [`EffectHandler`]. A worker thread runs nothing but this loop. On the control thread it is a tokio
+//! task.
+//!
+//! The machine returns before its effects are performed, and no effect calls a machine: consequences such as a lost
+//! peer are reported in the next iteration. So effects cannot recurse.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -35,7 +37,7 @@ use crate::reactor::{Poller, Reactor};
 use crate::spans::Tracer;
 use crate::usage::RequestSampler;
 
-/// How often a loop turns at least: what `/livez` looks at.
+/// The longest time between two iterations. `/livez` checks it.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Performs the effects that only this kind of thread has.
@@ -43,7 +45,7 @@ pub(crate) trait EffectHandler: 'static {
     fn perform(&self, now: Now, effect: Effect);
 }
 
-/// A machine with what performs its effects.
+/// A state machine `M` with its links, its reactor and the handler `S` of its other effects.
 pub(crate) struct EventLoop<M, S> {
     machine: RefCell<M>,
     pub(crate) handler: S,
@@ -53,15 +55,15 @@ pub(crate) struct EventLoop<M, S> {
     /// `None` where nothing is traced.
     pub(crate) tracer: Option<Box<Tracer>>,
     pub(crate) sampler: RequestSampler,
-    /// An empty list of effects, kept for its memory.
+    /// An empty vector whose allocation is reused.
     spare_effects: Cell<Vec<Effect>>,
     lost: RefCell<BTreeSet<SocketAddr>>,
-    /// When the machine's timers, or those of the loop itself, are to be looked at.
+    /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
     heartbeat: Arc<AtomicU64>,
 }
 
-/// What a loop needs from the process.
+/// What an event loop is built from, besides its machine and effect handler.
 pub(crate) struct LoopParts {
     pub(crate) clock: Clock,
     pub(crate) links: Links,
@@ -88,12 +90,13 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         })
     }
 
-    /// Calls the machine, then performs what it wants done.
+    /// Calls the machine, then performs its effects.
     pub(crate) fn call(self: &Rc<Self>, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
         self.call_at(self.clock.now(), input, |_effects| {});
     }
 
-    /// The same, for a caller that has read the clock, and that takes some of the effects before the others are performed.
+    /// Like [`Self::call`], for a caller that has read the clock. `take` may remove effects before the others are
+    /// performed.
     pub(crate) fn call_at(
         self: &Rc<Self>,
         now: Now,
@@ -119,7 +122,8 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         self.spare_effects.set(effects);
     }
 
-    /// Lets samples and traces see the effects of a turn, and tells peers which trace their next request belongs to.
+    /// Shows the effects of a call to the sampler and the tracer, and sends peers the trace context of their next
+    /// request.
     #[cold]
     fn follow(self: &Rc<Self>, now: Now, effects: &[Effect]) {
         self.sampler.follow(now.mono, effects);
@@ -148,24 +152,25 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     fn send(self: &Rc<Self>, peer: SocketAddr, push: impl FnOnce(&Outbox)) {
-        // A loss that is about to be told covers this message too. On a new link it would survive, and be taken for lost.
+        // A loss that is about to be reported covers this message too. On a new link it would arrive although it counts
+        // as lost.
         if !self.lost.borrow().contains(&peer) && !crate::link::send(self, peer, push) {
             self.peer_lost(peer);
         }
     }
 
-    /// Tells the machine, in the next turn, that the link to a peer is gone.
+    /// Makes the next iteration notify the machine that the link to a peer is closed.
     pub(crate) fn peer_lost(&self, peer: SocketAddr) {
         self.lost.borrow_mut().insert(peer);
         self.reactor.run_queue().notify_driver();
     }
 
-    /// Waits until there is something to do, and does it.
+    /// Runs one iteration, waiting for work if there is none.
     pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
         self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
     }
 
-    /// Turns for ever, on a thread that tokio runs.
+    /// Runs the loop for ever as a tokio task.
     pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
         #[expect(
             deprecated,
@@ -200,14 +205,14 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         Ok(())
     }
 
-    /// Tells the machine who is lost and what time it is.
+    /// Reports lost peers to the machine, and runs the timers that are due.
     #[cold]
     fn run_timers(self: &Rc<Self>, now: Now) {
         self.heartbeat.store(now.mono.0, Ordering::Relaxed);
         self.links.report_queues(now.mono);
         self.sampler.on_timer(now.mono);
-        // In a statement of its own, so that the borrow is over before the machine is called. One that sends to a lost peer as soon
-        // as it hears of the loss is told again in the next turn: it must not starve the others.
+        // A separate statement ends the borrow before the machine is called. If the machine sends to a lost peer at
+        // once, the new loss is reported in the next iteration, so that it cannot starve the other tasks.
         let lost = std::mem::take(&mut *self.lost.borrow_mut());
         for peer in lost {
             self.call_at(now, |machine, now, fx| machine.on_peer_lost(now, peer, fx), |_effects| {});
@@ -222,7 +227,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 }
 
 impl<S: EffectHandler> EventLoop<Worker, S> {
-    /// [`Node::answer_together`]: has no effects and sets no timers.
+    /// [`Worker::answer_batch`]: has no effects and sets no timers.
     pub(crate) fn answer_together<'c>(
         &self,
         now: Now,
@@ -235,27 +240,28 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.machine.borrow_mut().answer_batch(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
-    /// [`Node::answer_binary`]: has no effects and sets no timers.
+    /// [`Worker::answer_binary`]: has no effects and sets no timers.
     pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.machine.borrow_mut().answer_binary(now, request, out)
     }
 
-    /// [`Node::look_ahead`].
+    /// [`Worker::prefetch`].
     pub(crate) fn prefetch(&self, keys: &[KeyRef<'_>]) {
         self.machine.borrow().prefetch(keys);
     }
 
-    /// What commands ask of peers until [`Self::release_asks`] goes out together: to be called in one stretch of work.
+    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::release_asks`] must
+    /// follow before the task returns.
     pub(crate) fn start_batch(&self) {
         self.machine.borrow_mut().hold_queries();
     }
 
-    /// See [`Self::hold_asks`].
+    /// Sends the requests that were collected since [`Self::hold_asks`].
     pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
         self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
     }
 
-    /// [`Node::answers_alone`].
+    /// [`Worker::has_fast_path`].
     pub(crate) fn answers_alone(&self) -> bool {
         self.machine.borrow_mut().has_fast_path()
     }

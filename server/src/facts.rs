@@ -1,6 +1,4 @@
-//! Gathers the process's figures for the engine's statistics.
-//!
-//! Must not know how they are shown.
+//! The limits and counters that all connections share, and the process statistics that are derived from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +15,18 @@ use crate::process;
 use crate::rates::RateLimits;
 use crate::security::Security;
 
-/// How often the engine is told without being asked.
+/// How often the statistics are published to the engine in the background.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the facts are gathered from.
+/// The process-wide limits and counters of connections and links.
 pub(crate) struct Resources {
     pub(crate) clock: Clock,
     pub(crate) connections: Arc<Connections>,
-    /// One a worker.
+    /// The counters of each worker.
     pub(crate) traffic: Vec<Arc<Traffic>>,
     pub(crate) large: Arc<LargeValueBudget>,
     pub(crate) backlog: Arc<Backlog>,
-    /// What has come of unfinished requests.
+    /// The bytes of partly received requests.
     pub(crate) partial_requests: Arc<Backlog>,
     pub(crate) link_budget: Arc<LinkBudget>,
     pub(crate) rates: RateLimits,
@@ -37,12 +35,13 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    /// Tells the engine how things are now: before `stats` is answered, so that its figures are those of this moment.
+    /// Publishes the current process statistics to the engine. It is called before `stats` is answered, so that they
+    /// are fresh.
     pub(crate) fn publish_stats(&self, shared: &Shared) {
         shared.set_process_stats(self.gather(shared.wall_ahead()));
     }
 
-    /// Tells the engine again and again, for ever.
+    /// Publishes the statistics every second, for ever.
     pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
         loop {
             self.publish_stats(shared);

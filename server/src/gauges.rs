@@ -1,7 +1,7 @@
-//! Counts this process's connections and bytes.
+//! Counts and limits this process's client connections, and counts their bytes.
 //!
-//! Counters for every read and write exist once for each worker, which alone writes to them. So workers do not share a
-//! cache line. Must not know who asks (`stats` through the engine).
+//! The counters that change with every read and write exist once for each worker, which alone writes to them. So
+//! workers do not share a cache line.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,22 +16,22 @@ use parking_lot::Mutex;
 use crate::client_socket::{Endpoint, KeyPrefix};
 use crate::registry::{ConnectionEntry, Registry};
 
-/// A counter that any thread may add to, for what happens rarely.
+/// A counter of rare events that any thread may increment.
 #[derive(Debug, Default)]
 pub(crate) struct SharedCounter(AtomicU64);
 
 impl SharedCounter {
-    /// One more.
+    /// Adds one.
     pub(crate) fn increment(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Adds `count`.
     pub(crate) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// The count.
+    /// Returns the count.
     pub(crate) fn value(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -41,44 +41,44 @@ impl SharedCounter {
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) registry: Registry,
-    /// The most from one address, if that is limited, and how many there are from each.
+    /// The limit of connections from one address, if there is one. `by_address` counts them.
     per_address: Option<u32>,
     by_address: Mutex<BTreeMap<IpAddr, u32>>,
-    /// Refused because there were too many from their address; also among the rejected.
+    /// Connections refused by the limit for their address. They also count in `rejected`.
     pub(crate) rejected_by_address: SharedCounter,
     current: AtomicU64,
     total: SharedCounter,
     rejected: SharedCounter,
-    /// Those whose first words were of the text protocol, and of the binary one.
+    /// Connections that started with the text protocol, and with the binary protocol.
     pub(crate) spoke_text: SharedCounter,
     pub(crate) spoke_binary: SharedCounter,
     /// Closed because they were idle.
     pub(crate) idle_kicks: SharedCounter,
     /// Closed because they sent nothing within a large data block.
     pub(crate) slow_senders: SharedCounter,
-    /// Closed because they took nothing of much that waited for them.
+    /// Closed because they did not read their replies.
     pub(crate) slow_readers: SharedCounter,
     /// Logins tried.
     pub(crate) logins: SharedCounter,
-    /// Logins tried in vain.
+    /// Failed logins.
     pub(crate) failed_logins: SharedCounter,
-    /// Logins that had to wait, since others from their addresses had failed.
+    /// Logins that were delayed because others from their address had failed.
     pub(crate) delayed_logins: SharedCounter,
     /// Commands that their users may not send.
     pub(crate) denied: SharedCounter,
-    /// Listeners that cannot accept for now.
+    /// The number of listeners that currently cannot accept.
     paused: AtomicU64,
     pauses: SharedCounter,
     paused_us: SharedCounter,
 }
 
 impl Connections {
-    /// With at most so many from one address; 0 for any number.
+    /// Creates the counters, with a limit of connections from one address. 0 means no limit.
     pub(crate) fn limited(per_address: u32) -> Self {
         Self { per_address: (per_address > 0).then_some(per_address), ..Self::default() }
     }
 
-    /// Counts a connection in, unless `limit` are here, or too many from its address; then counts it as rejected.
+    /// Admits a connection. Counts it as rejected and returns `None` if `limit` are open, or too many from its address.
     pub(crate) fn admit(
         self: &Arc<Self>,
         limit: u64,
@@ -86,7 +86,7 @@ impl Connections {
         to: Endpoint,
         now: Mono,
     ) -> Option<ConnectionPermit> {
-        // Only the control thread adds, so nobody can pass the limit between the two lines.
+        // Only the control thread admits connections, so the check and the increment cannot race.
         if self.current() >= limit {
             self.rejected.increment();
             return None;
@@ -129,13 +129,13 @@ impl Connections {
         self.paused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes how much longer that has been so.
+    /// Adds to the time in which listeners could not accept.
     pub(crate) fn paused_for(&self, time: Duration) {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.paused_us.add(us);
     }
 
-    /// Notes that it can again.
+    /// Notes that a listener can accept again.
     pub(crate) fn resume(&self) {
         self.paused.fetch_sub(1, Ordering::Relaxed);
     }
@@ -145,12 +145,12 @@ impl Connections {
         self.paused.load(Ordering::Relaxed) == 0
     }
 
-    /// How often one could not.
+    /// Returns how often a listener had to pause.
     pub(crate) fn pauses(&self) -> u64 {
         self.pauses.value()
     }
 
-    /// For how long, in microseconds.
+    /// Returns the total time of the pauses, in microseconds.
     pub(crate) fn paused_us(&self) -> u64 {
         self.paused_us.value()
     }
@@ -168,19 +168,19 @@ impl Connections {
     }
 }
 
-/// A counted connection; counted out when dropped.
+/// An admitted connection. It counts against the limits until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     entry: Arc<ConnectionEntry>,
-    /// What goes before the keys that it names.
+    /// The key prefix of its listener.
     pub(crate) prefix: Option<KeyPrefix>,
-    /// The protocol of its listener, if that has one of its own.
+    /// The protocol of its listener, if that overrides `--protocol`.
     pub(crate) protocol: Option<&'static str>,
 }
 
 impl ConnectionPermit {
-    /// Its place in the registry.
+    /// Returns the connection's entry in the registry.
     pub(crate) fn entry(&self) -> &Arc<ConnectionEntry> {
         &self.entry
     }
@@ -194,8 +194,7 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Bytes that one worker read from and wrote to clients, and its requests that others must answer first. Only its thread
-/// counts.
+/// One worker's counters of client bytes and of requests in flight. Only that worker's thread writes to them.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(crate) struct Traffic {
@@ -214,24 +213,24 @@ impl Traffic {
         self.written.add(bytes as u64);
     }
 
-    /// A request waits for others from now on.
+    /// Counts a request that could not be answered immediately.
     pub(crate) fn count_started(&self) {
         self.started.increment();
     }
 
-    /// So many requests wait no more.
+    /// Counts requests that are no longer in flight.
     pub(crate) fn count_finished(&self, requests: usize) {
         self.finished.add(requests as u64);
     }
 
-    /// Requests that wait for others.
+    /// Returns the number of requests in flight.
     pub(crate) fn in_flight(&self) -> u64 {
-        // Another thread may end some between the two readings.
+        // The worker may finish requests between the two loads.
         let finished = self.finished.value();
         self.started.value().saturating_sub(finished)
     }
 
-    /// Read and written.
+    /// Returns the bytes read and the bytes written.
     pub(crate) fn bytes(&self) -> (u64, u64) {
         (self.read.value(), self.written.value())
     }

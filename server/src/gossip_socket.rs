@@ -1,7 +1,7 @@
-//! The socket for gossip's packets.
+//! The UDP socket for gossip.
 //!
-//! A socket that is bound to an IPv6 address shows IPv4 addresses in a mapped form (RFC 4291, 2.5.5.2). Nodes know each
-//! other by address, so this file converts them. Must not know what a packet says.
+//! A socket that is bound to an IPv6 address reports IPv4 addresses in a mapped form (RFC 4291, 2.5.5.2). Nodes
+//! identify each other by address, so these are converted.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +18,7 @@ const HEADER_BYTES: usize = 40 + 8;
 
 const _: () = assert!(HEADER_BYTES + memring_tls::ENVELOPE_BYTES + SENT_PACKET_BYTES_MAX <= MTU_BYTES);
 
-/// Of one family, or of both where it is bound to `::`.
+/// A UDP socket of one address family, or of both if it is bound to `::`.
 pub(crate) struct GossipSocket {
     socket: UdpSocket,
     is_v6: bool,
@@ -29,12 +29,12 @@ impl GossipSocket {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
         if address.is_ipv6() {
-            // Some systems have it otherwise unless told.
+            // The default differs between systems.
             socket.set_only_v6(false)?;
         }
         socket.bind(&address.into())?;
         let socket = UdpSocket::from_std(socket.into())?;
-        // Until the runtime has looked at it once, it would take no packet.
+        // `try_send_to` would fail until the runtime has polled the socket once.
         socket.writable().await?;
         Ok(Self { socket, is_v6: address.is_ipv6() })
     }
@@ -48,14 +48,14 @@ impl GossipSocket {
         self.socket.try_send_to(packet, to)
     }
 
-    /// The next packet's length, and who sent it.
+    /// Receives a packet, and returns its length and sender.
     pub(crate) async fn recv_from(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let (length, from) = self.socket.recv_from(packet).await?;
         Ok((length, canonical(from)))
     }
 }
 
-/// An address of IPv4 as such, however a socket of IPv6 tells it.
+/// Converts an IPv4-mapped address to IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         ip @ IpAddr::V4(_) => SocketAddr::new(ip, address.port()),

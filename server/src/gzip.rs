@@ -1,6 +1,6 @@
-//! Compresses bytes in the format of gzip (RFC 1952). Must not know what they are.
+//! Compresses bytes in the gzip format (RFC 1952).
 
-/// Deflate, no name, no time, any system.
+/// A gzip header: deflate, no file name, no time, unknown operating system.
 pub(crate) const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 
 /// From 0 to 10: more costs time and saves little.

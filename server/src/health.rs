@@ -1,20 +1,19 @@
-//! The probes `/livez`, `/readyz` and `/startupz`.
+//! The logic of the probes `/livez`, `/readyz` and `/startupz`.
 //!
-//! Each looks at this process alone: a probe that depended on other nodes would take all of them out of service at
-//! once. Must not know HTTP.
+//! Each checks only this process: a probe that depended on other nodes would take all of them out of service at once.
 
 use std::time::Duration;
 
 use memring_engine::now::Mono;
 use memring_engine::state::DrainState;
 
-/// Event loops turn at least once a second; one that has not for this long hangs.
+/// Event loops run at least once a second. One without a heartbeat for this long hangs.
 const LOOP_SILENT_MAX: Duration = Duration::from_secs(5);
 
-/// After this a start counts as done even if the node is not synced, so that a rolling restart goes on.
+/// After this time the node counts as started even if it is not synced, so that a rolling restart continues.
 const STARTUP_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// Whether the event loops turn, by when each last did: else the process is to be started anew.
+/// Checks the last heartbeat of each event loop. An error means that the process should be restarted.
 pub(crate) fn live(now: Mono, mut heartbeats: impl Iterator<Item = Mono>) -> Result<(), String> {
     match heartbeats.position(|heartbeat| now.since(heartbeat) > LOOP_SILENT_MAX) {
         None => Ok(()),
@@ -22,12 +21,12 @@ pub(crate) fn live(now: Mono, mut heartbeats: impl Iterator<Item = Mono>) -> Res
     }
 }
 
-/// Whether the node has what its former life has kept, so that it lets anybody in; else how much of it is back, in hundredths.
+/// Fails, with the percentage, while saved items are being restored and the node admits no clients.
 pub(crate) fn has_items(percent: Option<u8>) -> Result<(), String> {
     percent.map_or(Ok(()), |percent| Err(format!("restoring items: {percent} %")))
 }
 
-/// Whether clients may be sent here: there is a ring with this node in it, and it is not leaving.
+/// Checks that clients may be sent here: the node is in a ring, and is not leaving.
 pub(crate) fn ready(is_stopping: bool, drain: DrainState, has_ring: bool) -> Result<(), String> {
     let why = match (is_stopping, drain, has_ring) {
         (true, _, _) => "stopping",
@@ -38,8 +37,8 @@ pub(crate) fn ready(is_stopping: bool, drain: DrainState, has_ring: bool) -> Res
     Err(why.to_owned())
 }
 
-/// Whether the next node of a rolling restart may go: this one holds all that it should, or has tried for long. One that has
-/// not even heard of a ring has not started, however long it takes: the next one would fare no better.
+/// Checks that a rolling restart may continue with the next node: this one holds all its data, or has tried for long. A
+/// node that has not found a ring never counts as started, because the next one would fare no better.
 pub(crate) fn started(now: Mono, is_settled: bool, has_ring: bool, waiting: Option<String>) -> Result<(), String> {
     if is_settled || (has_ring && now.since(Mono(0)) >= STARTUP_MAX) {
         return Ok(());

@@ -1,6 +1,4 @@
-//! The first lines of a log: which node this is, its addresses, and options that may surprise.
-//!
-//! Must not change anything.
+//! Logs the startup banner: the node's name, its addresses, and options that may surprise.
 
 use std::net::SocketAddr;
 
@@ -9,7 +7,7 @@ use memring_engine::state::Settings;
 use crate::client_socket::ClientListener;
 use crate::config::{Config, unknown_variables};
 
-/// Says them, once everything is open.
+/// Logs the banner. Call it once all ports are open.
 pub(crate) fn log_banner(
     config: &Config,
     settings: &Settings,
@@ -41,7 +39,7 @@ pub(crate) fn log_banner(
     }
 }
 
-/// A port that other hosts reach, and at which anybody is believed.
+/// Warns of ports that other hosts can reach without authentication.
 fn warn_of_open_ports(config: &Config, settings: &Settings, peers: SocketAddr) {
     let security = &config.security;
     let has_open_clients = settings.serves_other_hosts && security.clients().is_none() && config.auth_file.is_none();

@@ -1,8 +1,7 @@
-//! The files of hints. A thread of its own does what the engine asks of the disk, so that nothing else waits for it.
+//! The hint files. A dedicated thread performs the engine's disk calls, so that nothing else waits for the disk.
 //!
-//! The engine limits what waits here: one write and one read for each target, and at most one removal for each segment.
-//! Nothing is synced. Written data outlives the process, and repair finds what a power failure loses. Must not know
-//! what is in a segment: `scan` reads it.
+//! The engine bounds the queue: one write and one read for each target, and at most one removal for each segment.
+//! Nothing is synced. Written data outlives the process, and repair finds what a power failure loses.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -21,23 +20,23 @@ use crate::control::ControlLoop;
 use crate::data_dir::DataDir;
 use crate::threads;
 
-/// What the folder of segments is called.
+/// The name of the subdirectory for segments.
 const DIRECTORY: &str = "hints";
 
 /// The most that a planned stop waits for the disk to take the hints that are in memory.
 const SAVE_WAIT: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether it has.
+/// How often the stop checks whether the hints are saved.
 const SAVE_POLL: Duration = Duration::from_millis(5);
 
-/// Where the control thread leaves its calls.
+/// The control thread's handle of the hint thread.
 pub(crate) struct HintDisk {
     calls: mpsc::Sender<HintDiskCall>,
 }
 
 impl HintDisk {
-    /// Starts the thread, which ends when this is dropped and everything asked for is done. Nobody waits for that: a disk may
-    /// hang.
+    /// Starts the thread, which exits when the handle is dropped and its queue is empty. It is never joined, because a
+    /// disk may hang.
     pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
@@ -68,7 +67,7 @@ pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut responses: Unbo
     }
 }
 
-/// Has the engine write all hints down, for the process ends.
+/// Makes the engine write all hints to disk before the process exits.
 pub(crate) async fn save(thread: &Rc<ControlLoop>, shared: &Shared) {
     thread.call(Control::save_hints);
     let saved = async {
@@ -83,9 +82,9 @@ pub(crate) async fn save(thread: &Rc<ControlLoop>, shared: &Shared) {
 
 struct SegmentFiles {
     directory: PathBuf,
-    /// Whether it is known which segments there are: what is written before might be appended to one of another life.
+    /// Whether the existing segments have been listed. An earlier write might append to a segment of a previous run.
     is_listed: bool,
-    /// Whether the last write failed: a disk that stays full is told of once.
+    /// Whether the last write failed, so that a disk that stays full is logged once.
     is_failing: bool,
 }
 
@@ -133,7 +132,7 @@ impl SegmentFiles {
     }
 }
 
-/// What is wrong with a file is said here; the engine is told only that something is.
+/// Logs a file error. The engine learns only that the call failed.
 fn log_error<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
     outcome.map_err(|error| tracing::warn!("{}: {error}", path.display())).ok()
 }
@@ -150,14 +149,14 @@ fn list(directory: &Path) -> io::Result<Vec<(SegmentId, u64)>> {
     Ok(found)
 }
 
-/// At most as much as a segment has: a larger file is none, and is cut.
+/// Reads at most the size of a segment. A larger file is not a valid segment, and is cut off.
 fn read_all(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(SEGMENT_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// All of it, or, if the disk lets it, nothing.
+/// Appends all bytes. After an error it tries to truncate the file to its old length.
 fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).append(true).open(path)?;
     let before = file.metadata()?.len();

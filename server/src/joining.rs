@@ -1,8 +1,8 @@
-//! Looks up the names of `--join` again and again, passes the addresses to the engine, and finds out why no node is
-//! found there.
+//! Resolves the names of `--join` periodically, passes the addresses to the engine, and diagnoses why no node is found
+//! there.
 //!
-//! The engine says what this node waits for. This file adds what the network says, and tells both: in the log at a
-//! limited pace, and to everyone who asks. Must not know how a ring is founded.
+//! The engine reports what the node waits for. This module adds the results of probing the addresses, and publishes
+//! both: in the log at a limited rate, and on request.
 
 use std::cell::Cell;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -25,16 +25,16 @@ use crate::knock::{ProbeResult, probe};
 use crate::link::handshake::preamble;
 use crate::security::Security;
 
-/// How often the names are looked up while this node is alone…
+/// How often the names are resolved while this node is alone.
 const LOOKUP_INTERVAL_ALONE: Duration = Duration::from_secs(5);
 
-/// … and afterwards: pods that came since then.
+/// How often the names are resolved afterwards, to find new pods.
 const LOOKUP_INTERVAL_JOINED: Duration = Duration::from_secs(30);
 
-/// How long nodes have to answer before it is asked why they do not: those that start together found a ring meanwhile.
+/// How long nodes have to answer before they are probed. Nodes that start together found a ring meanwhile.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
-/// How often it is told what this node waits for.
+/// How often the reason for waiting is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long one name may take to look up.
@@ -43,11 +43,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Its search domains decide what a short name means.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// The most places of which it is told what is wrong with them, and the most addresses of each that are asked.
+/// The most targets whose problems are reported, and the most addresses of each that are probed.
 const PROBLEMS_MAX: usize = 8;
 const PROBES_MAX: usize = 2;
 
-/// What the network says to this node's waiting: one clause a place.
+/// The problems that probing has found, one for each target of `--join`.
 #[derive(Default)]
 pub(crate) struct JoinProblems(Mutex<Vec<String>>);
 
@@ -61,14 +61,14 @@ impl JoinProblems {
     }
 }
 
-/// Joins for ever.
+/// The task that resolves and probes the targets of `--join`.
 pub(crate) struct Joiner {
     thread: Rc<ControlLoop>,
     shared: Arc<Shared>,
     problems: Arc<JoinProblems>,
-    /// Where this node listens for others.
+    /// The address of this node's peer listener.
     listen_address: SocketAddr,
-    /// What it says first on a link.
+    /// This node's encoded link preamble.
     preamble: Bytes,
     security: Arc<Security>,
     targets: Vec<JoinTarget>,
@@ -77,7 +77,7 @@ pub(crate) struct Joiner {
     logged_at: Cell<Option<Mono>>,
 }
 
-/// What a name stands for now.
+/// A target of `--join` with its current addresses.
 struct ResolvedTarget {
     target: JoinTarget,
     addresses: Result<Vec<SocketAddr>, String>,
@@ -161,7 +161,7 @@ impl Joiner {
         is_split || self.shared.waiting().is_some() || cluster_view(&self.shared).members.len() <= 1
     }
 
-    /// Asks the places why nobody there is heard of, and tells it.
+    /// Probes the targets, and logs why no node is found there.
     async fn diagnose(&self, targets: &[ResolvedTarget]) {
         let now = self.thread.clock.now().mono;
         if self.logged_at.get().is_some_and(|logged| now.since(logged) < LOG_INTERVAL - ANSWER_TIME) {
@@ -201,7 +201,7 @@ impl Joiner {
         let others: Vec<SocketAddr> = addresses.iter().copied().filter(|&address| address != own).collect();
         let is_name = target.host.parse::<IpAddr>().is_err();
         let named = |address: SocketAddr| if is_name { format!("{address} ({target})") } else { address.to_string() };
-        // A name may have addresses of a kind that are of no use, as localhost often has.
+        // A name may have addresses of an unusable family, as localhost often has.
         let reachable = others.iter().copied().filter(|address| self.unreachable_from_here(*address).is_none());
         let mut worst = match others.first() {
             Some(first) if reachable.clone().next().is_none() => {
@@ -211,7 +211,7 @@ impl Joiner {
             _ => Diagnosis::Own,
         };
         for address in reachable.take(PROBES_MAX) {
-            // What is wrong with our own files was told when they were read.
+            // Errors in our own certificate files were logged when they were read.
             let session = self.security.dial(address).and_then(Result::ok);
             let result = probe(address, &self.preamble, &self.shared.settings().cluster, session).await;
             if matches!(&result, ProbeResult::Node(node, _) if !self.is_known(node)) {
@@ -232,7 +232,7 @@ impl Joiner {
         unreachable(self.listen_address.ip(), self.shared.settings().peer.ip(), address.ip())
     }
 
-    /// Whether this node hears of that one; with a place in a ring it need not ask.
+    /// Whether gossip from that node arrives. It is always true once this node is in a ring.
     fn is_known(&self, node: &NodeName) -> bool {
         self.shared.waiting().is_none_or(|waiting| waiting.present.contains(node))
     }
@@ -275,17 +275,17 @@ impl Joiner {
     }
 }
 
-/// What is found at a place.
+/// The result of probing a target.
 enum Diagnosis {
-    /// This node itself.
+    /// The target is this node itself.
     Own,
-    /// A node that is here.
+    /// The target is a node whose gossip arrives.
     Healthy,
-    /// What is wrong.
+    /// A description of what is wrong.
     Problem(String),
 }
 
-/// Why a node that listens `here` and is known to others as `told` cannot speak with `there`.
+/// Returns why a node that listens on `here` and advertises `advertised` cannot talk to `there`, if so.
 fn unreachable(here: IpAddr, advertised: IpAddr, there: IpAddr) -> Option<String> {
     if here.is_loopback() && !there.is_loopback() {
         return Some(format!(
@@ -307,7 +307,7 @@ async fn resolve(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAd
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
         .await
         .map_err(|_elapsed| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
-    // One of IPv4 is the same however it is written.
+    // Convert IPv4-mapped addresses, so that equal addresses compare equal.
     Ok(found.map(|address| SocketAddr::new(address.ip().to_canonical(), address.port())).collect())
 }
 

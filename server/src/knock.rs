@@ -1,6 +1,5 @@
-//! Finds out who is at an address of `--join` that sends no gossip: it dials like a peer and reads the first words.
-//!
-//! Must not know why somebody asks, nor what follows from the answer.
+//! Identifies the service at an address of `--join` that sends no gossip, by dialling it like a peer and reading its
+//! first bytes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,42 +14,42 @@ use memring_tls::{SecureStream, Session};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// How long a dial may take, and each word after it.
+/// The timeout for the connect, and for each response after it.
 const STEP_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// How long a handshake of TLS may take.
+/// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a node with TLS says to one without: a record that holds an alert (RFC 8446, 5.1).
+/// The start of a TLS alert record (RFC 8446, 5.1), with which a node that requires TLS answers plaintext.
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
-/// A preamble and a refusal are shorter; a stranger's first words are enough.
+/// The most bytes to read: more than a preamble and a refusal, and enough to identify another service.
 const RESPONSE_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
 
-/// Who is there.
+/// What a probe has found at an address.
 #[derive(Debug)]
 pub(crate) enum ProbeResult {
-    /// It cannot be connected to.
+    /// The connect failed.
     Unreachable(io::Error),
-    /// A node of this cluster, in this life of it.
+    /// A node of this cluster, with its generation.
     Node(NodeName, u64),
-    /// A node of another cluster; one of an earlier release does not say which.
+    /// A node of another cluster, with its name and its cluster's name. Earlier releases do not send them.
     OtherCluster(Option<(NodeName, String)>),
-    /// A node that speaks another version of the wire.
+    /// A node with another version of the wire protocol.
     OtherVersion(PreambleError),
-    /// It speaks text, as memcached does, and memring to clients.
+    /// A text protocol, as on the client port of memcached or memring.
     Memcached,
-    /// It speaks HTTP, as an admin port does.
+    /// An HTTP server, such as an admin port.
     Http,
-    /// It speaks TLS only.
+    /// A node that accepts only TLS.
     RequiresTls,
-    /// It speaks no TLS, or is not trusted.
+    /// The TLS handshake failed: the other side has no TLS, or is not trusted.
     TlsFailed(io::Error),
-    /// Something else, or it says nothing.
+    /// Another service, or one that sends nothing.
     Unknown,
 }
 
-/// Asks; `hello` is this node's preamble, encoded, and `session` its half of TLS, if it speaks that.
+/// Probes an address. `own_preamble` is this node's encoded preamble, and `session` its TLS session if it uses TLS.
 pub(crate) async fn probe(at: SocketAddr, own_preamble: &[u8], cluster: &str, session: Option<Session>) -> ProbeResult {
     let timed_out = |_elapsed| io::Error::from(io::ErrorKind::TimedOut);
     let dialled = tokio::time::timeout(STEP_TIMEOUT, TcpStream::connect(at)).await.map_err(timed_out);
@@ -68,9 +67,9 @@ pub(crate) async fn probe(at: SocketAddr, own_preamble: &[u8], cluster: &str, se
 
 async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, own_preamble: &[u8], cluster: &str) -> ProbeResult {
     let mut response = BytesMut::with_capacity(RESPONSE_BYTES_MAX);
-    // Who speaks text waits for the end of a line; a node passes over what is no whole frame.
+    // A text protocol server waits for the end of a line, and a node ignores an incomplete frame.
     for message in [own_preamble, b"\r\n"] {
-        // Whoever has closed may have said why.
+        // A server that has closed may have sent the reason, so the read follows anyway.
         let _ = stream.write_all(message).await;
         let reading = read_response(&mut stream, &mut response, cluster);
         match tokio::time::timeout(STEP_TIMEOUT, reading).await {
@@ -82,7 +81,7 @@ async fn identify(mut stream: impl AsyncRead + AsyncWrite + Unpin, own_preamble:
     ProbeResult::Unknown
 }
 
-/// Reads until it can be told; `None` if the other side ends before.
+/// Reads until the service is identified. Returns `None` if the other side closes first.
 async fn read_response(
     stream: &mut (impl AsyncRead + Unpin),
     response: &mut BytesMut,
@@ -95,15 +94,15 @@ async fn read_response(
         let count = if response.len() < RESPONSE_BYTES_MAX { stream.read_buf(response).await } else { Ok(0) };
         match count {
             Ok(1..) => {}
-            // Over TLS 1.3 it looks at this node's certificate after this node has looked at its own.
+            // In TLS 1.3 the server checks this node's certificate after this node has finished the handshake.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => return Some(ProbeResult::TlsFailed(error)),
-            // Nodes with TLS, and those of earlier releases, turn others away without a word.
+            // Nodes with TLS, and those of earlier releases, close on other clusters without a response.
             Ok(0) | Err(_) => return response.is_empty().then_some(ProbeResult::OtherCluster(None)),
         }
     }
 }
 
-/// Who begins so; `None` while that cannot be told.
+/// Identifies a service by its first bytes. Returns `None` if more are needed.
 fn classify(response: &[u8], cluster: &str) -> Option<ProbeResult> {
     let mut response = BytesMut::from(response);
     let preamble = match decode_preamble(&mut response) {
@@ -118,7 +117,7 @@ fn classify(response: &[u8], cluster: &str) -> Option<ProbeResult> {
     match preamble.check(cluster) {
         Ok(()) => Some(ProbeResult::Node(preamble.sender, preamble.generation)),
         Err(error @ PreambleError::WireVersion { .. }) => Some(ProbeResult::OtherVersion(error)),
-        // What it is called comes next.
+        // The name of its cluster follows the preamble.
         Err(PreambleError::Cluster(_)) => match frame::decode(&mut response) {
             Ok(None) => None,
             Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { from, message })))) => {

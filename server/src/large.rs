@@ -1,8 +1,8 @@
-//! Room for large values between clients and the node, over all connections of the process.
+//! The memory budget for large values in transit between clients and the node, shared by all connections.
 //!
-//! A value from a client counts as soon as it is announced, so that everything that has begun can finish. A client
-//! without room waits, first come, first served. A value to clients counts once, however many receive it, because they
-//! share its bytes. Must not know sockets, commands or the store.
+//! A value from a client counts in full as soon as it is announced, so every upload that has started can finish.
+//! Clients wait for the budget first come, first served. A value sent to clients counts once however many receive it,
+//! because they share its bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,33 +15,34 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::gauges::SharedCounter;
 
-/// A value of more bytes is received into an allocation of its own, and sent from where it lies.
+/// A larger value is received into an allocation of its own, and sent without being copied.
 pub(crate) const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX;
 
-/// A value of so many bytes needs room to be sent: smaller ones are bounded by what one connection may be owed.
+/// A value of at least this size needs a permit to be sent. Smaller ones are bounded by each connection's output limit.
 pub(crate) const PINNED_VALUE_BYTES_MIN: usize = 1024 * 1024;
 
-/// The share of the memory limit that large values on their way may take in each direction, if one value is not more.
+/// The budget in each direction is the memory limit divided by this, but at least the largest item.
 const MEMORY_SHARE: usize = 8;
 
-/// Room to receive is given in pieces of this size.
+/// The granularity of the receive budget.
 const UNIT_BYTES: usize = 4096;
 
-/// See the top of the file.
+/// The process's memory budget for large values that are received from or sent to clients.
 #[derive(Debug)]
 pub(crate) struct LargeValueBudget {
     bytes_max: usize,
-    /// For values that come in, from when they are announced until they are the store's.
+    /// The receive budget. A value holds it from its announcement until the store has it.
     incoming: Arc<Semaphore>,
     received_bytes: AtomicUsize,
-    /// How many clients wait for room.
+    /// How many clients wait for the receive budget.
     waiting: AtomicUsize,
     sent: Mutex<Pinned>,
-    /// Values that were told to be missing, because there was no room to send them.
+    /// Values that were reported as misses, because the send budget was exhausted.
     pub(crate) missed: SharedCounter,
 }
 
-/// Values that clients are being sent, by the address of their first byte: nothing else can lie there meanwhile.
+/// The values that are being sent, by the address of their first byte. The address is unique because each permit keeps
+/// its value alive.
 #[derive(Debug, Default)]
 struct Pinned {
     bytes: usize,
@@ -49,7 +50,7 @@ struct Pinned {
 }
 
 impl LargeValueBudget {
-    /// Room for the largest item, and for an eighth of the memory limit.
+    /// Creates a budget of an eighth of the memory limit, but at least the largest item.
     pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
         let bytes_max = item_bytes_max.max(memory_limit_bytes / MEMORY_SHARE);
         Arc::new(Self {
@@ -62,20 +63,20 @@ impl LargeValueBudget {
         })
     }
 
-    /// Room to receive a value of so many bytes, if there is some now and nobody waits for it.
+    /// Reserves budget to receive `bytes`, if enough is free and nobody is waiting.
     pub(crate) fn try_reserve_receive(self: &Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
         let permit = Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()?;
         Some(self.receive_permit(bytes, permit))
     }
 
-    /// Room to receive a value of so many bytes, when its turn has come. `None` never comes: nobody closes the semaphore.
+    /// Waits for budget to receive `bytes`. Never returns `None`, since the semaphore is never closed.
     pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
         let _waiting = WaiterGuard::of(&self);
         let permit = Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()?;
         Some(self.receive_permit(bytes, permit))
     }
 
-    /// Whether somebody waits for room.
+    /// Whether a client waits for the receive budget.
     pub(crate) fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
@@ -85,7 +86,7 @@ impl LargeValueBudget {
         ReceivePermit { bytes, large: Arc::clone(self), _permit: permit }
     }
 
-    /// Room to send a value, if there is: always, if somebody is being sent the very same.
+    /// Reserves budget to send a value, if enough is free. It always succeeds if the same value is already being sent.
     pub(crate) fn try_reserve_send(self: &Arc<Self>, value: &Bytes) -> Option<SendPermit> {
         let mut sent = self.sent.lock();
         let Pinned { bytes, readers } = &mut *sent;
@@ -101,7 +102,7 @@ impl LargeValueBudget {
         Some(SendPermit { value: value.clone(), large: Arc::clone(self) })
     }
 
-    /// Whether so much is being sent that nobody may hold room for that and stand still.
+    /// Whether half of the send budget is in use, so that stalled readers must give up their permits.
     pub(crate) fn is_send_budget_low(&self) -> bool {
         self.sent_bytes() >= self.bytes_max / 2
     }
@@ -117,7 +118,7 @@ impl LargeValueBudget {
     }
 }
 
-/// Room for a value that comes; given back when dropped.
+/// Reserved budget for a value that is being received. Dropping it releases the budget.
 #[derive(Debug)]
 pub(crate) struct ReceivePermit {
     bytes: usize,
@@ -131,7 +132,7 @@ impl Drop for ReceivePermit {
     }
 }
 
-/// One who waits, as long as it does.
+/// Counts a client as waiting until it is dropped.
 struct WaiterGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaiterGuard<'a> {
@@ -147,15 +148,15 @@ impl Drop for WaiterGuard<'_> {
     }
 }
 
-/// No item is so large that it does not fit: see `memring_protocol::limits`.
+/// Converts bytes to permits. Every item's size fits: see `memring_protocol::limits`.
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// Room for a value that is sent; given back when dropped.
+/// Reserved budget for a value that is being sent. Dropping it releases the budget.
 #[derive(Debug)]
 pub(crate) struct SendPermit {
-    /// Held, so that its address stays its own.
+    /// Keeps the value alive, so that its address is not reused.
     value: Bytes,
     large: Arc<LargeValueBudget>,
 }

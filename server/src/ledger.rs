@@ -1,7 +1,7 @@
-//! Something of each of many owners, such as a budget for each client address, in bounded memory.
+//! A map of limited size, for per-client rate limits.
 //!
-//! Whoever cannot be told from a newcomer is forgotten when room is needed. If that is not enough, newcomers share one
-//! entry. Must not know who the owners are.
+//! When the map is full, it drops the entries that are equivalent to new ones. If that is not enough, new keys share
+//! one entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use memring_engine::now::Mono;
 
 use crate::budget::RateLimiter;
 
-/// The most owners: as many as there may be connections by default. An entry takes about 150 bytes.
+/// The most entries, which equals the default connection limit. An entry takes about 150 bytes.
 pub(crate) const ENTRIES_MAX: usize = 16_384;
 
-/// How often it is looked at most who can be forgotten: that takes a millisecond.
+/// The shortest time between two sweeps for entries to drop. A sweep takes a millisecond.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
-/// What owners have.
+/// A value that a [`BoundedMap`] may drop once it is back in its initial state.
 pub(crate) trait Forgettable {
-    /// Whether it says no more than a new one.
+    /// Whether the value is equivalent to a new one.
     fn is_fresh(&self, now: Mono) -> bool;
 }
 
@@ -29,27 +29,27 @@ impl Forgettable for RateLimiter {
     }
 }
 
-/// See the top of the file.
+/// A map of shared values with at most [`ENTRIES_MAX`] keys.
 #[derive(Debug)]
 pub(crate) struct BoundedMap<K, V> {
     entries: BTreeMap<K, Arc<V>>,
-    /// Of all for whom there was no room.
+    /// The value that all keys share that did not fit.
     overflow: Arc<V>,
     swept: Option<Mono>,
 }
 
 impl<K: Ord, V: Forgettable> BoundedMap<K, V> {
-    /// Nobody is known; `shared` is for those without room.
+    /// Creates an empty map. `overflow` is the value for keys that do not fit.
     pub(crate) fn new(overflow: V) -> Self {
         Self { entries: BTreeMap::new(), overflow: Arc::new(overflow), swept: None }
     }
 
-    /// An owner's, if the owner is known.
+    /// Returns the value of a key that is in the map.
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
         self.entries.get(key)
     }
 
-    /// An owner's; a new one if the owner is not known.
+    /// Returns the value of a key, inserting a new one if necessary. Returns the overflow value if the map stays full.
     pub(crate) fn get_or_insert(&mut self, now: Mono, key: K, new: impl FnOnce() -> V) -> Arc<V> {
         if let Some(value) = self.entries.get(&key) {
             return Arc::clone(value);
@@ -89,7 +89,7 @@ mod tests {
             ledger.get_or_insert(at(0), key, budget).spend(at(0), 1);
         }
         assert!(ledger.get(&5).is_some() && ledger.entries.len() == ENTRIES_MAX);
-        // No room: they share one.
+        // The map is full, so they share one entry.
         let late =
             [ledger.get_or_insert(at(1), usize::MAX, budget), ledger.get_or_insert(at(1), usize::MAX - 1, budget)];
         assert!(Arc::ptr_eq(&late[0], &late[1]) && ledger.get(&usize::MAX).is_none());

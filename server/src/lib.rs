@@ -1,33 +1,20 @@
-//! What memring performs: sockets, clocks, threads, signals, configuration, admin HTTP.
+//! The I/O shell of a memring node: sockets, clocks, threads, signals, configuration and the admin HTTP port.
 //!
-//! The engine decides and returns effects; everything here carries bytes to it and effects out of it. Nothing here knows
-//! what a request means or who owns a key.
+//! The engine decides and returns effects. This crate carries bytes to it and performs its effects. Must not know what
+//! a request means or who owns a key.
+//!
+//! A module imports only those below it, which `tests/tests/tidy.rs` checks.
 //!
 //! ```text
-//! run            puts a node together: one control thread, W workers
-//!   acceptor     takes connections, deals them to workers in turn
-//!   worker       one thread: node, clients, links          connection/  one client
-//!   security/    certificates and keys, handshakes, sealed gossip
-//!   control      one thread: gossip                        link/        peers, both directions
-//!   joining      looks for other nodes, tells what is waited for       knock  who is at an address
-//!   event_loop   what both threads share: call the machine, perform its effects, turn its timers     machine
-//!   reactor/     one wait for a thread's sockets, tasks and times
-//!   front_door   what connections share: logins, shutdown  registry     who is connected
-//!   backlog      replies that wait for all clients         large        room for large values
-//!   rates        limits by user, address and key prefix    logins       who guesses passwords
-//!   budget       how much is left until when               ledger       a budget for each of many
-//!   watch        who is told what happens                  reload       applies a changed configuration file
-//!   hint_disk    one thread: files of hints               data_dir     the folder they are in
-//!   snapshot/    the file of a lone node's items
-//!   admin        HTTP; admin_door lets visitors in         metrics/     what a scrape is told
-//!   profile/     where processor time goes                 usage/       the busiest clients and key prefixes
-//!   health       what the probes say                       hello        the first lines of a log
-//!   spans/       the way of traced requests             chance       random numbers
-//!   stopwatch    how long clients wait                     signals, sockets, client_socket, gossip_socket,
-//!                                                          own_address, threads, clock, process, gauges, facts, log,
-//!                                                          pid_file, gzip
-//! doctor/        what is wrong with a cluster, and the remedies
-//! config/        what the node is told, checked once
+//! run         starts and stops a node: acceptors, worker threads, shutdown
+//! admin       the HTTP port: probes, metrics, API      connection  one client
+//! node        what all threads share; the control thread, joining, reloading
+//! peer        links, and the event loop that uses them storage     snapshots, value disks, hint files
+//! telemetry   logs, latencies, traces, usage, `watch`, profiles
+//! security    certificates, handshakes, sealed gossip  limits      connections, memory, rates, logins
+//! net         the reactor, listeners, addresses
+//! config      options, checked once                    doctor      the rules of `memring doctor`
+//! runtime     clocks, threads, signals, the process's files
 //! ```
 
 mod acceptor;

@@ -1,8 +1,8 @@
-//! Log lines on stderr, for people or for machines.
+//! Logs to stderr, as text or JSON.
 //!
-//! A flood is limited: in each [`WINDOW`] every place in the code logs at most [`LINES_A_WINDOW`] lines, and then one
-//! line gives the number of the others, with the first of them. Lines that only `-v` shows have no limit. Keys and values
-//! appear only from debug on. Must not know what is logged.
+//! Floods are limited: in each [`WINDOW`] every callsite logs at most [`LINES_PER_WINDOW`] lines, and then one line
+//! gives the number of the others, with the first of them. Lines that only `-v` shows have no limit. Keys and values
+//! appear only from the debug level on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
@@ -19,25 +19,25 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use crate::config::{Config, LogFormat};
 
-/// How many lines one place in the code may log in a window.
+/// How many lines one callsite may log in a window.
 const LINES_PER_WINDOW: u64 = 20;
 
-/// The target of lines that are never suppressed, because an operator has asked for them and their number is bounded.
+/// The target of lines that are never suppressed, because an operator has requested them and their number is bounded.
 pub(crate) const UNLIMITED: &str = "memring_server::operator";
 
 /// How long a window is.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// What has been logged in this window. As many places as the code has.
+/// The line counts of the current window. The number of callsites bounds its size.
 static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
 
-/// Lines left out since the start.
+/// Lines suppressed since the start.
 static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
 
-/// The last lines, of those that are always logged.
+/// The most recent lines of level info and above.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
-/// So many are kept.
+/// How many recent lines are kept.
 const RECENT_MAX: usize = 100;
 
 /// A line longer than that is cut.
@@ -52,7 +52,7 @@ pub(crate) fn start(config: &Config) {
         _ => LevelFilter::TRACE,
     };
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_target(config.verbosity > 0);
-    // By its writer: a filter of the layer's own would have each request ask whether it is traced.
+    // Filter in the writer: a per-layer filter would make each request check whether it is traced.
     let recent = tracing_subscriber::fmt::layer().with_writer((|| RecentWriter).with_max_level(Level::INFO));
     let bounded = tracing_subscriber::registry()
         .with(level)
@@ -68,7 +68,7 @@ pub(crate) fn start(config: &Config) {
     drop(started);
 }
 
-/// Begins new windows, for ever.
+/// Starts a new window periodically, and logs what was suppressed in the last one. Runs for ever.
 pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
@@ -83,7 +83,7 @@ pub(crate) async fn report_suppressed() {
     }
 }
 
-/// The last lines, the latest at the end.
+/// Returns the most recent lines, oldest first.
 pub(crate) fn recent() -> Vec<String> {
     RECENT.lock().iter().cloned().collect()
 }
@@ -107,16 +107,16 @@ impl io::Write for RecentWriter {
     }
 }
 
-/// How many lines were left out since the start.
+/// Returns how many lines were suppressed since the start.
 pub(crate) fn suppressed_lines() -> u64 {
     SUPPRESSED.load(Ordering::Relaxed)
 }
 
-/// Lines of this window, by the place in the code where they come from.
+/// The line counts of the current window, by file and line number.
 #[derive(Debug)]
 struct Callsites(Mutex<BTreeMap<(&'static str, u32), CallsiteCount>>);
 
-/// What one place has tried to log in a window.
+/// What one callsite has tried to log in a window.
 #[derive(Debug, Default)]
 struct CallsiteCount {
     lines: u64,
@@ -135,7 +135,7 @@ impl Callsites {
         logged.lines <= LINES_PER_WINDOW
     }
 
-    /// The places that had lines left out in the window that ends.
+    /// Starts a new window, and returns the callsites whose lines were suppressed in the old one.
     fn begin_window(&self) -> Vec<(String, CallsiteCount)> {
         let callsites = std::mem::take(&mut *self.0.lock());
         let over = callsites.into_iter().filter(|(_, logged)| logged.lines > LINES_PER_WINDOW);
@@ -157,7 +157,7 @@ fn text_of(event: &Event<'_>) -> String {
     text
 }
 
-/// Lets lines pass while there are few of them.
+/// A layer that suppresses the lines of a callsite beyond its limit.
 struct RateLimitLayer(&'static Callsites);
 
 impl<S: Subscriber> Layer<S> for RateLimitLayer {

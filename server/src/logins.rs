@@ -1,8 +1,7 @@
-//! Slows those down who guess passwords: after some failed logins from an address, its next ones are answered after a
-//! wait.
+//! Slows down password guessing: after some failed logins from an address, its next ones are delayed.
 //!
-//! Nobody is ever refused for it, because a client with the right password may share its address with others. The wait is
-//! shorter than clients are patient. Must not know who may log in.
+//! Logins are never refused for this, because a client with the right password may share its address with others. The
+//! delay is shorter than clients' timeouts.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,10 +12,10 @@ use parking_lot::Mutex;
 use crate::budget::{Priority, Rate, RateLimiter};
 use crate::ledger::BoundedMap;
 
-/// Failed logins of an address that slow nobody down, …
+/// The number of failed logins from an address that cause no delay.
 const FREE_FAILURES: u64 = 10;
 
-/// … and how long it takes until all of them are forgotten.
+/// How long it takes until all of those are forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(100);
 
 /// How long a login from an address with more failures waits, whether it is right or not. Many clients give up after half
@@ -28,17 +27,17 @@ pub(crate) const LOGIN_WAIT: Duration = Duration::from_millis(250);
 pub(crate) struct LoginThrottle(Mutex<BoundedMap<Option<IpAddr>, RateLimiter>>);
 
 impl LoginThrottle {
-    /// None so far.
+    /// Creates a throttle without any failures.
     pub(crate) fn new() -> Self {
         Self(Mutex::new(BoundedMap::new(new_limiter())))
     }
 
-    /// Whether a login from there has to wait.
+    /// Whether a login from this address must be delayed.
     pub(crate) fn must_delay(&self, now: Mono, from: Option<IpAddr>) -> bool {
         self.0.lock().get(&from).is_some_and(|limiter| !limiter.allows(now, Priority::High))
     }
 
-    /// Notes a failed login; whether it is the one after which others wait.
+    /// Records a failed login. Returns true if it is the one that starts the delays.
     pub(crate) fn record_failure(&self, now: Mono, from: Option<IpAddr>) -> bool {
         let limiter = self.0.lock().get_or_insert(now, from, new_limiter);
         let was_allowed = limiter.allows(now, Priority::High);

@@ -1,6 +1,4 @@
-//! What an event loop turns: the half of a node or a control that peers and timers drive.
-//!
-//! Must not know loops or links.
+//! The interface through which an event loop drives the engine's worker or control.
 
 use std::net::SocketAddr;
 
@@ -11,13 +9,13 @@ use memring_engine::worker::{Causes, Worker};
 use memring_protocol::frame::{Acknowledgements, CompareRequestRef};
 use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 
-/// See the top of the file.
+/// A state machine that reacts to peers and timers by returning effects.
 pub(crate) trait Machine: 'static {
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>);
     fn on_peer_reply(&mut self, now: Now, from: SocketAddr, id: RequestId, reply: Reply, fx: &mut Vec<Effect>);
     fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>);
 
-    /// A replicate that lies where the link has it. For a machine that gets few, the same as any other request.
+    /// Handles a replicate request that borrows from the link's buffer. The default copies it into an ordinary request.
     fn on_peer_replicate(
         &mut self,
         now: Now,
@@ -29,7 +27,7 @@ pub(crate) trait Machine: 'static {
         self.on_peer_request(now, link, id, Request::Replicate(replicate.to_replicate()), fx);
     }
 
-    /// The same of a comparison.
+    /// Handles a comparison that borrows from the link's buffer. The default copies it into an ordinary request.
     fn on_peer_compare(
         &mut self,
         now: Now,
@@ -41,7 +39,7 @@ pub(crate) trait Machine: 'static {
         self.on_peer_request(now, link, id, Request::Compare(compare.to_request()), fx);
     }
 
-    /// Acknowledgements that came together.
+    /// Handles a batch of acknowledgements.
     fn on_peer_acknowledgements(
         &mut self,
         now: Now,
@@ -58,12 +56,12 @@ pub(crate) trait Machine: 'static {
     fn on_timer(&mut self, now: Now, fx: &mut Vec<Effect>);
     fn next_deadline(&self) -> Option<Mono>;
 
-    /// [`Node::causes`], for a machine that serves requests.
+    /// [`Worker::causes`], for a machine that serves requests.
     fn causes(&self, _id: RequestId) -> Causes {
         Causes::new()
     }
 
-    /// [`Node::awaits`].
+    /// [`Worker::awaits`].
     fn awaits(&self, _id: RequestId) -> bool {
         false
     }

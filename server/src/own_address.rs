@@ -1,7 +1,7 @@
-//! The address at which other nodes reach this one.
+//! Finds the address that this node advertises to other nodes.
 //!
-//! A host may have several networks, or no way to the internet. So this finds the address on the way to the nodes to
-//! join, without sending anything. Must not bind the node's sockets (`sockets`).
+//! A host may have several networks, or no default route. So this takes the source address of the route to the nodes to
+//! join, without sending anything.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::config::{Config, JoinTarget};
 use crate::sockets::first_address;
 
-/// How long the names to join may take to look up before the node starts: without them it goes by its way to the world.
+/// How long resolving the names to join may delay the start. Without them the default route is used.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// What others are told of a node that listens for them on `listen`, as the option `flag` says.
+/// Returns the address to advertise for a node whose peer listener is on `listen`. `flag` names that option in errors.
 pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> Result<IpAddr, String> {
     if let Some(JoinTarget { host, .. }) = &config.advertise.peer {
         let address = first_address(host).await.map_err(|why| format!("--advertise {host}: {why}"))?;
@@ -33,7 +33,7 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     if let Some(address) = best_source.filter(|address| !address.is_loopback()) {
         return Ok(address);
     }
-    // Others may come from elsewhere than those on this host that it joins.
+    // The nodes to join are on this host, but others may come from elsewhere.
     let error = match default_source_address(listen) {
         Ok(address) => return Ok(address),
         Err(error) => error,
@@ -52,19 +52,19 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     Ok(if listen.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() })
 }
 
-/// A place to join, and the address of this host that it would see packets come from.
+/// An address to join, and the source address that this host would use for it.
 struct Route {
     to: IpAddr,
     from: IpAddr,
 }
 
-/// The ways to all nodes to join whose names can be looked up in time.
+/// Returns the routes to all nodes to join whose names resolve in time.
 async fn routes(config: &Config, listen: IpAddr) -> Vec<Route> {
     let end = Instant::now() + LOOKUP_TIME_MAX;
     let look_up = |host: String| {
         tokio::spawn(async move { lookup_host((host, 0)).await.map(|found| found.collect::<Vec<SocketAddr>>()) })
     };
-    // All at once: one that hangs is not to hide the others.
+    // Resolve concurrently, so that one lookup that hangs does not hide the others.
     let lookups: Vec<_> = config.join.iter().map(|target| look_up(target.host.clone())).collect();
     let mut routes = Vec::new();
     for lookup in lookups {
@@ -75,26 +75,26 @@ async fn routes(config: &Config, listen: IpAddr) -> Vec<Route> {
     routes
 }
 
-/// Where this host comes from on its way to another one. The list of nodes to join often names this host too, and by whatever
-/// address its own name has here: that counts only if there is no other.
+/// Picks the source address of a route to another host. The nodes to join often include this host, under whatever
+/// address its name has here, and such a route is used only if there is no other.
 fn best_route_source(routes: Vec<Route>) -> Option<IpAddr> {
     let rank = |route: &Route| match route {
         Route { from, .. } if from.is_loopback() => 2,
         Route { to, from } if to == from => 1,
         _ => 0,
     };
-    // The first of the best.
+    // Among equal ranks this takes the first.
     routes.into_iter().min_by_key(rank).map(|route| route.from)
 }
 
-/// The address that packets to anywhere would come from: anywhere is an address set aside for documentation.
+/// Returns the source address of the default route, by routing to an address that is reserved for documentation.
 fn default_source_address(listen: IpAddr) -> io::Result<IpAddr> {
     let v4 = || source_address(listen, Ipv4Addr::new(192, 0, 2, 1).into());
     let v6 = || source_address(listen, Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into());
     if listen.is_ipv4() { v4() } else { v6().or_else(|error| v4().map_err(|_| error)) }
 }
 
-/// The address that packets to a neighbour would come from, on a host that has networks and no way out of them.
+/// Returns the source address for a directly attached network, on a host without a default route.
 fn local_source_address(listen: IpAddr) -> Option<IpAddr> {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let v4 = || neighbours_v4(&read("/proc/net/route")).into_iter().map(IpAddr::V4);
@@ -104,19 +104,19 @@ fn local_source_address(listen: IpAddr) -> Option<IpAddr> {
     from.find(|address| !address.is_loopback())
 }
 
-/// An address in each network that the kernel's table of IPv4 routes names, in words of the machine's byte order.
+/// Returns an address in each network of /proc/net/route, whose numbers are in the machine's byte order.
 fn neighbours_v4(routes: &str) -> Vec<Ipv4Addr> {
     let neighbour = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let word = |at: usize| Some(u32::from_be(u32::from_str_radix(words.get(at)?, 16).ok()?));
         let (network, mask) = (word(1)?, word(7)?);
-        // The first address of a network is nobody's, unless it is the only one.
+        // The first address of a network is not a host's, unless it is the only one.
         (network != 0).then(|| Ipv4Addr::from(if mask == u32::MAX { network } else { network | 1 }))
     };
     routes.lines().skip(1).filter_map(neighbour).collect()
 }
 
-/// This host's addresses of IPv6 that hold beyond one link.
+/// Returns this host's global IPv6 addresses, from /proc/net/if_inet6.
 fn own_v6(addresses: &str) -> Vec<Ipv6Addr> {
     let own = |line: &str| {
         let mut words = line.split_whitespace();
@@ -126,10 +126,10 @@ fn own_v6(addresses: &str) -> Vec<Ipv6Addr> {
     addresses.lines().filter_map(own).collect()
 }
 
-/// Which of this host's addresses packets to another one would come from. Nothing is sent: connecting a UDP socket only
-/// asks the routing table.
+/// Returns the source address of packets to `other`. Nothing is sent: connecting a UDP socket only consults the routing
+/// table.
 fn source_address(listen: IpAddr, other: IpAddr) -> io::Result<IpAddr> {
-    // `::` takes IPv4 too, but has no address of it.
+    // A listener on `::` accepts IPv4 too, but `::` is no IPv4 source address.
     let takes_both = listen == Ipv6Addr::UNSPECIFIED && other.is_ipv4();
     let from = if takes_both { Ipv4Addr::UNSPECIFIED.into() } else { listen };
     let socket = UdpSocket::bind(SocketAddr::new(from, 0))?;

@@ -1,6 +1,4 @@
 //! The file with the process id, which exists while the node serves.
-//!
-//! Must not know who reads it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +9,7 @@ pub(crate) struct PidFile {
 }
 
 impl PidFile {
-    /// Writes it whole or not at all: whoever waits for it may read it at any time.
+    /// Writes the file atomically, since it may be read at any time.
     pub(crate) fn write(path: &Path) -> io::Result<Self> {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(".tmp");

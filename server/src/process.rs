@@ -1,6 +1,6 @@
-//! The system's figures and limits of this process.
+//! Reads the operating system's statistics and limits of this process.
 //!
-//! Most come from /proc. Without /proc they are zero or unknown. Must not know who asks.
+//! Most come from /proc. Without /proc they are zero or unknown.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -19,7 +19,7 @@ pub(crate) fn cpu_time() -> CpuTime {
     std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| parse_cpu_time(&stat)).unwrap_or_default()
 }
 
-/// Bytes of memory that the process has in use; 0 where that is not told.
+/// Returns the process's resident memory in bytes, or 0 if it is unknown.
 pub(crate) fn resident_bytes() -> u64 {
     std::fs::read_to_string("/proc/self/status").ok().and_then(|status| parse_kilobytes(&status, "VmRSS:")).unwrap_or(0)
 }
@@ -35,10 +35,9 @@ fn parse_kilobytes(text: &str, name: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// How many files this process may have open: as many as the system lets it ask for. `None` if there is no limit.
+/// Raises the soft limit of open files to the hard limit, and returns the limit in force, or `None` if there is none.
 ///
-/// Many systems start with a limit of 1,024, since select(2) knows no more, and leave it to those who do not use that to
-/// raise it.
+/// Many systems start with a soft limit of 1,024 for the sake of select(2), and leave it to other programs to raise it.
 pub fn raise_open_files_max() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
@@ -54,12 +53,12 @@ pub(crate) fn allow_connections(count: usize) {
     }
 }
 
-/// Open files that are not clients': peers' links, listeners, files of hints, and what the runtimes keep open. Of fewer files
-/// than twice as many, half.
+/// The open files that are reserved for links, listeners, hint files and the runtimes. At most half of the limit is
+/// reserved.
 const OTHER_FILES: u64 = 256;
 
-/// How many of `wanted` connections there may be, if so many files may be open: the other nodes need some too, and a node
-/// that cannot reach them is worse than one that turns a client away.
+/// Returns how many of the `requested` connections fit the limit of open files. Some files are reserved, because a node
+/// that cannot reach its peers is worse than one that refuses a client.
 pub(crate) fn connections_that_fit(requested: usize, open_files_max: Option<u64>) -> usize {
     let available = open_files_max.map_or(u64::MAX, |files| files - OTHER_FILES.min(files / 2));
     usize::try_from(available).map_or(requested, |available| requested.min(available.max(1)))

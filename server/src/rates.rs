@@ -1,8 +1,8 @@
-//! Rate limits: which of them a client is under, and what is left of them.
+//! Rate limits by user, address and key prefix.
 //!
-//! A client finds its budgets when it connects or logs in, and after a reload; otherwise each request takes two atomics a rule. Writes
-//! are refused when half of a budget is gone, and reads when all of it is. So a client that both reads and writes too
-//! much loses writes first. Must not know commands or sockets.
+//! A client looks up its quotas when it connects or logs in, and after a reload. Otherwise a request costs two atomic
+//! operations for each rule. Writes are refused when half of a quota is used, and reads when all of it is. So a client
+//! that both reads and writes too much loses writes first.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::config::{LimitScope, RateLimit};
 use crate::gauges::SharedCounter;
 use crate::ledger::{BoundedMap, Forgettable};
 
-/// What rates are told in.
+/// The period of all rates.
 const SECOND: Duration = Duration::from_secs(1);
 
 /// All limits of the process.
@@ -30,11 +30,11 @@ pub(crate) struct RateLimits {
     refused_total: Arc<SharedCounter>,
 }
 
-/// One limit.
+/// One configured limit, with its state.
 #[derive(Debug)]
 struct Rule {
     limit: RateLimit,
-    /// By user and address, where those have budgets of their own.
+    /// The quotas by user and address, as far as the limit distinguishes those.
     quotas: Mutex<BoundedMap<QuotaKey, Quota>>,
     refused: Arc<RefusalCounts>,
     refused_total: Arc<SharedCounter>,
@@ -49,14 +49,14 @@ struct RefusalCounts {
 
 type QuotaKey = (Option<Box<[u8]>>, Option<IpAddr>);
 
-/// What is left to those who share a limit.
+/// The remaining operations and bytes of the clients that share a limit.
 #[derive(Debug)]
 pub(crate) struct Quota {
     operations: Option<RateLimiter>,
     bytes: Option<RateLimiter>,
 }
 
-/// A limit that a client is under.
+/// A limit that applies to a client, with the client's quota.
 #[derive(Clone, Debug)]
 pub(crate) struct AppliedLimit {
     rule: Arc<Rule>,
@@ -70,7 +70,8 @@ impl RateLimits {
         rates
     }
 
-    /// Replaces the limits. Unchanged ones keep their budgets. Clients keep their shares until they ask for new ones.
+    /// Replaces the limits. Unchanged ones keep their quotas. Clients keep their old limits until they look them up
+    /// again.
     pub(crate) fn replace(&self, limits: &[RateLimit]) {
         let mut rules = self.rules.lock();
         let rule = |limit: &RateLimit| match rules.iter().find(|rule| rule.limit.to_string() == limit.to_string()) {
@@ -91,7 +92,7 @@ impl RateLimits {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// The name of each, and the reads and writes that it has refused.
+    /// Returns the name of each limit, and the reads and writes that it has refused.
     pub(crate) fn refused(&self) -> impl Iterator<Item = (String, u64, u64)> {
         let rules = self.rules.lock().clone();
         rules.into_iter().map(|rule| (rule.limit.to_string(), rule.refused.reads.value(), rule.refused.writes.value()))
@@ -102,7 +103,7 @@ impl RateLimits {
         self.refused_total.value()
     }
 
-    /// Those that this client is under. Without logins there is no user, and on a Unix socket no address.
+    /// Returns the limits that apply to a client. Without logins there is no user, and on a Unix socket no address.
     pub(crate) fn limits_for(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<AppliedLimit> {
         let apply = |rule: &Arc<Rule>| {
             let user = match &rule.limit.users {
@@ -144,7 +145,7 @@ impl Forgettable for Quota {
 }
 
 impl AppliedLimit {
-    /// What the keys begin with that it is about.
+    /// Returns the prefix of the keys that the limit covers.
     pub(crate) fn prefix(&self) -> &[u8] {
         &self.rule.limit.prefix
     }
@@ -170,7 +171,7 @@ impl AppliedLimit {
         }
     }
 
-    /// What its bytes are counted on, if they are limited.
+    /// Returns the quota if it limits bytes.
     pub(crate) fn byte_quota(&self) -> Option<&Arc<Quota>> {
         self.quota.bytes.as_ref().map(|_| &self.quota)
     }

@@ -1,6 +1,6 @@
-//! Keys and other bytes of clients as text for people.
+//! Escapes keys and other client bytes for display.
 
-/// A key as text: what is no printable character is shown by its bytes, as `\x00`.
+/// Returns a key as text, with backslashes and control characters escaped, and invalid UTF-8 shown as in `\xff`.
 pub(crate) fn readable(key: &[u8]) -> String {
     let mut text = String::with_capacity(key.len());
     for chunk in key.utf8_chunks() {

@@ -1,9 +1,8 @@
-//! All clients and listeners of the process, for `stats conns`.
+//! The table of all clients and listeners of the process, for `stats conns`.
 //!
-//! Each has a number that is never used again. It stands for memcached's file descriptor in `stats conns`, in `watch`
-//! lines and in tickets. The table's lock is taken only when a connection opens or closes, and when somebody asks.
-//! Figures that change with every command are atomics, written by their connection alone. Must not know what clients
-//! say.
+//! Each has a number that is never reused. It stands for memcached's file descriptor in `stats conns`, in `watch` lines
+//! and in tickets. The table is locked only when a connection opens or closes, and for `stats conns`. Fields that
+//! change with every command are atomics, written only by their connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use crate::client_socket::Endpoint;
 /// The most entries that one `stats conns` lists, those of the oldest connections: about 6 MB of reply.
 const LISTED_MAX: usize = 32 * 1024;
 
-/// All entries, bounded by the connections that are admitted.
+/// The entries of all listeners and admitted connections.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     entries: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
@@ -37,7 +36,7 @@ pub(crate) struct ConnectionEntry {
     is_binary: AtomicBool,
 }
 
-/// What a connection is doing, in memcached's words.
+/// What a connection is doing, as one of memcached's states.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum ConnectionState {
@@ -71,12 +70,12 @@ const STATES: [(ConnectionState, &str); 8] = [
 ];
 
 impl Registry {
-    /// Adds a client, with the end it came from and the end it came to.
+    /// Adds a client, with its remote and local endpoints.
     pub(crate) fn add_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<ConnectionEntry> {
         self.add(from, Some(to), ConnectionState::Read, now)
     }
 
-    /// Adds a listener; it stays.
+    /// Adds a listener, which is never removed.
     pub(crate) fn add_listener(&self, at: Endpoint, now: Mono) {
         self.add(at, None, ConnectionState::Listening, now);
     }
@@ -95,7 +94,7 @@ impl Registry {
         self.entries.lock().remove(&entry.number);
     }
 
-    /// What `stats conns` answers: names and values, by number.
+    /// Returns the names and values of `stats conns`, ordered by connection number.
     pub(crate) fn lines(&self, now: Mono) -> Vec<(String, String)> {
         let entries: Vec<_> = self.entries.lock().values().take(LISTED_MAX).cloned().collect();
         entries.iter().flat_map(|entry| entry.lines(now)).collect()
@@ -103,12 +102,12 @@ impl Registry {
 }
 
 impl ConnectionEntry {
-    /// The connection's number in the process: never used twice, and so no other connection's in any log.
+    /// Returns the connection's number, which is unique within the process.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
-    /// Where it comes from, or where it listens.
+    /// Returns a client's remote endpoint, or a listener's address.
     pub(crate) fn from(&self) -> &Endpoint {
         &self.from
     }
@@ -122,7 +121,7 @@ impl ConnectionEntry {
         self.last_command.store(now.0, Ordering::Relaxed);
     }
 
-    /// When it last sent one; when it came if it has not.
+    /// Returns the time of the last command, or of the connect if there was none.
     pub(crate) fn last_command(&self) -> Mono {
         Mono(self.last_command.load(Ordering::Relaxed))
     }

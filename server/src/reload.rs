@@ -1,6 +1,6 @@
 //! Applies a changed configuration file to the running node, and logs each change that it applied or could not apply.
 //!
-//! A file that is not valid changes nothing. Must not know how the file is written, or who asks for the reload.
+//! A file that is not valid changes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! One node from start to stop.
+//! Runs one node from start to stop.
 //!
 //! The calling thread becomes the control thread: it accepts connections, and runs the engine's control, the admin port
-//! and the signals. The other threads are the workers and, with `--data-dir`, one for the files of hints. Must not know
-//! what any part does inside.
+//! and the signal handlers. The other threads are the workers and, with `--data-dir`, one for the hint files.
 
 mod identity;
 mod persistence;
@@ -57,27 +56,28 @@ use crate::value_disks::ValueDisks;
 use crate::worker::Phase;
 use crate::{cgroup, hello, log, process, sockets, threads};
 
-/// Clients that connect right after the start wait for the ring this long, instead of being told that there is none.
+/// Clients that connect right after the start wait this long for the ring, instead of getting the error that there is
+/// none.
 const ACCEPT_WAIT: Duration = Duration::from_secs(2);
 
-/// How often it is looked whether there is one.
+/// How often they check for the ring meanwhile.
 const READY_POLL: Duration = Duration::from_millis(2);
 
-/// Exit code when an option cannot be used, as of a wrong command line.
+/// The exit code when an option cannot be used, the same as for a wrong command line.
 const BAD_OPTION: u8 = 2;
 
-/// How often a thread that ended by itself is looked for.
+/// How often the control thread checks whether a worker has exited.
 const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
 
-/// Reasons to stop that may wait: the first is enough.
+/// The capacity of the queue of stop requests. The first one is enough.
 const STOPS_MAX: usize = 4;
 
-/// Runs a node until it is told to stop, on this thread and as many workers as the config says.
+/// Runs a node until it is stopped, on this thread and the configured number of workers.
 pub fn serve(config: &Config) -> ExitCode {
     serve_and_notify(config, || {})
 }
 
-/// The same; calls `listens` as soon as clients can come.
+/// Like [`serve`], but calls `on_listening` as soon as clients can connect.
 pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     log::start(config);
     let fitted = cgroup::fit(config);
@@ -97,7 +97,7 @@ pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCod
         }
     };
     let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
-        // Closed last: to give the memory of many items back takes a while, in which nobody is to be refused.
+        // Closed last: freeing the memory of many items takes a while, during which no connect must be refused.
         let mut listeners = Vec::new();
         let outcome = runtime.block_on(run(config, identity, data_dir, on_listening, &mut listeners));
         // A name that is being looked up must not hold the process.
@@ -124,18 +124,18 @@ struct Process {
     traffic: Vec<Arc<Traffic>>,
     connections: Arc<Connections>,
     context: Arc<ServerContext>,
-    /// One a worker; none where nothing is timed.
+    /// The histograms of each worker. Empty if latency is not measured.
     latencies: Vec<Arc<Latencies>>,
     link_budget: Arc<LinkBudget>,
     phase: watch::Sender<Phase>,
-    /// By which workers are told to look at the phase, and at the rate limits.
+    /// Wake the workers to check the phase and the rate limits.
     wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
     stopping: Arc<AtomicBool>,
     restore_progress: Arc<RestoreProgress>,
     join_problems: Arc<JoinProblems>,
 }
 
-/// Where clients come in.
+/// The listeners for clients.
 type Listeners = Vec<Rc<ClientListener>>;
 
 async fn run(
@@ -262,7 +262,7 @@ impl Process {
         })
     }
 
-    /// Tells all threads how far the process is.
+    /// Sets the shutdown phase, and wakes all workers.
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         self.wakers.borrow().iter().for_each(|waker| waker.notify());
@@ -296,14 +296,14 @@ impl Process {
             context.auth.iter().for_each(Auth::reload);
             reloader.reload();
             wakers.borrow().iter().for_each(|waker| waker.notify());
-            // It is told there if a file is wrong.
+            // `reload` logs an invalid file itself.
             let _ = context.security.reload();
         }));
         let security = Arc::clone(&self.context.security);
         tokio::task::spawn_local(async move { security.watch_files().await });
     }
 
-    /// Accepts on each of the listeners, once the node can answer: who connects earlier waits in the listener's queue.
+    /// Starts accepting on each listener once the node can answer. Earlier clients wait in the listener's backlog.
     fn accept_clients(
         &self,
         config: &Config,
@@ -331,15 +331,15 @@ impl Process {
     }
 }
 
-/// Until requests can be answered: there is a ring. In one of its own this node is also the only one with copies.
+/// Waits until requests can be answered: there is a ring, and a node that has founded it alone is synced.
 async fn until_answering(shared: &Shared) {
     while !(shared.is_ready() && (shared.settings().joining || shared.is_synced())) {
         tokio::time::sleep(READY_POLL).await;
     }
 }
 
-/// From the operating system, by way of the standard library's randomly keyed hasher: the one place where randomness
-/// enters the engine.
+/// Gets a seed from the operating system, through the standard library's randomly keyed hasher. It is the engine's only
+/// source of randomness.
 fn random_seed() -> u64 {
     RandomState::new().build_hasher().finish()
 }
@@ -350,7 +350,7 @@ async fn until_one_exits(handles: &[JoinHandle<io::Result<()>>]) {
     }
 }
 
-/// As many connections as are wanted, unless too few files may be open: a line says so.
+/// Returns the connection limit, lowered with a warning if too few files may be open.
 fn connections_max(requested: usize) -> usize {
     let open_files_max = process::raise_open_files_max();
     let fit = process::connections_that_fit(requested, open_files_max);

@@ -1,6 +1,4 @@
-//! Why and how a process is told to stop, or to reload.
-//!
-//! Must not know how it stops.
+//! The signals and other events that make the process stop or reload.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -11,7 +9,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::threads;
 
-/// What told the process to stop.
+/// What has requested the process to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StopReason {
     Terminate,
@@ -57,13 +55,13 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Watches from now on; stdin too if asked. Reasons that come from inside come through `told`, whose senders the
-    /// caller keeps.
+    /// Installs the signal handlers, and watches stdin if `watch_stdin` is set. Stop requests from within the process
+    /// arrive through `requests`, whose senders the caller keeps.
     pub(crate) fn new(watch_stdin: bool, requests: mpsc::Receiver<StopReason>) -> io::Result<Self> {
         let stdin_closed = Arc::new(Notify::new());
         if watch_stdin {
             let closed = Arc::clone(&stdin_closed);
-            // Never joined: a read of stdin cannot be called off, and ends with the process.
+            // Never joined: a read of stdin cannot be cancelled, and ends with the process.
             threads::spawn("stdin".to_owned(), move || {
                 let mut dropped = [0; 64];
                 while matches!(io::stdin().read(&mut dropped), Ok(1..)) {}

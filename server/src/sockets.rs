@@ -1,6 +1,4 @@
-//! The sockets on which a node listens.
-//!
-//! Must not know what is said on them, nor which address other nodes use (`own_address`).
+//! Binds the sockets on which a node listens.
 
 mod overlap;
 
@@ -19,12 +17,12 @@ use crate::config::{BoundAddresses, Config, ListenAddress, ListenTls};
 use crate::gossip_socket::GossipSocket;
 use crate::own_address::own_address;
 
-/// Peers and operators that may wait to be accepted.
+/// The listen backlog of the peer and admin ports.
 const BACKLOG: i32 = 1024;
 
-/// When a client that is silent is first asked whether it is still there, how often then, and how many questions in a row it may
-/// leave unanswered. One whose machine or line is gone holds a connection for two minutes so, where the system would give it
-/// more than two hours; and no router on the way forgets a connection that is used once a minute.
+/// TCP keepalive for clients: the idle time before the first probe, the interval, and the number of unanswered probes.
+/// A dead client holds a connection for two minutes instead of the system's default of more than two hours, and routers
+/// do not forget a connection that is used once a minute.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
@@ -35,25 +33,25 @@ pub(crate) struct Sockets {
     pub(crate) peers: BoundTcp,
     pub(crate) gossip: GossipSocket,
     pub(crate) admin: TcpListener,
-    /// Where peers and admin are.
+    /// The bound addresses of the peer and admin ports.
     pub(crate) local_addresses: [SocketAddr; 2],
     pub(crate) advertised: BoundAddresses,
 }
 
-/// Has its address, and does not listen yet: who connects is refused, and tries again.
+/// A TCP socket that is bound but not listening yet, so connects are refused and retried.
 pub(crate) struct BoundTcp {
     socket: Socket,
     address: SocketAddr,
-    /// The option that it is of.
+    /// The option that has configured it, for error messages.
     flag: String,
-    /// What clients speak there.
+    /// The TLS mode for its clients.
     tls: ListenTls,
     protocol: Option<&'static str>,
-    /// What goes before the keys that they name there.
+    /// The prefix that is added to its clients' keys.
     prefix: Option<KeyPrefix>,
 }
 
-/// A client's context that is still closed, as [`BoundTcp`].
+/// A socket for clients that is bound but not listening yet.
 pub(crate) enum ClientSocket {
     Tcp(BoundTcp),
     Unix(SocketFile, Socket),
@@ -69,7 +67,7 @@ impl BoundTcp {
         if address.is_ipv6() {
             socket.set_only_v6(only_v6)?;
         }
-        // What accepted sockets inherit: set here, it costs nothing for each of them.
+        // Accepted sockets inherit these options, which saves system calls for each of them.
         socket.set_tcp_nodelay(true)?;
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
         socket.set_tcp_keepalive(&keepalive.with_retries(KEEPALIVE_PROBES))?;
@@ -78,7 +76,7 @@ impl BoundTcp {
         Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::Inherit, protocol: None, prefix: None })
     }
 
-    /// Opens it.
+    /// Starts listening.
     fn listen(self, backlog: i32) -> Result<TcpListener, String> {
         let listening = self.socket.listen(backlog).and_then(|()| TcpListener::from_std(self.socket.into()));
         listening.map_err(|error| cannot_listen(self.address, &self.flag, &error))
@@ -86,17 +84,17 @@ impl BoundTcp {
 }
 
 impl ClientSocket {
-    /// Where it is, if it is a TCP one.
+    /// Returns the address of a TCP socket.
     fn tcp_address(&self) -> Option<SocketAddr> {
         if let Self::Tcp(bound) = self { Some(bound.address) } else { None }
     }
 
-    /// Whether clients name whole keys there.
+    /// Whether the socket has no key prefix.
     fn is_unprefixed(&self) -> bool {
         !matches!(self, Self::Tcp(BoundTcp { prefix: Some(_), .. }))
     }
 
-    /// Opens it.
+    /// Starts listening.
     fn listen(self, backlog: i32) -> Result<ClientListener, String> {
         match self {
             Self::Tcp(bound) => {
@@ -112,12 +110,12 @@ impl ClientSocket {
     }
 }
 
-/// Binds TCP sockets, and notices if two of them want one port: the system says so only when the second one listens.
+/// Binds TCP sockets, and detects two that conflict. The kernel would report that only when the second one listens.
 #[derive(Default)]
 struct Binder {
-    /// Each with whether it takes only IPv6, and its option.
+    /// The address of each bound socket, whether it is IPv6 only, and its option.
     bound: Vec<(SocketAddr, bool, String)>,
-    /// In a trial, the addresses that other processes have. Those are then no error.
+    /// In a dry run, collects the addresses that other processes use. Those are then no error.
     in_use: Option<Vec<SocketAddr>>,
 }
 
@@ -126,7 +124,7 @@ struct Ports {
     clients: Vec<ClientSocket>,
     peers: BoundTcp,
     admin: BoundTcp,
-    /// What other nodes are told.
+    /// The IP address that is advertised to other nodes.
     advertised_ip: IpAddr,
 }
 
@@ -171,11 +169,11 @@ pub(crate) async fn try_ports(config: &Config) -> Result<Vec<SocketAddr>, String
     Ok(binder.in_use.unwrap_or_default())
 }
 
-/// Binds them all; an error is one line that says which. Only the admin port is open then.
+/// Binds all sockets. Only the admin port listens afterwards. An error is one line that names the option.
 pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     let Ports { mut clients, peers, admin, advertised_ip } = Binder::default().bind_all(config).await?;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
-    // Nobody is told of the others: whoever is told of a port asks there for whole keys.
+    // Ports with a key prefix are not advertised, because clients send unprefixed requests to advertised ports.
     let unprefixed = clients.iter().filter(|client| client.is_unprefixed());
     let advertised_addresses: Vec<SocketAddr> = unprefixed.filter_map(ClientSocket::tcp_address).collect();
     let local_addresses = [peers.address, admin.address];
@@ -201,7 +199,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
     Ok(Sockets { clients, peers, gossip, admin, local_addresses, advertised })
 }
 
-/// Opens what clients and peers come to; `backlog` clients may wait to be accepted.
+/// Starts listening for clients and peers. `backlog` is the listen backlog for clients.
 pub(crate) fn open(
     clients: Vec<ClientSocket>,
     peers: BoundTcp,
@@ -241,7 +239,7 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
                         ..bound
                     }));
                 }
-                // A name may have addresses of a kind that this host is without, as localhost often has.
+                // A name may have addresses of a family that this host lacks, as localhost often has.
                 Err(error) if found.len() > 1 && is_unavailable(&error) => {
                     missing.get_or_insert((address, error));
                 }
@@ -255,7 +253,7 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
     Ok(sockets)
 }
 
-/// The port at which clients reach an address of this host; 0 if none of the listeners takes what comes there.
+/// Returns the port at which clients reach `ip`, or 0 if no listener covers that address.
 fn port_at(ip: IpAddr, listeners: &[SocketAddr]) -> u16 {
     let takes = |listener: &&SocketAddr| {
         listener.ip() == ip || (listener.ip().is_unspecified() && (listener.is_ipv6() || ip.is_ipv4()))
@@ -267,7 +265,7 @@ fn is_unavailable(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
 }
 
-/// Takes a path over from a process that is gone, but from no other.
+/// Binds a Unix socket. It replaces an existing socket file only if nothing listens there.
 fn bind_path(path: &str, mode: u32) -> Result<ClientSocket, String> {
     let describe = |error: io::Error| error.to_string();
     match fs::symlink_metadata(path) {
@@ -302,14 +300,13 @@ fn cannot_listen(address: SocketAddr, flag: &str, error: &io::Error) -> String {
     format!("cannot listen on {address} (--{flag}): {error}")
 }
 
-/// The first address that a host has here.
+/// Resolves a host name to its first address.
 pub(crate) async fn first_address(host: &str) -> Result<IpAddr, String> {
     let mut found = lookup_host((host, 0)).await.map_err(|error| error.to_string())?;
     found.next().map(|address| normalize(address.ip())).ok_or_else(|| "no such host".to_owned())
 }
 
-/// An address as this host has it: `::` stands for every address, and where the system knows no IPv6 these are IPv4's alone. One of
-/// IPv4 that is written as one of IPv6 is the same.
+/// Converts an IPv4-mapped address to IPv4, and `::` to `0.0.0.0` on a system without IPv6.
 fn normalize(ip: IpAddr) -> IpAddr {
     let ip = ip.to_canonical();
     let is_missing = ip == Ipv6Addr::UNSPECIFIED && Socket::new(Domain::IPV6, Type::STREAM, None).is_err();

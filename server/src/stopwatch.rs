@@ -1,9 +1,9 @@
-//! How long clients wait for answers: histograms by command, level and outcome.
+//! Histograms of request latency by command, level and outcome.
 //!
-//! The engine has no clock, so the server measures. A command's time runs from the turn in which its bytes were read,
-//! or in which it could start, to the turn in which its answer is ready. All commands that are answered in one turn
-//! share one more reading of the clock. Each worker counts in a set of its own, without locked instructions, and the
-//! reader adds the sets up. Must not know sockets, nor how a histogram is shown.
+//! The engine has no clock, so the server measures. A command's latency runs from the time slice in which its bytes
+//! were read, or in which it could start, to the one in which its reply is ready. All commands that are answered in one
+//! time slice share one more reading of the clock. Each worker has its own histograms, which need no locked
+//! instructions, and the reader sums them.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) const BOUNDS_US: [u64; 17] = [
     5_000_000, 10_000_000,
 ];
 
-/// The commands that are timed, as they are told.
+/// The values of the `command` label.
 pub(crate) const COMMANDS: [&str; 17] = [
     "get",
     "gat",
@@ -43,27 +43,27 @@ pub(crate) const COMMANDS: [&str; 17] = [
     "flush_all",
 ];
 
-/// The levels they ask for, as they are told.
+/// The values of the `level` label.
 pub(crate) const LEVELS: [&str; 5] = ["one", "quorum", "all", "count", "none"];
 
-/// What comes of them, as it is told.
+/// The values of the `outcome` label.
 pub(crate) const OUTCOMES: [&str; 5] = ["hit", "miss", "error", "refused", "unmet"];
 
-/// The first bucket that a time of so many bits may be in: its own is that one or one of the two behind it.
+/// For each bit length of a latency, the first bucket that it may be in. Its bucket is that or one of the next two.
 const FIRST_BUCKETS: [u8; 65] = first_buckets();
 
-/// Kinds of commands that one turn answers, before memory is asked for to tell them apart.
+/// How many series one time slice can record without allocating.
 const INLINE_SERIES: usize = 8;
 
-/// No turn is under way.
+/// Marks that no time slice is running.
 const NO_SLICE: Mono = Mono(u64::MAX);
 
-/// A command and its level, of those that are timed.
+/// The command and level labels of a timed request, packed into an index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CommandLabel(u16);
 
 impl CommandLabel {
-    /// `None` for a command that is not timed: what is about the server itself.
+    /// Returns `None` for commands about the server itself, which are not timed.
     pub(crate) fn of(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
         let command = match command {
             Command::Get { .. } => 0,
@@ -97,7 +97,8 @@ impl CommandLabel {
         Some(Self(command * LEVELS.len() as u16 + level))
     }
 
-    /// The same for a command that stands for a request of the binary protocol, where the text protocol has two for it.
+    /// Like [`Self::of`] for a binary request. One that was translated to a meta command is labelled as the classic
+    /// command.
     pub(crate) fn of_binary(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
         let classic = match command {
             Command::MetaSet { mode, .. } => match mode {
@@ -118,12 +119,12 @@ impl CommandLabel {
         Self::of(&plain, level)
     }
 
-    /// The command, as it is told.
+    /// Returns the value of the `command` label.
     pub(crate) fn command(self) -> &'static str {
         COMMANDS[usize::from(self.0) / LEVELS.len()]
     }
 
-    /// The level, as it is told.
+    /// Returns the value of the `level` label.
     pub(crate) fn level(self) -> &'static str {
         LEVELS[usize::from(self.0) % LEVELS.len()]
     }
@@ -133,15 +134,15 @@ impl CommandLabel {
     }
 }
 
-/// What came of a command: a place in [`OUTCOMES`].
+/// The outcome of a command, as an index into [`OUTCOMES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CommandOutcome {
     /// Something was found, or done.
     Hit,
-    /// There was nothing; also a read that too few copies could answer, where that is told as a miss.
+    /// Nothing was found. It includes reads that missed their level, if those are reported as misses.
     Miss,
     Error,
-    /// What there is is not what was asked for: NOT_STORED, EXISTS.
+    /// A condition of the command was not met: `NOT_STORED`, `EXISTS`.
     Refused,
     /// Too few copies took part.
     Unmet,
@@ -152,7 +153,7 @@ impl CommandOutcome {
         OUTCOMES[self as usize]
     }
 
-    /// What a response tells.
+    /// Classifies a response.
     pub(crate) fn of(response: &Response) -> Self {
         match response {
             Response::Values { values, .. } if values.is_empty() => Self::Miss,
@@ -178,11 +179,11 @@ impl From<AnswerStatus> for CommandOutcome {
     }
 }
 
-/// A command, its level and what came of it: a place among all histograms.
+/// The index of the histogram for one command, level and outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Series(u16);
 
-/// How many kinds there are: what bounds the series.
+/// The number of histograms, which bounds the exported series.
 const SERIES_COUNT: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
 
 /// The histograms of one worker; only its thread adds to them.
@@ -222,7 +223,7 @@ const fn first_buckets() -> [u8; 65] {
     first
 }
 
-/// The bucket of a time.
+/// Returns the bucket of a latency in microseconds.
 pub(crate) fn bucket_of(us: u64) -> usize {
     let bits = u64::BITS - us.leading_zeros();
     let mut bucket = usize::from(FIRST_BUCKETS[bits as usize]);
@@ -233,7 +234,7 @@ pub(crate) fn bucket_of(us: u64) -> usize {
 }
 
 impl Histogram {
-    /// What has taken no time at all is in the first bucket.
+    /// A latency of zero adds nothing to the sum, but counts in the first bucket.
     fn is_empty(&self) -> bool {
         self.sum_us.value() == 0 && self.counts[0].value() == 0
     }
@@ -250,7 +251,7 @@ impl Latencies {
         histogram.sum_us.add(us * count);
     }
 
-    /// Those that are not empty, of all workers together.
+    /// Sums the histograms of all workers, and returns those that are not empty.
     pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<LatencySum> {
         let mut sums = Vec::new();
         for series in 0..SERIES_COUNT {
@@ -277,15 +278,16 @@ impl Latencies {
     }
 }
 
-/// A worker's.
+/// Records one worker's latencies, with one reading of the clock for each time slice.
 pub(crate) struct LatencyRecorder {
     /// `None` measures nothing.
     latencies: Option<Arc<Latencies>>,
-    /// When the turn began that is under way.
+    /// The start of the current time slice.
     slice_start: Cell<Mono>,
-    /// What was answered in it last, and how often in a row: those that come together are mostly alike.
+    /// The series of the last command answered in this time slice, and how many in a row had it. Pipelined commands are
+    /// mostly alike.
     last: Cell<(Series, u32)>,
-    /// What was answered before that, if anything was.
+    /// Whether `before`, the counts of the earlier commands in this time slice, has any entries.
     has_before: Cell<bool>,
     before: RefCell<SmallVec<[(Series, u32); INLINE_SERIES]>>,
 }
@@ -301,12 +303,12 @@ impl LatencyRecorder {
         self.latencies.is_some()
     }
 
-    /// A client's commands are run, as of this moment.
+    /// Starts a time slice in which a client's commands are run.
     pub(crate) fn begin_slice(&self, now: Mono) {
         self.slice_start.set(now);
     }
 
-    /// They have run as far as they can: what was answered has taken until now.
+    /// Ends the time slice, and records its duration for all commands that were answered in it.
     pub(crate) fn end_slice(&self, now: impl FnOnce() -> Mono) {
         let started = self.slice_start.replace(NO_SLICE);
         let (series, count) = self.last.get();
@@ -322,7 +324,7 @@ impl LatencyRecorder {
         }
     }
 
-    /// A command was answered by the node alone, in the turn that is under way.
+    /// Records a command that was answered from the local store in the current time slice.
     #[inline]
     pub(crate) fn answered_locally(&self, command: &Command<'_>, answered: FastAnswer) {
         if self.is_on()
@@ -332,7 +334,7 @@ impl LatencyRecorder {
         }
     }
 
-    /// A command that was begun at `begun` is answered now.
+    /// Records a command that started at `started` and is answered now.
     pub(crate) fn answered(&self, label: Option<CommandLabel>, outcome: CommandOutcome, started: Mono, now: Mono) {
         let (Some(latencies), Some(label)) = (&self.latencies, label) else { return };
         let series = label.series(outcome);

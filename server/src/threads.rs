@@ -1,13 +1,11 @@
-//! The only place that starts threads. They have names, and whoever starts one joins it.
-//!
-//! Must not know what they do.
+//! The only module that starts threads. They have names, and whoever starts one joins it.
 
 use std::io;
 use std::thread::JoinHandle;
 
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
-/// Threads for tokio's blocking calls, a runtime: only name lookups use them, one at a time.
+/// The most threads of a runtime for tokio's blocking calls. Only name lookups use them, one at a time.
 const BLOCKING_THREADS_MAX: usize = 2;
 
 /// Starts a thread.
@@ -18,7 +16,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     std::thread::Builder::new().name(name).spawn(work)
 }
 
-/// Does the same work on so many threads, or as many as can be had, and returns when all of it is done.
+/// Runs `work` on `count` threads including this one, or on as many as can be started, and waits for all of them.
 pub(crate) fn run_parallel(name: &str, count: u16, work: impl Fn() + Sync) {
     std::thread::scope(|scope| {
         for number in 1..count {
@@ -31,13 +29,13 @@ pub(crate) fn run_parallel(name: &str, count: u16, work: impl Fn() + Sync) {
     });
 }
 
-/// The runtime of one thread: everything on it runs on that thread.
+/// Builds a single-threaded tokio runtime.
 pub(crate) fn runtime() -> io::Result<LocalRuntime> {
     let mut builder = Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).build_local(LocalOptions::default())
 }
 
-/// Hardware threads that this process may use; one if the system does not say.
+/// Returns the number of hardware threads that this process may use, or one if that is unknown.
 pub(crate) fn cores() -> u16 {
     std::thread::available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX))
 }

@@ -1,7 +1,6 @@
-//! A worker thread: its node, its clients, and its links to peers.
+//! A worker thread: the engine's worker with its clients and its links to peers.
 //!
-//! Each worker is one system thread that turns its own event loop, and shares no connection or link with another. Must not
-//! know how sockets are accepted, or what the control thread does.
+//! Each worker thread runs its own event loop, and shares no connection or link with another.
 
 use std::io;
 use std::rc::Rc;
@@ -24,39 +23,40 @@ use crate::link;
 use crate::reactor::RawStream;
 use crate::stopwatch::{Latencies, LatencyRecorder};
 
-/// Sockets on their way to one worker. A worker that is so far behind gets no more.
+/// The most sockets that are queued for one worker. A worker that is so far behind gets no more.
 pub(crate) const HANDOFFS_MAX: usize = 1024;
 
-/// Sockets that a worker takes in one turn: in a storm of new connections, the old ones are served first.
+/// The most sockets that a worker accepts in one iteration, so that a storm of new connections does not starve the old
+/// ones.
 const HANDOFF_BATCH_MAX: usize = 16;
 
 /// How long clients' requests in flight may take to finish when the node stops.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 
-/// A socket for a worker. Between runtimes sockets travel as the standard library's.
+/// A socket that is passed to a worker, as a type of the standard library because it changes runtimes.
 pub(crate) enum Handoff {
-    /// With its half of TLS, if it is secure.
+    /// A client's connection, with its TLS session if it has one.
     Client(RawStream, Option<Session>, ConnectionPermit),
-    /// With the bytes that came behind the preamble.
+    /// A peer's link, with the bytes that followed the preamble.
     Peer(std::net::TcpStream, link::Caller, BytesMut, OwnedSemaphorePermit),
 }
 
-/// How far the process is in stopping.
+/// The phase of the process's shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
     Serving,
-    /// Clients get what they are owed and are closed; peers are served.
+    /// Clients get their pending replies and are closed. Peers are still served.
     Finishing,
-    /// Threads end.
+    /// The threads exit.
     Ended,
 }
 
-/// What a worker is started with.
+/// What a worker thread is started with.
 pub(crate) struct WorkerThread {
     pub(crate) number: u16,
     pub(crate) shared: Arc<Shared>,
     pub(crate) traffic: Arc<Traffic>,
-    /// Where it counts how long clients wait; `None` where that is not measured.
+    /// The worker's latency histograms, or `None` if latency is not measured.
     pub(crate) latencies: Option<Arc<Latencies>>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) status_text: StatusFormatter,
@@ -80,7 +80,7 @@ impl WorkerThread {
             let _ = uring_setup.send(thread.reactor.enable_uring());
         }
         let result = self.serve(&thread);
-        // What they own has the loop, which has them.
+        // The tasks and the loop refer to each other, so the cycle must be broken.
         thread.reactor.drop_tasks();
         result
     }
@@ -93,7 +93,7 @@ impl WorkerThread {
                 thread.handler.notice_new_limits();
                 match *self.phase.borrow_and_update() {
                     Phase::Serving => {}
-                    // Those too that were on their way here.
+                    // This includes the clients that were just handed over.
                     Phase::Finishing => thread.handler.stop(),
                     Phase::Ended => return Ok(()),
                 }
@@ -102,7 +102,7 @@ impl WorkerThread {
         }
     }
 
-    /// Hands over what was read from disks.
+    /// Passes completed disk reads to the engine.
     fn deliver_disk_reads(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
         for (read, loaded) in disks.take_completed(self.number.into()) {
@@ -110,7 +110,7 @@ impl WorkerThread {
         }
     }
 
-    /// Takes sockets that are on their way here; the rest in the next turns.
+    /// Accepts a batch of queued sockets, and leaves the rest for the next iterations.
     fn accept_handoffs(&mut self, thread: &Rc<WorkerLoop>) {
         for _ in 0..HANDOFF_BATCH_MAX {
             let Ok(handoff) = self.handoffs.try_recv() else { return };

@@ -1,5 +1,4 @@
-//! Values in a real file: what memory has no room for comes back, whoever asks and however; and what becomes of a file that
-//! cannot be used.
+//! Values in a real file: those that do not fit in memory can be read by every command. Also files that cannot be used.
 
 use std::net::TcpStream;
 use std::process::ExitCode;

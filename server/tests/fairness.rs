@@ -1,4 +1,4 @@
-//! One worker serves all its clients: one that never stops asking, or never reads, does not hold up the others.
+//! One worker serves all its clients: one that never stops sending, or never reads, does not hold up the others.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use socket2::SockRef;
 
 use crate::node::OneNode;
 
-/// Pipelined gets of a greedy client: far more than one turn answers.
+/// Pipelined gets of a greedy client: far more than one time slice answers.
 const GREEDY_GETS: usize = 200_000;
 
 /// Single gets of a client beside it.
@@ -37,7 +37,7 @@ fn one_worker() -> OneNode {
     node
 }
 
-/// Asks for the value so many times, one get after the other.
+/// Gets the value `times` times, without pipelining.
 fn get_one_by_one(node: &OneNode, times: usize) {
     let mut client = node.connect();
     let reply = format!("VALUE key 0 {VALUE_BYTES}\r\n{}\r\nEND\r\n", "v".repeat(VALUE_BYTES));

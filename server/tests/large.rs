@@ -1,6 +1,7 @@
-//! Large values over real sockets: received once, sent from where they lie, whole or not at all, within their room.
+//! Large values over real sockets: received once, sent without copying, complete or not at all, and within their
+//! budget.
 //!
-//! Each test has its own node on free ports; nodes end with the process.
+//! Each test has its own node on free ports; nodes exit with the process.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -17,7 +18,7 @@ const BAD_CHUNK: &str = "CLIENT_ERROR bad data chunk\r\nCLIENT_ERROR bad command
 
 const MIB: usize = 1024 * 1024;
 
-/// Longer than the patience with clients that stand still.
+/// Longer than the timeout with clients that stand still.
 const LONG_TIMEOUT: Duration = Duration::from_secs(40);
 
 fn node(item_bytes_max: usize, memory_limit_bytes: usize) -> OneNode {
@@ -42,7 +43,7 @@ fn set(line: &str, value: &[u8]) -> Vec<u8> {
     joined(&[line.as_bytes(), b"\r\n", value, b"\r\n"])
 }
 
-/// The figure of this name.
+/// Returns the statistic of this name.
 fn statistic(node: &OneNode, name: &str) -> u64 {
     let lines = node.connect().stats("stats\r\n");
     let line = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

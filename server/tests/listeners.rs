@@ -1,6 +1,6 @@
-//! The doors of one node in this process: where clients come in, who may, and how they are shown out.
+//! The listeners of one node in this process: where clients connect, who may, and how they are disconnected.
 //!
-//! Each test has its own node on free ports. What is said inside is not tested here.
+//! Each test has its own node on free ports. Commands on items are not tested here.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -91,7 +91,7 @@ fn every_address_of_both_kinds_can_be_listened_on() {
     for host in ["127.0.0.1", "::1"] {
         Client::over_tcp(host, node.config.port).check("bogus\r\n", "ERROR\r\n");
     }
-    // The peers' ports listen where they were told to, and nowhere else.
+    // The peer ports listen only on the configured address.
     assert!(TcpStream::connect(("::1", node.config.admin_port)).is_err());
 }
 

@@ -90,7 +90,7 @@ fn the_format_is_the_one_that_is_requested() {
     assert_eq!(text.types["memcached_commands_total"], "counter");
     assert_eq!(text.types["memcached_uptime_seconds"], "counter");
     assert!(!text.text.contains("# EOF"));
-    // What Prometheus asks for.
+    // The format that Prometheus requests.
     let accept = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.2,*/*;q=0.1";
     let open = Scrape::of(&node, accept);
     assert_eq!(open.content_type, "application/openmetrics-text; version=1.0.0; charset=utf-8");

@@ -150,7 +150,7 @@ fn connections_above_the_limit_get_an_error_and_are_closed() {
     }
     assert_eq!(node.connect().until_closed(""), "ERROR Too many open connections\r\n");
     drop(kept);
-    // The place is free once the server has seen the end.
+    // Another client is admitted once the server has seen the close.
     loop {
         let mut client = node.connect();
         let mut answer = [0; 10];

@@ -1,6 +1,6 @@
 //! The probes of one node, over real sockets, from its start on.
 //!
-//! What they say of a node that hangs, stops or has left is told beside the code (`health`) and by tests/e2e/metrics.py.
+//! Nodes that hang, stop or have left are tested in `health` and by tests/e2e/metrics.py.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Many clients that do not read what they ask for: what waits for them is bounded, and others are served.
+//! Many clients that do not read their replies: the unsent bytes are bounded, and others are served.
 
 use std::io::{ErrorKind, Write};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::node::{OneNode, until};
 /// More than wait for clients before that is too much, with what the system keeps for each connection.
 const SLOW_CLIENTS: usize = 320;
 
-/// What one of them asks for: 20 MB.
+/// How many gets one of these clients sends, for 20 MB of replies.
 const GETS: usize = 2000;
 
 /// What may wait for all clients, and some: the limit at little memory, and 64 KiB and a reply for each.

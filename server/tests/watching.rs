@@ -1,4 +1,4 @@
-//! `watch`: what a watcher is told, compared with what memcached 1.6.45 tells of the same commands.
+//! `watch`: the lines that a watcher gets, compared with those of memcached 1.6.45 for the same commands.
 //!
 //! The tables were recorded from memcached 1.6.45. Times, line numbers and connections differ from run to run, and size
 //! classes from store to store: they are checked for their form and then left out.

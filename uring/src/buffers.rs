@@ -1,6 +1,6 @@
-//! Buffers that all sockets of a ring share: the kernel takes one whenever something arrives.
+//! The provided buffers that all sockets of a ring share. The kernel picks one whenever data arrives.
 //!
-//! A buffer is the kernel's until a completion names it, and the ring's from then on until it is given back.
+//! A buffer belongs to the kernel until a completion names it, and to the ring from then until it is recycled.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
@@ -9,20 +9,21 @@ use std::ptr::NonNull;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
-/// How many there are: as many sockets can have something waiting at a time. A power of two.
+/// The number of buffers, and so of sockets that can have unread data in them. It must be a power of two.
 pub(crate) const BUFFERS: u16 = 128;
 
-/// What one takes: several pipelined requests, and an item of the usual size at once. Memory is taken as it is used.
+/// The size of a buffer: enough for several pipelined requests, or an item of the usual size. Pages are touched only
+/// when used.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// From one buffer to the next: at a power of two the beginnings of all, which are used most, would share a few lines of the
-/// processor's cache.
+/// The distance between buffers. With a power of two their first bytes, which are used most, would compete for a few
+/// cache sets.
 const STRIDE_BYTES: usize = BUFFER_BYTES + 17 * 64;
 
 /// The only group of buffers of a ring.
 pub(crate) const GROUP: u16 = 0;
 
-/// What has arrived in one buffer, and is not read yet.
+/// The unread bytes in one buffer.
 #[derive(Debug)]
 pub(crate) struct FilledBuffer {
     buffer: u16,
@@ -36,7 +37,7 @@ impl FilledBuffer {
     }
 }
 
-/// See the top of the file.
+/// The memory of the provided buffers, and the ring through which the kernel gets them.
 pub(crate) struct BufferRing {
     entries: NonNull<BufRingEntry>,
     memory: NonNull<u8>,
@@ -57,7 +58,8 @@ impl BufferRing {
         Ok(buffers)
     }
 
-    /// Whole pages: the kernel refuses entries that begin elsewhere, and pins the page that they are on.
+    /// Returns the layouts of the entries and the buffers. They are page-aligned, because the kernel refuses other
+    /// entries and pins their page.
     fn layouts() -> [Layout; 2] {
         let page_bytes = page_bytes();
         [usize::from(BUFFERS) * size_of::<BufRingEntry>(), usize::from(BUFFERS) * STRIDE_BYTES].map(|bytes| {
@@ -65,13 +67,13 @@ impl BufferRing {
         })
     }
 
-    /// The kernel has put so many bytes into this buffer.
+    /// Takes ownership of a buffer into which the kernel has received `bytes`.
     pub(crate) fn filled(&self, buffer: u16, bytes: usize) -> FilledBuffer {
         assert!(buffer < BUFFERS && bytes <= BUFFER_BYTES, "the kernel names a buffer that it was given");
         FilledBuffer { buffer, start: 0, end: bytes }
     }
 
-    /// What is left of a piece.
+    /// Returns the unread bytes of a buffer.
     pub(crate) fn bytes(&self, filled: &FilledBuffer) -> &[u8] {
         // SAFETY: it lies within its buffer, which the kernel has filled up to there and leaves alone until it is given back.
         unsafe {
@@ -80,7 +82,7 @@ impl BufferRing {
         }
     }
 
-    /// Copies as much as fits, and forgets it.
+    /// Copies and consumes as many unread bytes as fit into `into`.
     pub(crate) fn take(&self, filled: &mut FilledBuffer, into: &mut [u8]) -> usize {
         let count = filled.len().min(into.len());
         into[..count].copy_from_slice(&self.bytes(filled)[..count]);
@@ -88,7 +90,7 @@ impl BufferRing {
         count
     }
 
-    /// The kernel may use the buffer again, once this was published.
+    /// Returns a buffer, which the kernel may use after the next [`Self::publish`].
     pub(crate) fn recycle(&mut self, filled: FilledBuffer) {
         self.provide(filled.buffer);
     }
@@ -102,7 +104,7 @@ impl BufferRing {
         self.tail = self.tail.wrapping_add(1);
     }
 
-    /// Tells the kernel of all that was given back.
+    /// Makes all recycled buffers available to the kernel.
     pub(crate) fn publish(&self) {
         // SAFETY: the entries are registered, and all before the tail are filled in.
         unsafe { BufRingEntry::publish_tail(self.entries.as_ptr(), self.tail) };
@@ -112,7 +114,7 @@ impl BufferRing {
 impl Drop for BufferRing {
     fn drop(&mut self) {
         for (at, layout) in [self.entries.cast(), self.memory].into_iter().zip(Self::layouts()) {
-            // SAFETY: it was allocated so.
+            // SAFETY: it was allocated with this layout.
             unsafe { dealloc(at.as_ptr(), layout) };
         }
     }

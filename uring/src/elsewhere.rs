@@ -1,4 +1,4 @@
-//! Where there is no io_uring, there is no ring.
+//! A stand-in for [`Ring`] on systems without io_uring.
 
 use std::convert::Infallible;
 use std::io;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{Happened, Written};
 
-/// Never made.
+/// A ring that can never be created.
 pub struct Ring(Infallible);
 
 #[expect(missing_docs, reason = "see `ring`")]

@@ -1,9 +1,10 @@
-//! io_uring for the sockets of one thread: one system call a turn waits, receives and sends for all of them.
+//! io_uring for the sockets of one thread: one system call in each loop iteration waits, receives and sends for all of
+//! them.
 //!
-//! A socket has a number, which its owner gives. What arrives waits in a buffer of the ring until it is read; what is written is
-//! copied, because it must stay where it is until the kernel has taken it. So a caller sees a socket that never waits, as
-//! with epoll. A crate of its own, because what the kernel reads and writes has to be told by address: nowhere else does memring
-//! need unsafe code for its sockets. Must not know what the bytes mean.
+//! The caller identifies each socket by an index. Received data waits in a buffer of the ring until it is read. Written
+//! data is copied, because it must stay in place until the kernel has sent it. So the caller sees a non-blocking
+//! socket, as with epoll. This is a separate crate because buffers are passed to the kernel by address, and memring
+//! needs no other unsafe code for its sockets. Must not know what the bytes mean.
 
 #[cfg(target_os = "linux")]
 mod buffers;
@@ -21,24 +22,24 @@ pub use elsewhere::Ring;
 #[cfg(target_os = "linux")]
 pub use ring::Ring;
 
-/// What has happened.
+/// An event that [`Ring::next_event`] returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RingEvent {
-    /// A socket can be read, or will never be.
+    /// The socket with this index has data, an end of stream or an error to read.
     Readable(usize),
-    /// A socket takes bytes again.
+    /// The socket with this index accepts writes again.
     Writable(usize),
-    /// The descriptor that the ring was made with is ready.
+    /// The descriptor that was passed to [`Ring::new`] is readable.
     Others,
 }
 
-/// What came of a write.
+/// The result of [`Ring::write`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteResult {
-    /// All of it leaves with the next wait.
+    /// All bytes were copied, and are sent with the next wait.
     Queued,
-    /// The one before is not over: [`Happened::Writable`] will tell.
+    /// The previous write is still in flight. [`RingEvent::Writable`] reports its completion.
     Busy,
-    /// It is for the caller to write by itself: the bytes are many, or the ring has no room for them.
+    /// The caller must write directly: there are too many bytes, or the ring has no space for them.
     Declined,
 }

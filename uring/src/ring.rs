@@ -1,8 +1,9 @@
-//! The ring: what is asked of the kernel, and what it answers.
+//! Submits requests to io_uring, and turns their completions into events.
 //!
-//! More sockets can be ready than there are buffers. Before Linux 6.13 the kernel then runs all their receives at once, and those
-//! that come last fail with `ENOBUFS`. Submitted again at once, they would come last again, and fail in every turn. So they wait in
-//! a queue, and each wait retries the oldest ones ahead of all others: sockets take turns, and a receive normally fails once at most.
+//! More sockets can be ready than there are buffers. Before Linux 6.13 the kernel then runs all their receives at once,
+//! and the last ones fail with `ENOBUFS`. If they were resubmitted at once they would be last again, and fail in every
+//! iteration. So they wait in a queue, and each wait retries the oldest ones ahead of all others. No socket starves,
+//! and a receive normally fails once at most.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,19 +18,19 @@ use crate::socket_state::{ReceiveState, SocketState};
 use crate::writes::{WriteArena, WriteSlice};
 use crate::{RingEvent, WriteResult};
 
-/// Requests that one system call takes; more need another.
+/// The size of the submission queue. More requests need another system call.
 const ENTRIES: u32 = 1024;
 
-/// Answers that can wait to be looked at. The kernel keeps what does not fit.
+/// The size of the completion queue. The kernel keeps the completions that do not fit.
 const COMPLETIONS: u32 = 4 * ENTRIES;
 
-/// The longest write that is copied: longer ones gain nothing by it.
+/// The longest write that is copied. Longer ones gain nothing from batching.
 const WRITE_BYTES_MAX: usize = 16 * 1024;
 
-/// `IORING_RECVSEND_POLL_FIRST`: a client has mostly nothing to say before it has its answer.
+/// `IORING_RECVSEND_POLL_FIRST`: a client rarely sends anything before it has its reply.
 const POLL_FIRST: u16 = 1;
 
-/// What an answer is to: the lowest byte of its name.
+/// The kinds of request, stored in the lowest byte of a request's id.
 const RECEIVE: u64 = 0;
 const SEND: u64 = 1;
 const READABLE: u64 = 2;
@@ -37,7 +38,7 @@ const WRITABLE: u64 = 3;
 const OTHERS: u64 = 4;
 const CANCEL: u64 = 5;
 
-/// See the top of the crate.
+/// An io_uring instance that receives and sends for the non-blocking sockets of one thread.
 pub struct Ring {
     // Dropped before the memory that it uses.
     io: IoUring,
@@ -45,17 +46,18 @@ pub struct Ring {
     others: RawFd,
     sockets: Vec<SocketState>,
     writes: WriteArena,
-    /// Writes of sockets that are gone, until the kernel has let go of their bytes.
+    /// The writes of deregistered sockets, whose bytes must stay until they complete.
     orphaned_writes: BTreeMap<u64, WriteSlice>,
-    /// Requests that the queue had no room for, although it was submitted.
+    /// Requests that did not fit the submission queue even after a submit.
     overflow: VecDeque<squeue::Entry>,
-    /// Names of the receives that found no buffer, oldest first. Those of closed sockets are skipped.
+    /// The ids of the receives that found no buffer, oldest first. Those of closed sockets are skipped.
     starved: VecDeque<u64>,
     wait_flags: EnterFlags,
 }
 
 impl Ring {
-    /// A ring of the calling thread's, which alone may use it. It tells whenever `others`, which must outlive it, becomes readable.
+    /// Creates a ring that only the calling thread may use. It reports whenever `others`, which must outlive it,
+    /// becomes readable.
     ///
     /// # Errors
     ///
@@ -91,7 +93,7 @@ impl Ring {
         !self.wait_flags.contains(EnterFlags::NO_IOWAIT)
     }
 
-    /// Takes a socket in. It receives from [`Ring::begin`] on.
+    /// Registers a socket under `index`. Receiving starts with [`Ring::begin`].
     pub fn register(&mut self, index: usize, socket: &impl AsFd) {
         if self.sockets.len() <= index {
             self.sockets.resize_with(index + 1, SocketState::default);
@@ -100,12 +102,13 @@ impl Ring {
         self.sockets[index] = SocketState { generation, fd: socket.as_fd().as_raw_fd(), ..SocketState::default() };
     }
 
-    /// The socket is connected: begins to receive.
+    /// Starts receiving on a connected socket.
     pub fn begin(&mut self, index: usize) {
         self.receive(index);
     }
 
-    /// A socket is about to be closed. What it has not sent is given up. The kernel keeps it open for whatever is still asked.
+    /// Deregisters a socket that is about to be closed, and cancels its requests, including an unsent write. The kernel
+    /// keeps the socket open until they complete.
     pub fn deregister(&mut self, index: usize) {
         let next = SocketState { generation: self.sockets[index].generation.wrapping_add(1), ..SocketState::default() };
         let ids = [RECEIVE, SEND, READABLE, WRITABLE].map(|kind| self.request_id(kind, index));
@@ -117,11 +120,12 @@ impl Ring {
         if let Some(slice) = state.write {
             self.orphaned_writes.insert(ids[1], slice);
         }
-        // The kernel must know what is meant before the descriptor is another's. If it cannot be told now, the next wait fails too.
+        // The kernel must resolve the descriptor before it is reused. If this submit fails, the next wait fails too.
         let _ = self.io.submit();
     }
 
-    /// Copies what has arrived, as much as fits: 0 if no more will arrive, `None` if nothing has. Then it goes on receiving.
+    /// Copies as much received data as fits, and receives again once all is read. Returns `Some(0)` at the end of the
+    /// stream, and `None` if no data has arrived.
     pub fn read(&mut self, index: usize, into: &mut [u8]) -> io::Result<Option<usize>> {
         let state = &mut self.sockets[index];
         let count = match &mut state.filled {
@@ -153,8 +157,9 @@ impl Ring {
         }
     }
 
-    /// Moves at most so much of what has arrived behind what is in `into`. What comes after that is the owner's to read from the
-    /// socket, until it reads here again: [`Ring::await_readable`]. `None` while the ring still receives.
+    /// Appends at most `max` received bytes to `into`, and does not receive again. The owner may then read the socket
+    /// directly, with [`Ring::await_readable`], until it next calls [`Ring::read`]. Returns `None` while a receive is
+    /// in flight.
     pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, max: usize) -> Option<usize> {
         if self.sockets[index].receive != ReceiveState::Idle {
             return None;
@@ -166,7 +171,7 @@ impl Ring {
         Some(count)
     }
 
-    /// What was not read after all waits in memory of its own: a socket must not keep a buffer from others.
+    /// Moves a socket's unread data out of its provided buffer, so that other sockets can use the buffer.
     pub fn hold(&mut self, index: usize) {
         let Some(state) = self.sockets.get_mut(index) else { return };
         if let Some(filled) = state.filled.take() {
@@ -202,14 +207,14 @@ impl Ring {
         WriteResult::Queued
     }
 
-    /// Whether all that was written has left; if not, [`Happened::Writable`] will tell.
+    /// Whether no write is in flight. If one is, [`RingEvent::Writable`] reports its completion.
     pub fn is_flushed(&mut self, index: usize) -> bool {
         let state = &mut self.sockets[index];
         state.wants_write = state.write.is_some();
         state.write.is_none()
     }
 
-    /// Has [`Happened::Readable`] tell when the socket can be read by its owner.
+    /// Requests a [`RingEvent::Readable`] for when the owner can read the socket directly.
     pub fn await_readable(&mut self, index: usize) {
         if std::mem::replace(&mut self.sockets[index].awaits_readable, true) {
             return;
@@ -218,7 +223,7 @@ impl Ring {
         self.push(poll, self.request_id(READABLE, index));
     }
 
-    /// Has [`Happened::Writable`] tell when the socket takes bytes from its owner again.
+    /// Requests a [`RingEvent::Writable`] for when the owner can write to the socket directly.
     pub fn await_writable(&mut self, index: usize) {
         if std::mem::replace(&mut self.sockets[index].awaits_writable, true) {
             return;
@@ -227,7 +232,7 @@ impl Ring {
         self.push(poll, self.request_id(WRITABLE, index));
     }
 
-    /// Sends what was written, and waits at most so long for something to happen. How much has, or a little less.
+    /// Submits all requests, and waits at most `wait` for a completion. Returns about how many completions are ready.
     pub fn wait(&mut self, wait: Duration) -> io::Result<usize> {
         self.buffers.publish();
         let waits = (!self.has_backlog() || self.submit_backlog()) && !wait.is_zero();
@@ -243,7 +248,7 @@ impl Ring {
         !self.overflow.is_empty() || !self.starved.is_empty()
     }
 
-    /// Queues the requests that had no room, and one starved receive for each buffer. Returns whether none is left.
+    /// Queues the overflowed requests, and one starved receive for each buffer. Returns whether none is left.
     #[cold]
     fn submit_backlog(&mut self) -> bool {
         while let Some(request) = self.overflow.pop_front() {
@@ -267,7 +272,7 @@ impl Ring {
         !self.has_backlog()
     }
 
-    /// The next thing that has happened.
+    /// Processes completions until one yields an event.
     pub fn next_event(&mut self) -> Option<RingEvent> {
         loop {
             let completion = self.io.completion().next()?;
@@ -313,7 +318,7 @@ impl Ring {
                 state.is_eof = true;
             }
             _ if result == -libc::ENOBUFS => {
-                // A retry fails if completions that were not taken yet hold buffers. It keeps its turn.
+                // A retry fails if unprocessed completions hold the buffers. It keeps its position in the queue.
                 match std::mem::replace(&mut state.receive, ReceiveState::Queued) {
                     ReceiveState::Retried => self.starved.push_front(id),
                     _ => self.starved.push_back(id),
@@ -363,7 +368,7 @@ impl Ring {
         self.push(opcode::AsyncCancel::new(id).build(), CANCEL);
     }
 
-    /// What the answer to a request is called.
+    /// Returns the `user_data` of a request: its kind, and the generation and index of its socket.
     fn request_id(&self, kind: u64, index: usize) -> u64 {
         kind | u64::from(self.sockets[index].generation & 0x00ff_ffff) << 8 | (index as u64) << 32
     }
@@ -373,7 +378,7 @@ impl Ring {
         if self.overflow.is_empty() && self.try_push(&request) {
             return;
         }
-        // The queue is full. The kernel empties it, unless too many answers wait to be looked at.
+        // The queue is full. A submit empties it, unless too many completions are unprocessed.
         let is_empty = self.overflow.is_empty() && self.io.submit().is_ok();
         if !is_empty || !self.try_push(&request) {
             self.overflow.push_back(request);
@@ -381,12 +386,12 @@ impl Ring {
     }
 
     fn try_push(&mut self, request: &squeue::Entry) -> bool {
-        // SAFETY: a request points to nothing but a write's bytes, which stay until its answer has come.
+        // SAFETY: a request points to nothing but a write's bytes, which stay in place until it completes.
         unsafe { self.io.submission().push(request) }.is_ok()
     }
 }
 
-/// Whether the next wait may go well: the time is over, a signal has come, or the kernel has no room at the moment.
+/// Whether the next wait may succeed: this one timed out, was interrupted, or found the kernel short of resources.
 fn is_transient(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN | libc::ENOMEM))
 }

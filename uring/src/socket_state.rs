@@ -5,30 +5,30 @@ use std::os::fd::RawFd;
 use crate::buffers::FilledBuffer;
 use crate::writes::WriteSlice;
 
-/// A socket.
+/// The state of one registered socket.
 #[derive(Default)]
 pub(crate) struct SocketState {
-    /// Which of the sockets of this number it is: answers to those before may come late.
+    /// Distinguishes the sockets that have used this index, since completions for earlier ones may arrive late.
     pub(crate) generation: u32,
     pub(crate) fd: RawFd,
-    /// What has arrived and is not read, in a buffer of the ring, or in memory of its own.
+    /// Unread data in a provided buffer. `held` has it once that buffer had to be recycled.
     pub(crate) filled: Option<FilledBuffer>,
     pub(crate) held: Vec<u8>,
     pub(crate) receive: ReceiveState,
-    /// No more will arrive.
+    /// The peer has closed its sending side.
     pub(crate) is_eof: bool,
     pub(crate) error: Option<i32>,
-    /// The write that the kernel has not taken.
+    /// The write in flight.
     pub(crate) write: Option<WriteSlice>,
-    /// The owner wants to know when it has.
+    /// The owner wants an event when that write completes.
     pub(crate) wants_write: bool,
-    /// The kernel is to tell when the owner can read, and when it can write.
+    /// Whether a poll for readability, or for writability, is in flight.
     pub(crate) awaits_readable: bool,
     pub(crate) awaits_writable: bool,
 }
 
 impl SocketState {
-    /// Whether a read finds something without asking the kernel.
+    /// Whether a read has data, an end of stream or an error to return.
     pub(crate) fn has_result(&self) -> bool {
         self.filled.is_some() || !self.held.is_empty() || self.is_eof || self.error.is_some()
     }

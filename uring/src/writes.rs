@@ -1,15 +1,15 @@
-//! Bytes on their way to the kernel, which must stay where they are until it has taken them.
+//! An arena for written bytes, which must stay in place until the kernel has sent them.
 //!
-//! The writes of one turn lie behind each other, and mostly leave together: the next turn uses the same memory, which is in the
-//! processor's cache. A client that does not read keeps one block. Must not know whose bytes they are.
+//! The writes of one loop iteration are adjacent and mostly complete together, so the next iteration reuses memory that
+//! is in the CPU cache. A client that does not read pins one block.
 
-/// Memory for the writes of a turn.
+/// The size of a block, which holds the writes of one loop iteration.
 const BLOCK_BYTES: usize = 128 * 1024;
 
-/// Blocks that a thread may have: what clients that do not read can cost is 8 MiB.
+/// The most blocks of one thread. Clients that do not read can pin 8 MiB.
 const BLOCKS_MAX: usize = 64;
 
-/// Where a write's bytes are.
+/// The location of a write's bytes in the arena.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteSlice {
     block: u32,
@@ -19,13 +19,13 @@ pub(crate) struct WriteSlice {
 
 #[derive(Debug)]
 struct WriteBlock {
-    /// Never more than its capacity, so that it never moves.
+    /// Never grows beyond its capacity, so that it never moves.
     bytes: Vec<u8>,
-    /// Writes that the kernel has not taken.
+    /// The number of writes in this block that have not completed.
     in_flight: usize,
 }
 
-/// See the top of the file.
+/// The copies of the writes in flight.
 #[derive(Debug, Default)]
 pub(crate) struct WriteArena {
     blocks: Vec<WriteBlock>,
@@ -34,7 +34,7 @@ pub(crate) struct WriteArena {
 }
 
 impl WriteArena {
-    /// Copies the bytes of a write; `None` if there is no room, or they are too many for that.
+    /// Copies the bytes of a write. Returns `None` if the arena is full, or they exceed a block.
     pub(crate) fn allocate(&mut self, bytes: &[u8]) -> Option<WriteSlice> {
         let fits = |block: &WriteBlock| block.bytes.capacity() - block.bytes.len() >= bytes.len();
         if !self.blocks.get(self.current).is_some_and(fits) {
@@ -59,7 +59,7 @@ impl WriteArena {
         &self.blocks[slice.block as usize].bytes[slice.start as usize..][..slice.len as usize]
     }
 
-    /// The kernel has taken them, or never will.
+    /// Releases the bytes of a write that has completed or failed.
     pub(crate) fn release(&mut self, slice: WriteSlice) {
         let block = &mut self.blocks[slice.block as usize];
         block.in_flight -= 1;

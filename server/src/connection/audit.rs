@@ -1,7 +1,5 @@
-//! Logs which client has sent a command that can empty the cache, so that an operator can explain a sudden fall of the hit
-//! rate.
-//!
-//! Must not know whether the command succeeds.
+//! Logs which client has sent a command that can empty the cache, so that an operator can explain a sudden fall of the
+//! hit rate.
 
 use memring_engine::now::Now;
 use memring_protocol::text::Command;

@@ -1,6 +1,4 @@
-//! A client that speaks the binary protocol: its requests become the commands of the text protocol, and go the same way.
-//!
-//! Must not know what commands do, nor how answers are spelled (`protocol::binary`).
+//! Serves the binary protocol by translating its requests into the commands of the text protocol.
 
 use memring_engine::now::Now;
 use memring_engine::worker::RejectReason;
@@ -19,7 +17,7 @@ impl Connection {
         matches!(self.mode, Mode::Binary)
     }
 
-    /// Runs the request at the front.
+    /// Runs the binary request at the front of the input.
     pub(super) fn advance_binary(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
         if bytes.len() < self.needed && self.block_wait.is_none() {
@@ -61,7 +59,7 @@ impl Connection {
         self.finish_step(now, input, done, ends_batch)
     }
 
-    /// Logs what helps a client that asks for what there is not.
+    /// Logs advice for a client that sends a request that this node does not support.
     #[cold]
     fn log_unsupported(&self, request: &[u8]) {
         let (from, number) = (self.entry().from(), request.get(1).copied().unwrap_or_default());
@@ -84,7 +82,7 @@ impl Connection {
         self.start_allowed(now, command)
     }
 
-    /// Starts a request, unless the client may not ask this, or not now.
+    /// Starts a request unless the client's rights or rate limits forbid it.
     #[inline(never)]
     fn start_checked(&mut self, now: Now, step: ParseStep<'_>) -> Result<(), Stall> {
         let mut prefixed = Vec::new();
@@ -120,7 +118,7 @@ impl Connection {
         self.start_command(now, command)
     }
 
-    /// Whether the client may not ask this, or not now: then it is told.
+    /// Checks the client's rights and rate limits. If they forbid the request, queues the error and returns true.
     fn reject_if_denied(&self, now: Now, demand: &RequiredAccess<'_>, bytes: usize) -> bool {
         let Some(guard) = &self.guard else { return false };
         let refusal = self.refusal(now.mono, guard, demand, bytes);
@@ -130,7 +128,7 @@ impl Connection {
         refusal.is_some()
     }
 
-    /// The request with a large value that has come, in the terms of the text protocol.
+    /// Parses a completely received request with a large value into a step of the text protocol.
     pub(super) fn parse_large_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
         match parse(frame, &self.thread.handler.limits, words) {
@@ -140,7 +138,7 @@ impl Connection {
     }
 }
 
-/// Whether the request at the front is about a login.
+/// Whether the request at the front is a SASL request.
 fn is_login(bytes: &[u8]) -> bool {
     let opcode = bytes.get(1).and_then(|number| Opcode::of_number(*number));
     matches!(opcode, Some((Opcode::SaslList | Opcode::SaslAuth | Opcode::SaslStep, _)))

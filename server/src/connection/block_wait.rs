@@ -1,7 +1,6 @@
-//! Waits for room for a large data block. Meanwhile the client is not read.
+//! Waits for the large value budget before a large data block is received. Meanwhile the client is not read.
 //!
-//! A connection that waits holds no room, and one that has room needs no more to finish. So no two can wait for each
-//! other for ever. Must not know how the room is shared out (`large`).
+//! A waiting connection holds no budget, and one that has its permit needs no more to finish, so there is no deadlock.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,36 +12,36 @@ use memring_engine::now::Mono;
 use super::clients::Mailbox;
 use crate::large::{LargeValueBudget, ReceivePermit};
 
-/// For so long a client's large value waits for room; then it is refused. Longer than a client that stands still within its
-/// own may hold up others.
+/// How long a large value waits for the budget before it is refused. It is longer than a stalled client can hold a
+/// permit.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A place in the queue for room; given up when dropped.
+/// A position in the queue for the large value budget. Dropping it leaves the queue.
 pub(super) struct BlockWait {
     deadline: Mono,
     permit: Pin<Box<dyn Future<Output = Option<ReceivePermit>>>>,
-    /// Has the connection look again.
+    /// Wakes the connection when the permit is granted.
     waker: Waker,
 }
 
-/// How it stands.
+/// The result of polling a [`BlockWait`].
 pub(super) enum Reservation {
-    /// Room was found.
+    /// The budget is reserved.
     Granted(ReceivePermit),
-    /// Others are first.
+    /// Other connections are ahead in the queue.
     Pending,
-    /// It has waited for long enough.
+    /// The deadline has passed.
     TimedOut,
 }
 
 impl BlockWait {
-    /// Queues for room for so many bytes. The mailbox's waker is called when it is found.
+    /// Prepares to wait for `bytes` of budget. The mailbox's waker is called when they are granted.
     pub(super) fn new(now: Mono, large: &Arc<LargeValueBudget>, bytes: usize, mailbox: &Mailbox) -> Self {
         let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
         Self { deadline: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
     }
 
-    /// How it stands now. Asked once, it takes its place.
+    /// Polls for the permit. The first call joins the queue.
     pub(super) fn poll(&mut self, now: Mono) -> Reservation {
         match self.permit.as_mut().poll(&mut Context::from_waker(&self.waker)) {
             Poll::Ready(Some(permit)) => Reservation::Granted(permit),
@@ -51,7 +50,7 @@ impl BlockWait {
         }
     }
 
-    /// When it has waited for long enough.
+    /// Returns when the wait times out.
     pub(super) fn deadline(&self) -> Mono {
         self.deadline
     }

@@ -1,17 +1,15 @@
-//! Buffers that the connections of a thread use in turn. The last one used stays in the processor's cache, and an idle
-//! connection has none.
-//!
-//! Must not know its content.
+//! A pool of buffers for the connections of one thread. The last one used stays in the CPU cache, and an idle
+//! connection holds none.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use bytes::BytesMut;
 
-/// Memory that can be used again.
+/// A buffer that a [`BufferPool`] can reuse.
 pub(super) trait PooledBuffer: Default {
     fn capacity(&self) -> usize;
-    /// Forgets what is in it.
+    /// Discards the content and keeps the memory.
     fn clear(&mut self);
 }
 
@@ -25,13 +23,13 @@ impl PooledBuffer for BytesMut {
     }
 }
 
-/// Buffers that are kept: as many as connections that are answered together.
+/// The most buffers in a pool: as many as connections that are answered together.
 const BUFFERS_MAX: usize = 32;
 
-/// See the top of the file.
+/// A bounded stack of reusable buffers.
 pub(super) struct BufferPool<B> {
     buffers: RefCell<Vec<B>>,
-    /// Of all of them.
+    /// The total capacity of the pooled buffers.
     bytes: Cell<usize>,
     bytes_max: usize,
 }
@@ -43,12 +41,12 @@ impl<B> fmt::Debug for BufferPool<B> {
 }
 
 impl<B: PooledBuffer> BufferPool<B> {
-    /// None yet; no more than `bytes_max` will be kept.
+    /// Creates an empty pool that keeps at most `bytes_max` of capacity.
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { buffers: RefCell::default(), bytes: Cell::new(0), bytes_max }
     }
 
-    /// Takes one; a buffer without memory if others have them all.
+    /// Takes a buffer, which has no capacity if the pool is empty.
     #[inline]
     pub(super) fn take(&self) -> B {
         let buffer = self.buffers.borrow_mut().pop().unwrap_or_default();
@@ -56,7 +54,7 @@ impl<B: PooledBuffer> BufferPool<B> {
         buffer
     }
 
-    /// Gives one back, with nothing of worth in it.
+    /// Clears a buffer and returns it to the pool, or frees it if the pool is full.
     #[inline]
     pub(super) fn put(&self, mut buffer: B) {
         let (mut buffers, bytes) = (self.buffers.borrow_mut(), self.bytes.get() + buffer.capacity());

@@ -1,7 +1,7 @@
-//! A worker's clients: finds the connection that waits for an answer.
+//! The state that a worker's connections share, and the routing of responses to them.
 //!
-//! A connection's task and the code that brings its answers share its shelf, and borrow it only within one call. Must not
-//! know sockets.
+//! A connection's task shares its [`Mailbox`] with the code that delivers responses. Each borrows it only within one
+//! call.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,18 +26,18 @@ use crate::inspect::SlowRequestTracker;
 use crate::reactor::LocalWaker;
 use crate::stopwatch::{CommandOutcome, LatencyRecorder};
 
-/// The longest get line, as the design says: 18,000 keys are seen in the wild and take 187 KB.
+/// The longest get line. Gets of 18,000 keys occur in practice and take 187 KB.
 pub(super) const GET_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// What a connection's task shares with those who answer.
+/// What a connection's task shares with the code that delivers its responses.
 pub(super) struct Mailbox {
     pub(super) replies: RefCell<Replies>,
-    /// Called when an answer came, or the node stops.
+    /// Woken when a response or a notice arrives.
     pub(super) waker: Rc<LocalWaker>,
     notice: Cell<Notice>,
 }
 
-/// What the worker wants of a connection. It is one value, so that a request checks for all of them at once.
+/// A notification from the worker to a connection. It is one value, so that a request checks for all kinds at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Notice {
     None,
@@ -68,9 +68,9 @@ impl Mailbox {
 pub(crate) struct Clients {
     mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
     pub(super) limits: TextLimits,
-    /// The most keys of one request to the node: their items fit the output's limit.
+    /// The most keys in one request to the worker, so that their items fit the output limit.
     pub(super) get_keys_max: usize,
-    /// What clients have asked for at once.
+    /// The keys that clients have requested in this loop iteration.
     pub(super) prefetch: PrefetchBatch,
     /// Read buffers.
     pub(super) input_pool: BufferPool<ReadBuffer>,
@@ -81,7 +81,7 @@ pub(crate) struct Clients {
     /// Requests that may become slow.
     pub(super) slow_candidates: SlowRequestTracker,
     pub(super) context: Arc<ServerContext>,
-    /// The generation of the rate limits that the connections were last told about.
+    /// The generation of the rate limits of which the connections were last notified.
     limits_generation: Cell<u64>,
     /// The thread's number.
     worker: u16,
@@ -111,7 +111,7 @@ impl Clients {
         }
     }
 
-    /// Has every connection send what it owes and close.
+    /// Makes every connection send its pending replies and close.
     pub(crate) fn stop(&self) {
         for mailbox in self.mailboxes.borrow().values() {
             mailbox.notice.set(Notice::Stop);
@@ -131,7 +131,7 @@ impl Clients {
         }
     }
 
-    /// Makes the mailbox of the connection of this number.
+    /// Creates the mailbox of the connection `id`.
     pub(super) fn register(&self, id: u64, waker: Rc<LocalWaker>) -> Rc<Mailbox> {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(
@@ -178,7 +178,7 @@ impl EffectHandler for Clients {
                 None => tracing::error!("a value is to be read, and there is no disk"),
             },
             Effect::Event(event) => self.context.watchers.publish(&event),
-            // Not shown: effects can hold values.
+            // The effect is not logged, because it can hold values.
             _ => tracing::error!("unexpected effect in a worker"),
         }
     }

@@ -1,4 +1,4 @@
-//! How a connection ends: in order, or after an error.
+//! Closes a connection, gracefully or after an error.
 
 use std::io;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use super::Connection;
 use crate::reactor::Schedule;
 use crate::watch::CloseReason;
 
-/// Bytes that are read and dropped before a close, so that the kernel does not answer them with a reset that would take
-/// our last replies with it.
+/// Bytes that are read and discarded before a close. Unread input makes the kernel send a reset, which would discard
+/// our last replies.
 const DRAIN_BYTES_MAX: usize = 64 * 1024;
 
-/// How long a client that is done may take to read its last answers, where the system has not taken them.
+/// How long a closing connection waits for the kernel to accept its last replies.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Connection {
@@ -43,7 +43,7 @@ impl Connection {
             return Ok(Schedule::Wait(Some(deadline)));
         }
         if let Some(stop) = self.shutdown {
-            // A full queue holds reasons enough.
+            // If the queue is full, the process is stopping already.
             let _ = self.thread.handler.context.stops.try_send(stop);
         }
         self.socket.shutdown_write()?;

@@ -1,6 +1,4 @@
-//! Passes commands from the input to the node, and immediate answers to the replies.
-//!
-//! Must not know sockets, nor what commands do.
+//! Passes commands from the input to the engine's worker, and queues the replies that it gives immediately.
 
 use std::cell::Cell;
 use std::slice;
@@ -23,13 +21,13 @@ use super::server_commands::is_http;
 use super::{Connection, Mode, Stall, footprint};
 use crate::stopwatch::{CommandLabel, CommandOutcome};
 
-/// Commands that are read ahead.
+/// Pipelined commands that are parsed and answered together.
 type Batch<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
 
-/// What a node is asked.
+/// A request that a connection passes to the engine's worker.
 pub(super) enum WorkerRequest<'a> {
     Command(&'a Command<'a>),
-    /// A command whose value is a part of this frame.
+    /// A command whose value is a slice of `frame`, so that the worker can keep it without copying.
     Large {
         command: &'a Command<'a>,
         frame: &'a Bytes,
@@ -42,9 +40,10 @@ pub(super) enum WorkerRequest<'a> {
 }
 
 impl Connection {
-    /// Runs commands from the front of the input until one stalls, or something else than commands is next.
+    /// Runs commands from the front of the input until one stalls or the connection changes its mode.
     pub(super) fn advance_commands(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
-        // A single command holds nothing back that its own turn does not send together.
+        // Requests to peers are batched only if a second command follows: those of one command are sent together
+        // anyway.
         let mut is_batching = false;
         let stalled = loop {
             let stalled = if input.has_block() {
@@ -79,8 +78,8 @@ impl Connection {
         stalled
     }
 
-    /// Has the node answer the commands at the front together, as far as it can alone: where one command has come with
-    /// others behind it, it can look for all their keys at once.
+    /// Answers the pipelined commands at the front from the local store, as far as that is possible. Their keys are
+    /// then prefetched together.
     fn answer_pipelined(&mut self, now: Now, input: &mut Input) {
         if input.bytes().len() < self.needed || !self.thread.answers_alone() {
             return;
@@ -91,7 +90,8 @@ impl Connection {
         }
     }
 
-    /// Where the last of the commands ends that were answered, and whether it was an mn; `None` if none was.
+    /// Returns the input offset behind the last answered command and whether that was an `mn`, or `None` if none was
+    /// answered.
     fn answer_batch(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
         let (mut commands, mut ends) = (Batch::<Command<'_>>::new(), Batch::<usize>::new());
         let mut end = 0;
@@ -112,14 +112,15 @@ impl Connection {
         Some((ends[last], commands[last] == Command::MetaNoop))
     }
 
-    /// Runs the command at the front. `PREFIXED` is for ports and users with a key prefix: others pay nothing for it.
+    /// Runs the command at the front. `PREFIXED` is for ports and users with a key prefix, so that other clients do not
+    /// pay for it.
     fn advance_command<const PREFIXED: bool>(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
         if bytes.len() < self.needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
         let limits = &self.thread.handler.limits;
-        // memcached sends what it owes at an mn.
+        // memcached flushes its pending replies at an `mn`.
         let mut ends_batch = false;
         let mut prefixed = Vec::new();
         let mut step = self.scanner.parse(bytes, limits);
@@ -144,7 +145,7 @@ impl Connection {
                 self.closing = true;
                 Ok((consumed, 0))
             }
-            // The command itself is one word before its keys.
+            // One word, the command's name, precedes the keys.
             ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
                 if self.is_long(keys) =>
             {
@@ -157,7 +158,7 @@ impl Connection {
                     Err(stall) => Err(stall),
                 }
             }
-            // The command and its exptime.
+            // Two words, the command's name and the exptime, precede the keys.
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
                 let batch_keys = self.thread.handler.get_keys_max;
                 self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, batch_keys)));
@@ -184,7 +185,7 @@ impl Connection {
         self.finish_step(now, input, done, ends_batch)
     }
 
-    /// Drops what was taken from the front of the input, if anything was.
+    /// Consumes the `(consumed, swallow)` bytes of a finished command, or returns why it stalled.
     #[inline(always)]
     pub(super) fn finish_step(
         &mut self,
@@ -202,7 +203,7 @@ impl Connection {
         }
     }
 
-    /// Notes that the command at the front was taken; nothing stalls.
+    /// Records that the command at the front was consumed. Always returns `None`, meaning no stall.
     pub(super) fn note_command(&mut self, now: Now, ends_batch: bool) -> Option<Stall> {
         self.record_command(now);
         self.pipelined = !ends_batch;
@@ -210,17 +211,17 @@ impl Connection {
         None
     }
 
-    /// Whether the items of so many keys may come to more than the output's limit.
+    /// Whether the items of these keys could exceed the output limit.
     fn is_long(&self, keys: &Keys<'_>) -> bool {
         keys.count() > self.thread.handler.get_keys_max
     }
 
-    /// How many keys to ask for at once where so many have too large values.
+    /// Returns a smaller batch size for a get whose `keys` values were too large to return at once.
     fn reduced_batch_keys(&self, keys: usize) -> usize {
         (keys / 4).max(self.thread.handler.get_keys_max)
     }
 
-    /// Has the node answer here and now, if it can alone.
+    /// Answers a command from the local store if no other node is needed. Returns whether it did.
     fn try_answer_locally(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> bool {
         let command = slice::from_ref(command);
         let allowance = self.mailbox.replies.borrow().output_limit();
@@ -228,7 +229,7 @@ impl Connection {
         self.mailbox.replies.borrow_mut().write_direct_one(part, answer)
     }
 
-    /// Runs a long get as far as it may go in a turn: what its parts ask of peers goes out together.
+    /// Runs a long get for one time slice. The peer requests of its batches are sent together.
     pub(super) fn advance_long_gets(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
         self.thread.start_batch();
         let mut keys = 0;
@@ -252,14 +253,14 @@ impl Connection {
         stalled
     }
 
-    /// Runs the next keys of a long get; which part of it they were.
+    /// Starts the next batch of a long get, and returns which part of the get it is.
     fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
         let clients = &self.thread.handler;
         loop {
             let (batch, mut prefixed) = (long_get.next_batch(), Vec::new());
             let ParseStep::Command { command, .. } = self.prefix_keys(batch.step(&clients.limits), &mut prefixed)
             else {
-                // Not to be reached: the keys were part of a good line.
+                // Unreachable: the keys come from a line that has been parsed.
                 self.closing = true;
                 return Ok(ReplyPart::Last);
             };
@@ -276,7 +277,7 @@ impl Connection {
         }
     }
 
-    /// Asks the node, unless an earlier request must be answered first.
+    /// Passes a request to the worker, or stalls if an earlier request must be answered first.
     pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
         if let WorkerRequest::Command(command) = request
             && !self.is_binary()
@@ -309,7 +310,7 @@ impl Connection {
         self.start_with(now, (part, command), footprint, submit).map(|_begun| ())
     }
 
-    /// Asks the node for all keys of a long get, if they are not too many; else says how many to ask for at once.
+    /// Tries to start a long get with all its keys. If they are too many, returns the batch size to split it into.
     fn start_unsplit(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
         if keys > SLICE_KEYS_MAX {
             return Ok(Some(SLICE_KEYS_MAX));
@@ -318,7 +319,7 @@ impl Connection {
         Ok((!is_started).then(|| self.reduced_batch_keys(keys)))
     }
 
-    /// Asks the node for many keys at once, if it can do that; whether it could.
+    /// Tries to start a get with many keys, and returns whether the worker accepted it.
     fn start_long(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> Result<bool, Stall> {
         if self.try_answer_locally(now, part, command) {
             return Ok(true);
@@ -328,8 +329,8 @@ impl Connection {
         self.start_with(now, (part, Some(command)), || footprint::of(command), submit)
     }
 
-    /// Asks the node by `ask`, which says whether it has taken the request, unless an earlier one must be answered first. The
-    /// command is timed, if one is given.
+    /// Passes a request to the worker through `submit`, and returns whether the worker accepted it. Stalls if an
+    /// earlier request must be answered first. The latency is recorded if a command is given.
     fn start_with(
         &self,
         now: Now,
@@ -382,7 +383,7 @@ impl Connection {
         Ok(started.get())
     }
 
-    /// A command as the histograms tell it.
+    /// Returns the labels of a command in the latency histograms.
     pub(super) fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {
         let level = worker.level_of(command);
         if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }

@@ -1,17 +1,15 @@
-//! What a command asks for: whether it changes anything, and which keys it names.
-//!
-//! Must not know who may have it (`guard`).
+//! The access that a command needs, and the keys that it names. `guard` checks them against a client's rights.
 
 use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Command, Crawler, Keys, MetaKey, MetaRequest};
 
-/// What a client must be allowed to do.
+/// A kind of access that a client must be granted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Access {
-    /// Nothing in particular: figures, a sign of life.
+    /// No special right, as for statistics and `version`.
     Any,
-    /// The addresses of all nodes.
+    /// List the addresses of all nodes.
     ListNodes,
     /// Read items.
     Read,
@@ -25,7 +23,7 @@ pub(super) enum Access {
     AllKeys,
 }
 
-/// See the top of the file.
+/// The access that one command needs, with its keys.
 pub(super) struct RequiredAccess<'a> {
     pub(super) access: Access,
     keys: CommandKeys<'a>,
@@ -36,12 +34,12 @@ enum CommandKeys<'a> {
     None,
     Several(&'a Keys<'a>),
     One(&'a [u8]),
-    /// It may have been sent in base64.
+    /// The key of a meta command, which may be encoded in base64.
     Meta(MetaKey<'a>),
 }
 
 impl<'a> RequiredAccess<'a> {
-    /// What a command asks for.
+    /// Returns what a command needs.
     pub(super) fn of(command: &'a Command<'a>) -> Self {
         let (access, keys) = match command {
             Command::Get { keys, .. } => (Access::Read, CommandKeys::Several(keys)),
@@ -75,12 +73,12 @@ impl<'a> RequiredAccess<'a> {
         Self { access, keys }
     }
 
-    /// What a storage command asks for, of which no more is known than its key.
+    /// Returns what a storage command needs when only its key is known.
     pub(super) fn store(key: MetaKey<'a>) -> Self {
         Self { access: Access::Write, keys: CommandKeys::Meta(key) }
     }
 
-    /// The first key, as it is stored.
+    /// Returns the first key, decoded.
     pub(super) fn first_key(&self) -> Option<Bytes> {
         match &self.keys {
             CommandKeys::None => None,
@@ -90,7 +88,7 @@ impl<'a> RequiredAccess<'a> {
         }
     }
 
-    /// How many of the keys begin so.
+    /// Counts the keys that start with `prefix`.
     pub(super) fn keys_with(&self, prefix: &[u8]) -> usize {
         let begins = |key: &[u8]| key.starts_with(prefix);
         match &self.keys {
@@ -103,7 +101,7 @@ impl<'a> RequiredAccess<'a> {
     }
 }
 
-/// A new expiry, what is created, and a lease are changes.
+/// An `mg` writes if it sets an expiry (`T`), creates an item (`N`) or may take a lease (`R`).
 fn access_of_get(request: &MetaRequest<'_>) -> Access {
     if request.has_any(b"TNR") { Access::Write } else { Access::Read }
 }

@@ -1,7 +1,7 @@
-//! A connection that gets a list of the node's items: `lru_crawler metadump` and `mgdump`.
+//! Lists the node's items for `lru_crawler metadump` and `mgdump`.
 //!
-//! The list goes out page by page, one a turn, each when the client has read most of the last ones. So neither a slow
-//! nor a fast client disturbs others. Must not know how items are kept.
+//! One page is sent in each time slice, and only when the client has read most of the earlier pages. So neither a slow
+//! nor a fast client disturbs others.
 
 use std::io::Write;
 
@@ -14,23 +14,23 @@ use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent,
 use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall};
 
-/// Bytes of a dump that wait for a client before it has to read: no page is made while there are so many.
+/// No page is produced while this many bytes are unsent.
 pub(super) const DUMP_AHEAD_BYTES: usize = 64 * 1024;
 
-/// Items that are enough for a page: at most about 110 KB of lines, with keys of 250 bytes that are all encoded, and what else is
-/// in the last one's partition: a node of ten million items has 600 in each.
+/// The number of items that fills a page: at most about 110 KB, with keys of 250 bytes that are all encoded. A page
+/// also includes the rest of its last partition, about 600 items on a node with ten million.
 const DUMP_PAGE_ITEMS: usize = 128;
 
-/// What is sent of each item.
+/// The format of a dump's lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DumpFormat {
-    /// All but its value.
+    /// The item's metadata, without its value.
     Metadump,
-    /// A command that reads it.
+    /// An `mg` command that reads the item.
     Mgdump,
 }
 
-/// A dump on its way.
+/// The state of a dump in progress.
 #[derive(Debug)]
 pub(super) struct Dump {
     format: DumpFormat,
@@ -39,7 +39,7 @@ pub(super) struct Dump {
 }
 
 impl Connection {
-    /// Begins a dump, unless the client has not waited for the answers to what it said before.
+    /// Starts a dump. It is refused if it was pipelined behind other commands.
     pub(super) fn start_dump(&mut self, format: DumpFormat, classes: Option<SlabClasses>) -> Result<(), Stall> {
         let shared = &self.thread.handler.context.shared;
         let refusal = match classes {

@@ -1,8 +1,7 @@
-//! The short way: a client at rest sends one command, and the node answers it alone.
+//! The fast path: an idle client sends one command, and the worker answers it from the local store.
 //!
-//! Most clients do nothing else. Then nothing waits, neither here nor elsewhere, so there is nothing to keep in order and
-//! nothing to limit. Whatever else happens takes the long way, from which this one cannot be told apart. Must not know what
-//! commands do.
+//! Most clients do nothing else. Nothing is in flight then, so there is nothing to order or limit. Everything else
+//! takes the general path, and a client cannot distinguish the two.
 
 use std::io;
 use std::slice;
@@ -21,8 +20,7 @@ use super::{Connection, Mode, Stall};
 use crate::reactor::Schedule;
 
 impl Connection {
-    /// Whether nothing is under way, and the next thing that happens is a command that the node may answer alone. To be asked
-    /// when the connection waits.
+    /// Whether the connection is idle, so that its next command may take the fast path. Called before a wait.
     pub(super) fn may_take_fast_path(&self, stall: Stall, unsent: usize, input: &Input) -> bool {
         stall == Stall::Input
             && unsent == 0
@@ -34,8 +32,8 @@ impl Connection {
             && self.thread.answers_alone()
     }
 
-    /// Whether what has come is answered at the end of the turn, with what other clients have sent: their keys are looked for
-    /// together.
+    /// Defers the received command to the end of the loop iteration if many clients are ready, so that their keys are
+    /// prefetched together. Returns whether it did.
     pub(super) fn defer_for_prefetch(&mut self, input: &mut Input) -> bool {
         if !self.thread.reactor.is_busy() {
             return false;
@@ -45,7 +43,8 @@ impl Connection {
         self.is_idle
     }
 
-    /// Answers what has come, if it is one command that the node answers alone. `None` if the rest is to be done the long way.
+    /// Answers the input if it is a single command that needs no other node. Returns `None` if the general path must
+    /// continue.
     pub(super) fn answer_fast(
         &mut self,
         now: Now,
@@ -71,7 +70,7 @@ impl Connection {
         self.send_fast(now, input, consumed, reply)
     }
 
-    /// The same by the binary protocol.
+    /// The fast path of the binary protocol.
     fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Schedule>> {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = parse_fast(bytes) else { return Ok(None) };
@@ -90,7 +89,8 @@ impl Connection {
         self.send_fast(now, input, consumed, reply)
     }
 
-    /// Sends the answer to what has come, and waits for more.
+    /// Consumes the command and sends its reply. Returns `None` if part of the reply is left for the general path to
+    /// send.
     #[inline(always)]
     fn send_fast(
         &mut self,
@@ -114,7 +114,7 @@ impl Connection {
         input.release_buffer(&clients.input_pool);
         self.is_idle = true;
         if self.socket.is_readable() {
-            // More has come since, or the client has ended its side.
+            // More input has arrived, or the client has closed its side.
             return Ok(Some(Schedule::Yield));
         }
         self.timeout = clients.context.idle_timeout.map(|timeout| (now.mono.after(timeout), Timeout::Idle));

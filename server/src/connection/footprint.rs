@@ -1,6 +1,4 @@
-//! A command's keys, which decide whether it may overtake another command.
-//!
-//! Must not know the order of replies (`pipeline`).
+//! Computes a command's [`Footprint`], which decides whether it may run concurrently with other commands.
 
 use std::hash::{DefaultHasher, Hasher};
 
@@ -21,7 +19,7 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
         | Command::Arithmetic { key, .. }
         | Command::Touch { key, .. }
         | Command::Delete { key, .. } => one(key, true),
-        // It may meet a lease, which changes the item.
+        // An `mg` may take a lease, which changes the item.
         Command::MetaGet(request) => of_meta(&request.key(), true),
         Command::MetaSet { request, .. } | Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
             of_meta(&request.key(), true)
@@ -34,7 +32,7 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
         | Command::ConfigGetRing
         | Command::ConfigGetStatus
         | Command::ConfigDrain => Footprint::Nothing,
-        // A statistic counts all that came before it, and a flush ends it.
+        // `stats` must count all earlier commands, and a flush must remove what they wrote.
         Command::FlushAll { .. }
         | Command::FlushOver { .. }
         | Command::FlushPrefix { .. }
@@ -54,8 +52,8 @@ pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
     Footprint::Keys { hashes: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }
 }
 
-/// Not the ring's token, whose SHA-1 costs more: only this connection's commands are compared. The hash has no secret,
-/// so whoever makes two keys collide makes their own commands wait for each other.
+/// Hashes a key more cheaply than the ring's SHA-1 token. The hash needs no secret: only one connection's commands are
+/// compared, so a client that makes keys collide delays only itself.
 fn hash_key(key: &[u8]) -> KeyHash {
     let mut hasher = DefaultHasher::new();
     hasher.write(key);

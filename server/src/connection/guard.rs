@@ -1,8 +1,8 @@
-//! What a client may do, where not everybody may do everything, or not at any rate: looked at before a command starts.
+//! Checks a client's rights and rate limits before each command starts, and applies key prefixes.
 //!
-//! Whoever may do everything has no guard and pays for none of this. With one, every command takes the long way, so that
-//! there is a single place to look. A refused command becomes a malformed one: its data is swallowed, `noreply` hides the
-//! answer, and the connection stays. Must not know how a user proves to be one (`front`).
+//! An unrestricted client has no guard and pays for none of this. With a guard, no command takes the fast path, so no
+//! request can bypass the checks. A refused command is handled like a malformed one: its data is discarded, `noreply`
+//! hides the error, and the connection stays open.
 
 use std::cell::Cell;
 
@@ -17,25 +17,26 @@ use crate::client_socket::KeyPrefix;
 use crate::config::{Rights, Role};
 use crate::rates::AppliedLimit;
 
-/// See the top of the file.
+/// The rights, rate limits and key prefix of a restricted client.
 pub(super) struct AccessGuard {
     rights: Rights,
-    /// The rate limits that the client is under.
+    /// The rate limits that apply to the client.
     limits: Vec<AppliedLimit>,
-    /// What goes before each key that the client names.
+    /// The prefix that the port adds to each of the client's keys.
     port_prefix: Option<KeyPrefix>,
-    /// The number of the last request that was let in: it is looked at again if it had to wait.
+    /// The sequence number of the last admitted request. A stalled request is checked again, and must not be charged
+    /// twice.
     admitted: Cell<Option<u64>>,
 }
 
 impl AccessGuard {
-    /// For a client with these rights and limits, at a port with this prefix; `None` if there is nothing to look at.
+    /// Returns `None` for a client with full rights, no rate limits and no port prefix.
     pub(super) fn new(rights: Rights, limits: Vec<AppliedLimit>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
         let is_unrestricted = rights == Rights::default() && limits.is_empty() && port_prefix.is_none();
         (!is_unrestricted).then(|| Box::new(Self { rights, limits, port_prefix, admitted: Cell::new(None) }))
     }
 
-    /// What goes before each key that the client names. All that is looked at here has it already.
+    /// Returns the prefix that the port adds to keys. The keys that the guard checks have it already.
     pub(super) fn port_prefix(&self) -> Option<&[u8]> {
         self.port_prefix.as_deref()
     }
@@ -47,21 +48,21 @@ impl AccessGuard {
         Some(if user.starts_with(port) { user } else { port }).filter(|scope| !scope.is_empty())
     }
 
-    /// More comes of a request: that a part of it was let in says nothing of the rest.
+    /// Forgets the last admission, so that the next piece of the same request is checked too.
     pub(super) fn reset_admission(&self) {
         self.admitted.set(None);
     }
 
-    /// Whether bytes are limited, and so replies are to be counted.
+    /// Whether any byte rate limit applies, so that reply bytes must be counted.
     pub(super) fn counts_bytes(&self) -> bool {
         self.limits.iter().any(|limit| limit.byte_quota().is_some())
     }
 
-    /// Why the user may not do this, if so.
+    /// Returns the error if the client's rights do not allow this access.
     fn denial(&self, demand: &RequiredAccess<'_>) -> Option<ErrorReply> {
         let Rights { role, prefix } = &self.rights;
         match demand.access {
-            // The ports in the list show other keys. Clients that are told of no list stay with this port.
+            // The listed ports have other key prefixes. Without a list, clients keep using this port.
             Access::ListNodes if self.port_prefix.is_some() => return Some(ErrorReply::Unknown),
             Access::AllKeys if self.port_prefix.is_some() => return Some(ErrorReply::PortDenied),
             _ => {}
@@ -83,8 +84,8 @@ impl AccessGuard {
         (!prefix.is_empty() && demand.keys_with(prefix) < demand.keys_with(b"")).then_some(ErrorReply::KeyDenied)
     }
 
-    /// Takes a request of so many bytes out of all budgets that it is for, and returns who pays for its reply; `None` if one of
-    /// them has too little left.
+    /// Charges a request of `bytes` bytes to all limits that cover its keys, and returns the quotas that pay for its
+    /// reply. Returns `None` if one of the limits is exhausted.
     fn charge(&self, now: Mono, demand: &RequiredAccess<'_>, bytes: usize) -> Option<Payers> {
         let priority = if demand.access == Access::Read { Priority::High } else { Priority::Low };
         let limited =
@@ -115,7 +116,7 @@ impl Connection {
         }
     }
 
-    /// Turns the command at the front into a malformed one if the client may not send it, or not now.
+    /// Replaces `step` with a rejection if the client's rights or rate limits forbid its command.
     #[inline(never)]
     pub(super) fn check_access(&self, now: Now, guard: &AccessGuard, step: &mut ParseStep<'_>) {
         let refused = match step {
@@ -143,7 +144,7 @@ impl Connection {
         }
     }
 
-    /// Whether a large data block may come; if not, its command is answered.
+    /// Whether the client may send this large data block. If not, queues the error.
     pub(super) fn admits_block(&self, now: Now, block: &AwaitedBlock<'_>) -> bool {
         let Some(guard) = &self.guard else { return true };
         let refusal = match self.prefixed_key(block.key, &mut Vec::new()) {
@@ -156,7 +157,7 @@ impl Connection {
         refusal.is_none()
     }
 
-    /// A key with what the port puts before it, which `longer` then holds; `None` if it gets too long.
+    /// Returns the key with the port's prefix, built in `prefixed`, or `None` if it becomes too long.
     pub(super) fn prefixed_key<'a>(&self, key: MetaKey<'a>, prefixed: &'a mut Vec<u8>) -> Option<MetaKey<'a>> {
         match self.guard.as_ref().and_then(|guard| guard.port_prefix()) {
             Some(prefix) => key.with_prefix(prefix, prefixed),
@@ -164,7 +165,8 @@ impl Connection {
         }
     }
 
-    /// The same of a step's keys. The `flush_all` of a client with a prefix becomes a flush of that prefix.
+    /// Adds the port's prefix to a step's keys. The `flush_all` of a client with a prefix becomes a flush of that
+    /// prefix.
     pub(super) fn prefix_keys<'a>(&self, step: ParseStep<'a>, prefixed: &'a mut Vec<u8>) -> ParseStep<'a> {
         let Some(guard) = &self.guard else { return step };
         if let ParseStep::Command { consumed, command: Command::FlushAll { exptime, quiet } } = step
@@ -178,7 +180,7 @@ impl Connection {
         }
     }
 
-    /// Why a request of so many bytes is not let in, if so.
+    /// Checks and charges a request of `bytes` bytes. Returns the error if it is refused.
     pub(super) fn refusal(
         &self,
         now: Mono,
@@ -193,7 +195,7 @@ impl Connection {
         }
         let (refusal, payers) = match guard.denial(demand) {
             Some(denial) => {
-                // Whoever asks for a list of nodes asks whether there is one.
+                // Clients probe for a node list, so that refusal is not counted.
                 if demand.access != Access::ListNodes {
                     self.thread.handler.context.resources.connections.denied.increment();
                 }

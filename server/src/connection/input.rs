@@ -1,8 +1,8 @@
-//! Bytes from a client that are not a whole command yet.
+//! Buffers a client's bytes until they form a complete command.
 //!
-//! Memory grows with the bytes that arrive, and not with the announced length. An idle connection keeps none. A large
-//! data block gets an allocation of exactly its size plus its line: the address space is taken at once, and the system
-//! adds memory as bytes arrive. Must not know what commands do.
+//! Memory grows with the bytes that arrive, not with the announced length, and an idle connection holds none. A large
+//! data block gets one allocation of exactly its size plus its command line: the address space is reserved at once, and
+//! the kernel adds pages as bytes arrive.
 
 use std::io;
 
@@ -15,33 +15,33 @@ use super::read_buffer::ReadBuffer;
 use crate::large::ReceivePermit;
 use crate::reactor::{ReadResult, Socket};
 
-/// What one read may take at least: several pipelined requests, and an item of the default `-I` at once.
+/// The minimum buffer size for one read: enough for several pipelined requests, or for an item of the default `-I`.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Up to this much of an unfinished command is copied out of the large buffer: a client that sends one byte a minute
-/// costs this.
+/// An incomplete command of up to this size is copied out of the pooled buffer before a wait. So a client that sends
+/// one byte a minute holds no more than this.
 pub(super) const PARTIAL_BYTES_MAX: usize = 2 * 1024;
 
-/// What is kept of read buffers for the next connections.
+/// The capacity of a worker's pool of read buffers.
 pub(super) const SPARE_INPUT_BYTES_MAX: usize = 32 * READ_BYTES;
 
-/// What one read may take of a large data block: then others have their turn.
+/// The most bytes of a large data block that are read in one time slice.
 const BLOCK_READ_BYTES: usize = 128 * 1024;
 
 /// The read side of one connection.
 #[derive(Default)]
 pub(super) struct Input {
     received: ReadBuffer,
-    /// Bytes of the stream to throw away: the data of a refused command.
+    /// Bytes of the stream to discard: the data of a refused command.
     swallow: usize,
     block: Option<Box<LargeBlock>>,
 }
 
-/// A large data block on its way, with the command line before it.
+/// A large data block that is being received, together with its command line.
 struct LargeBlock {
-    /// Their bytes; no more are ever put there than it has room for.
+    /// The bytes received so far. It never grows beyond its initial capacity.
     partial_frame: Vec<u8>,
-    /// The same, when they are all there.
+    /// The complete command, after it has stalled and was put back.
     complete: Option<Bytes>,
     needed: usize,
     started: Mono,
@@ -49,7 +49,7 @@ struct LargeBlock {
 }
 
 impl Input {
-    /// Reads once; `needed` bytes in all would complete the command at the front.
+    /// Reads once. `needed` is the total size that would complete the command at the front.
     pub(super) fn read(
         &mut self,
         socket: &mut Socket,
@@ -72,17 +72,17 @@ impl Input {
         Ok(arrived)
     }
 
-    /// Whether nothing is there, and nothing is owed.
+    /// Whether nothing is buffered and no data is expected.
     pub(super) fn is_empty(&self) -> bool {
         self.received.len() == 0 && self.swallow == 0 && self.block.is_none()
     }
 
-    /// Memory for what has come and is no large data block.
+    /// Returns the memory held for buffered bytes, not counting a large data block.
     pub(super) fn held_bytes(&self) -> usize {
         if self.received.len() == 0 { 0 } else { self.received.capacity() }
     }
 
-    /// What is there, once everything to be thrown away is.
+    /// Returns the buffered bytes, after dropping those that are to be discarded.
     pub(super) fn bytes(&mut self) -> &[u8] {
         if self.swallow > 0 {
             let count = self.swallow.min(self.received.len());
@@ -92,18 +92,18 @@ impl Input {
         self.received.bytes()
     }
 
-    /// Whether bytes are to be thrown away that have not come yet.
+    /// Whether bytes that have not arrived yet are to be discarded.
     pub(super) fn swallows(&self) -> bool {
         self.swallow > self.received.len()
     }
 
-    /// Whether more than the end of a line is missing of `needed` bytes: the rest of a data block.
+    /// Whether a command of `needed` bytes still lacks part of a data block, rather than only the end of its line.
     pub(super) fn lacks_data(&self, needed: usize) -> bool {
         self.block.is_some() || needed > self.received.len() + 1
     }
 
-    /// The command at the front has a large data block, and `needed` bytes in all: takes memory for them, and what is there
-    /// of them. False if the system has no memory.
+    /// Allocates `needed` bytes for the command at the front and its large data block, and moves the buffered bytes
+    /// there. Returns false if the allocation fails.
     pub(super) fn start_block(
         &mut self,
         now: Mono,
@@ -120,7 +120,7 @@ impl Input {
         true
     }
 
-    /// Since when a large data block comes that is not whole yet, and its bytes.
+    /// Returns the start time and total size of a large data block that is still incomplete.
     pub(super) fn block_progress(&self) -> Option<(Mono, usize)> {
         self.block.as_ref().filter(|block| block.complete.is_none()).map(|block| (block.started, block.needed))
     }
@@ -130,7 +130,7 @@ impl Input {
         self.block.is_some()
     }
 
-    /// Takes that command out, if it is whole.
+    /// Removes and returns the command with the large data block, if it is complete.
     pub(super) fn take_block(&mut self) -> Option<(Bytes, ReceivePermit)> {
         let is_complete =
             |block: &mut Box<LargeBlock>| block.complete.is_some() || block.partial_frame.len() == block.needed;
@@ -138,32 +138,32 @@ impl Input {
         Some((complete.unwrap_or_else(|| buffer_pool::share(partial_frame)), permit))
     }
 
-    /// Puts it back: its turn has not come.
+    /// Undoes [`Self::take_block`] for a command that has stalled.
     pub(super) fn put_back(&mut self, frame: Bytes, permit: ReceivePermit) {
         let needed = frame.len();
         let block = LargeBlock { partial_frame: Vec::new(), complete: Some(frame), needed, started: Mono(0), permit };
         self.block = Some(Box::new(block));
     }
 
-    /// Gives up what has come of it.
+    /// Discards the partly received large data block.
     pub(super) fn drop_block(&mut self) {
         self.block = None;
     }
 
-    /// Drops a command that was dealt with, and what of its data is to come.
+    /// Drops a handled command of `consumed` bytes, and arranges to discard `swallow` bytes of its data.
     pub(super) fn consume(&mut self, consumed: usize, swallow: usize) {
         self.received.advance(consumed);
         self.swallow = swallow;
     }
 
-    /// Takes a command out.
+    /// Removes the command at the front and returns a copy of it.
     pub(super) fn split(&mut self, consumed: usize) -> Bytes {
         let bytes = Bytes::copy_from_slice(&self.received.bytes()[..consumed]);
         self.received.advance(consumed);
         bytes
     }
 
-    /// Gives the large buffer back before a wait.
+    /// Returns the read buffer to the pool before a wait, unless it holds too many bytes to copy.
     #[inline(always)]
     pub(super) fn release_buffer(&mut self, pool: &BufferPool<ReadBuffer>) {
         if self.received.len() > PARTIAL_BYTES_MAX || self.received.capacity() <= PARTIAL_BYTES_MAX {

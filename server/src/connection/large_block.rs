@@ -1,9 +1,8 @@
-//! A large data block: received into an allocation of its own, which the node keeps as it is.
+//! Receives a large data block into an allocation of its own, which the store then keeps without copying.
 //!
-//! So a large value is one piece, from the client's socket to the store and back to any number of readers. A chain of
-//! smaller pieces would need a list of them, locks for readers and a second kind of eviction. The memory is allocated
-//! once, when the command line gives the length, and is used only as bytes arrive. Must not know how the room is shared
-//! out (`large`).
+//! So a large value is contiguous from the client's socket to the store and back to any number of readers. A chain of
+//! chunks would need a list, locks for readers and a second kind of eviction. The memory is allocated once, when the
+//! command line gives the length, and is touched only as bytes arrive.
 
 use memring_engine::now::Now;
 use memring_engine::worker::RejectReason;
@@ -17,15 +16,15 @@ use super::server_commands::reply_part;
 use super::{Connection, Stall, WorkerRequest};
 use crate::large::LARGE_VALUE_BYTES;
 
-/// Whether a command of so many bytes, of which so many are there, waits for a large data block. No line is so long, but
-/// for a get's, which never tells how much of it is to come.
+/// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block. Only a get line
+/// can be as long, and that never announces its length.
 pub(super) fn needs_large_block(needed: usize, received: usize) -> bool {
     needed > LARGE_VALUE_BYTES && needed > received + 1
 }
 
 impl Connection {
-    /// The command at the front is a storage command with a large data block: finds room for it, waits for some, or refuses
-    /// it after a long wait. How much of the input is dealt with then.
+    /// Reserves budget and memory for the large data block of the command at the front. Stalls while it waits, and
+    /// refuses the command after a long wait; then returns the bytes to consume and to discard.
     pub(super) fn start_block(&mut self, now: Now, input: &mut Input) -> Result<(usize, usize), Stall> {
         let awaited = if self.is_binary() { awaited_value } else { awaited_block };
         let Some(block) = awaited(input.bytes()) else { return Err(Stall::Input) };
@@ -51,7 +50,7 @@ impl Connection {
                     self.last_heard = now.mono;
                     return Err(Stall::Input);
                 }
-                // The system has no memory.
+                // The allocation has failed.
             }
             Reservation::Pending => return Err(Stall::BlockBudget),
             Reservation::TimedOut => {}
@@ -68,7 +67,7 @@ impl Connection {
         Ok((block.consumed, block.swallow))
     }
 
-    /// Runs the command with the large data block, once that is whole.
+    /// Runs the command with the large data block, once the block is complete.
     pub(super) fn advance_block(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Some((frame, permit)) = input.take_block() else { return Some(Stall::Input) };
         let (mut words, mut prefixed) = (MetaFlagBuffer::new(), Vec::new());
@@ -84,11 +83,11 @@ impl Connection {
                     input.put_back(frame, permit);
                     return Some(stall);
                 }
-                // What is answered is the store's, and counts there.
+                // Once the command is answered, the value counts against the store's limit instead.
                 self.mailbox.replies.borrow_mut().hold_permit(sequence, permit);
             }
             ParseStep::Reject { error, quiet, .. } => self.reject(now, error, quiet),
-            // Not to be reached: the line has been read before.
+            // Unreachable: the line has been parsed before.
             _ => {
                 self.closing = true;
                 return Some(Stall::Input);
@@ -100,7 +99,7 @@ impl Connection {
         None
     }
 
-    /// Answers a command that is malformed.
+    /// Queues the error for a malformed command.
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
         if error == ErrorReply::BadDataChunk {
             self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});

@@ -1,7 +1,7 @@
-//! A get with more keys than one request may have, split into shorter ones.
+//! Splits a get with too many keys for one request into shorter gets. `replies` joins their replies again.
 //!
-//! The answer to a get line of 8 MiB can be a million times as long as the line. So a part starts only when the client
-//! has read enough of the answers before it. Must not know how replies are joined again (`replies`).
+//! The reply to a get line of 8 MiB can be a million times as long as the line. So a batch starts only when the client
+//! has read enough of the earlier replies.
 
 use std::collections::VecDeque;
 
@@ -10,37 +10,38 @@ use memring_protocol::text::{ParseStep, TextLimits, parse};
 
 use super::pending::ReplyPart;
 
-/// How many keys one client may ask for before others have their turn.
+/// The most keys that one client may request in one time slice.
 pub(super) const SLICE_KEYS_MAX: usize = 256;
 
-/// The same for a line that came in pieces. It takes thousands of turns, so nearly every request of others waits for one.
+/// The lower limit for a line that was parsed in pieces. It takes thousands of time slices, so nearly every request of
+/// other clients waits for one.
 const PIECES_SLICE_KEYS_MAX: usize = 64;
 
-/// The keys of a get or gat that have not been asked for.
+/// The keys of a get or gat that have not been requested yet.
 #[derive(Debug)]
 pub(super) struct LongGet {
-    /// The command and what stands before its keys.
+    /// The command's name and the arguments before its keys.
     name: Bytes,
-    /// Keys with spaces between them, never none.
+    /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
-    /// How many are asked for together.
+    /// The number of keys in a batch.
     pub(super) batch_keys: usize,
-    /// How many in one turn.
+    /// The number of keys in one time slice.
     pub(super) slice_keys: usize,
 }
 
-/// A short get.
+/// One of the shorter gets into which a [`LongGet`] is split.
 pub(super) struct GetBatch {
-    /// A whole command line.
+    /// A complete command line.
     line: Vec<u8>,
-    /// Bytes of the piece that it covers.
+    /// How many bytes of the first piece it covers.
     covers: usize,
-    /// Whether nothing is left behind it.
+    /// Whether no keys follow it.
     is_last: bool,
 }
 
 impl LongGet {
-    /// Takes a command line that has been parsed, and of which the first `words_before` words are no keys.
+    /// Takes a command line that has been parsed, in which `words_before` words precede the keys.
     pub(super) fn new(line: &Bytes, words_before: usize, batch_keys: usize) -> Self {
         let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r' | b' ')).map_or(0, |last| last + 1);
         let mut start = 0;
@@ -55,7 +56,7 @@ impl LongGet {
         }
     }
 
-    /// The same in pieces, with a command that ends in a space.
+    /// Takes the keys of a line that was parsed in pieces. `name` ends in a space.
     pub(super) fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>) -> Self {
         Self {
             name: Bytes::from_static(name),
@@ -65,7 +66,7 @@ impl LongGet {
         }
     }
 
-    /// The next keys.
+    /// Returns the next batch without consuming its keys.
     pub(super) fn next_batch(&self) -> GetBatch {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
         let mut covers = 0;
@@ -76,7 +77,7 @@ impl LongGet {
         GetBatch { line, covers, is_last: covers == keys.len() && self.pieces.len() <= 1 }
     }
 
-    /// Notes that a batch was asked for.
+    /// Drops the keys of a batch that has started.
     pub(super) fn consume(&mut self, batch: &GetBatch) {
         if let Some(piece) = self.pieces.front_mut() {
             piece.advance(batch.covers);
@@ -92,13 +93,13 @@ impl GetBatch {
         if self.is_last { ReplyPart::Last } else { ReplyPart::Some }
     }
 
-    /// The batch as a command.
+    /// Parses the batch into a command.
     pub(super) fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
         parse(&self.line, limits)
     }
 }
 
-/// Bytes of the first word, with the spaces before it.
+/// Returns the length of the first word, including the spaces before it.
 fn word_len(line: &[u8]) -> usize {
     let spaces = line.iter().take_while(|&&byte| byte == b' ').count();
     spaces + line[spaces..].iter().take_while(|&&byte| byte != b' ').count()

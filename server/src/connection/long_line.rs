@@ -1,7 +1,7 @@
-//! A get line too long to be kept until its end has come: its keys are read, and put aside, piece by piece.
+//! Parses a very long get line piece by piece, before its end has arrived.
 //!
-//! Its end can be megabytes away. To read all of them then, or to give back their memory at once, would keep this thread's
-//! other clients waiting. Must not know how the keys are asked for (`long_get`).
+//! The end can be megabytes away. Parsing all keys at once, or freeing their memory at once, would stall the thread's
+//! other clients.
 
 use std::collections::VecDeque;
 
@@ -15,27 +15,27 @@ use super::long_get::LongGet;
 use super::{Connection, Mode, Stall};
 use crate::watch::CloseReason;
 
-/// What is kept of a line without its end.
+/// An unterminated get line longer than this is parsed in pieces.
 const KEPT_BYTES: usize = 64 * 1024;
 
-/// What is read of a longer one before others have their turn.
+/// How much of such a line is parsed in one time slice.
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// What has come of the line.
+/// The part of a long get line that has been parsed.
 #[derive(Debug)]
 pub(super) struct LongLine {
-    /// The command, with a space behind it.
+    /// The command's name, followed by a space.
     name: &'static [u8],
     /// Keys, with spaces between them.
     pieces: VecDeque<Bytes>,
-    /// Bytes of the line that are not in the input any more.
+    /// How many bytes of the line have left the input.
     pub(super) bytes: usize,
-    /// The first mistake: one word that is no key refuses them all.
+    /// The first error. One invalid key refuses the entire line.
     refused: Option<ErrorReply>,
 }
 
 impl Connection {
-    /// Whether the input has so much of a get line that its end is not waited for.
+    /// Switches to parsing in pieces if the input holds a long enough part of a get line. Returns whether it did.
     pub(super) fn begins_long_line(&mut self, input: &mut Input) -> bool {
         let bytes = input.bytes();
         if bytes.len() <= KEPT_BYTES {
@@ -47,13 +47,13 @@ impl Connection {
         input.consume(name.len(), 0);
         let line = LongLine { name, pieces: VecDeque::new(), bytes: name.len(), refused: None };
         self.mode = Mode::LongLine(Box::new(line));
-        // What it has seen leaves the input: it would pass over the end of the next line.
+        // The scanned bytes leave the input, so the old scanner would skip the end of the next line.
         self.scanner = LineScanner::default();
         self.needed = 1;
         true
     }
 
-    /// Reads the next piece of the line, if it has come.
+    /// Parses the next piece of the line, if it has arrived.
     pub(super) fn advance_long_line(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Mode::LongLine(mut line) = std::mem::replace(&mut self.mode, Mode::Commands) else { return None };
         let buffered = input.bytes();
@@ -75,7 +75,7 @@ impl Connection {
         }
         let is_full = bytes.len() == PIECE_BYTES;
         if is_full {
-            // The last word may go on.
+            // The last word may be incomplete.
             let end = memchr::memrchr(b' ', bytes).map_or(bytes.len(), |space| space + 1);
             self.parse_piece(now, &mut line, &bytes[..end]);
             line.bytes += end;
@@ -85,7 +85,7 @@ impl Connection {
         Some(if is_full { Stall::Yield } else { Stall::Input })
     }
 
-    /// Takes the words of the next piece.
+    /// Validates the keys of one piece and adds them to `line`.
     fn parse_piece(&self, now: Now, line: &mut LongLine, words: &[u8]) {
         let words = words.trim_ascii_end();
         if line.refused.is_some() || words.iter().all(|&byte| byte == b' ') {

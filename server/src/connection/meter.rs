@@ -1,6 +1,6 @@
-//! Counts the bytes of replies for those limits that their requests are under.
+//! Charges the bytes of replies to the rate limits that applied to their requests.
 //!
-//! A reply is written long after its request was let in, maybe, but in the same order. Must not know what is limited.
+//! A reply may be encoded long after its request was admitted, but replies keep the order of their requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,33 +10,33 @@ use smallvec::SmallVec;
 
 use crate::rates::Quota;
 
-/// Who pays for a reply.
+/// The quotas to which a reply's bytes are charged.
 pub(super) type Payers = SmallVec<[Arc<Quota>; 2]>;
 
-/// See the top of the file.
+/// Remembers which quotas pay for each of a connection's pending replies.
 #[derive(Debug)]
 pub(super) struct Meter {
-    /// The number of the next reply.
+    /// The sequence number of the next reply.
     next: u64,
-    /// Who pays, and when that was known: from the reply of this number up to that of the one behind. No longer than what is in
-    /// flight.
+    /// The first sequence number, admission time and payers of each run of replies; a run ends where the next starts.
+    /// The requests in flight bound its length.
     paid: VecDeque<(u64, Mono, Payers)>,
 }
 
 impl Meter {
-    /// Begins with the reply of this number.
+    /// Creates a meter whose first reply has the sequence number `next`.
     pub(super) fn new(next: u64) -> Self {
         Self { next, paid: VecDeque::new() }
     }
 
-    /// From this reply on, these pay.
+    /// Charges the replies from the sequence number `from` on to `payers`.
     pub(super) fn charge(&mut self, now: Mono, from: u64, payers: Payers) {
-        // The one before it had no reply.
+        // An entry with the same number belongs to a request without a reply.
         self.paid.pop_back_if(|(last, ..)| *last == from);
         self.paid.push_back((from, now, payers));
     }
 
-    /// The next reply was written, and has so many bytes.
+    /// Charges the next reply, which is `bytes` long.
     pub(super) fn count(&mut self, bytes: usize) {
         while self.paid.get(1).is_some_and(|(from, ..)| *from <= self.next) {
             self.paid.pop_front();

@@ -1,12 +1,12 @@
-//! One client: bytes in, commands to the node, replies out in order.
+//! A client connection: parses commands, passes them to the engine's worker, and sends the replies in order.
 //!
-//! Each turn reads once, runs every whole command that may start, and writes once. No client can make a connection
-//! grow: the parser limits its input, [`TURN_OUTPUT_BYTES`] its waiting replies, and `pipeline` its open
-//! commands. Above a limit the connection stops reading. Must not know what commands do.
+//! Each time the reactor runs a connection, it reads once, starts every complete command that may start, and writes
+//! once. Its memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies, and `pipeline`
+//! the commands in flight. At a limit the connection stops reading. Must not know what commands do.
 //!
 //! ```text
-//! socket ─> input ─> parse ─> footprint: may it start? ─> node
-//! socket <─ replies: encode in order <─ pipeline <─────── answers
+//! socket ─> input ─> parse ─> footprint: may it start? ─> worker
+//! socket <─ replies: encode in order <─ pipeline <─────── responses
 //! ```
 
 mod audit;
@@ -76,11 +76,12 @@ use crate::watch::CloseReason;
 /// A worker's event loop.
 pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;
 
-/// What a client may be owed before no more of its commands are taken: a turn that makes more keeps others waiting, and many
-/// clients that do not read would fill the memory. A single reply may pass it.
+/// The amount of unsent replies at which a connection stops starting commands. More would delay other clients, and many
+/// clients that do not read would fill the memory. A single reply may exceed it.
 const SLICE_OUTPUT_BYTES: usize = 256 * 1024;
 
-/// A client. What has come from it is apart, so that a command can borrow it while the connection works.
+/// The reactor's task for one client. The input is separate so that a command can borrow it while the connection is
+/// mutated.
 struct Client {
     input: Input,
     connection: Connection,
@@ -90,68 +91,68 @@ struct Connection {
     thread: Rc<WorkerLoop>,
     socket: Socket,
     id: u64,
-    /// Counts the connection, and has its place in the registry.
+    /// Counts against the connection limits, and holds the entry in the registry.
     admission: ConnectionPermit,
     mailbox: Rc<Mailbox>,
     scanner: LineScanner,
     /// How many bytes the command at the front needs at least.
     needed: usize,
     long_get: Option<Box<LongGet>>,
-    /// The command at the front waits for room for its large data block.
+    /// Present while the command at the front waits for the large value budget.
     block_wait: Option<BlockWait>,
-    /// No more commands are taken; what is owed is sent, then the connection is closed.
+    /// No more commands are started. The connection closes once the pending replies are sent.
     closing: bool,
-    /// Why it ends, if it does.
+    /// The reason that watchers are given when the connection closes.
     close_reason: CloseReason,
     mode: Mode,
-    /// The client has sent the command at the front without waiting for the answer to the one before.
+    /// The client has sent the command at the front without waiting for the previous reply.
     pipelined: bool,
-    /// Whether commands are taken; until then only logins are.
+    /// Whether commands are accepted. Until then only logins are.
     logged_in: bool,
     /// The name that the client has logged in with.
     user: Option<Arc<[u8]>>,
-    /// Looks at commands first, if the client may not do everything at any rate.
+    /// Checks each command, if the client's rights or rates are limited.
     guard: Option<Box<AccessGuard>>,
-    /// When the login at the front is looked at, if it has to wait.
+    /// When the delayed login at the front is checked.
     login_at: Option<Mono>,
     /// The SASL login that waits for the client's response, if one does.
     sasl: Option<Box<sasl::SaslExchange>>,
     /// When the client last sent a command, or data of one.
     last_heard: Mono,
-    /// When it last took bytes that were waiting for it, if some are.
+    /// When the client last accepted bytes, while some are unsent.
     last_write: Option<Mono>,
-    /// What waits for it, as a part of what waits for all clients.
+    /// This connection's share of the unsent bytes of all clients.
     unsent_share: BacklogShare,
-    /// What the process is told once the connection is closed.
+    /// The stop request that is sent to the process once the connection is closed.
     shutdown: Option<StopReason>,
-    /// The last turn ended for want of input.
+    /// The last run ended for lack of input.
     wants_input: bool,
-    /// And with nothing else under way: see `short`.
+    /// Nothing is buffered or in flight either, so the next command may take the fast path.
     is_idle: bool,
-    /// The key of what has come, which is answered with others' at the end of the turn.
+    /// The key of a received command that is deferred to the end of the loop iteration.
     prefetch: Option<PrefetchIndex>,
-    /// What has come of a request that is not whole.
+    /// The start time and memory of a request that has partly arrived.
     partial: Option<Box<PartialRequest>>,
-    /// What the client will have let pass next, and when.
+    /// The timeout that expires next, and its deadline.
     timeout: Option<(Mono, Timeout)>,
-    /// Once it is over: how long its last bytes may take to leave.
+    /// The deadline for sending the last bytes of a closing connection.
     close_deadline: Option<Mono>,
-    /// What it watches, from when it does.
+    /// The state of a `watch`, once it has started.
     watch: Option<Box<WatchStream>>,
 }
 
-/// What the connection is for.
+/// How the connection interprets its input.
 #[derive(Debug)]
 enum Mode {
-    /// Has not said anything yet.
+    /// No byte has arrived, so the protocol is unknown.
     Opening,
-    /// Answers commands.
+    /// Serves the text protocol.
     Commands,
-    /// The same, by the binary protocol.
+    /// Serves the binary protocol.
     Binary,
-    /// Answers commands, the next of which is a get with many keys.
+    /// Parses a long get line of the text protocol in pieces.
     LongLine(Box<LongLine>),
-    /// Watches, once all that is owed is sent.
+    /// Starts a `watch` once the pending replies are sent.
     Watching(WatchKinds),
     /// Lists the node's items.
     Dumping(Dump),
@@ -160,21 +161,21 @@ enum Mode {
 /// Why no further command can be run now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stall {
-    /// There is no whole command.
+    /// There is no complete command.
     Input,
-    /// Earlier ones must be answered first.
+    /// Earlier commands must be answered first.
     InFlight,
     /// The client must read first.
     Output,
-    /// Others' large values must be received first.
+    /// Other clients' large values must be received first.
     BlockBudget,
-    /// Others may have their turn.
+    /// The time slice is used up.
     Yield,
     /// Too many logins from the client's address have failed.
     Login,
 }
 
-/// Serves a client until either side ends it.
+/// Registers a client's socket with the worker's reactor, which serves it until either side closes it.
 pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<Session>, admission: ConnectionPermit) {
     let registered = thread.reactor.register(stream, |socket, waker| {
         let socket = match session {
@@ -242,7 +243,7 @@ impl Connection {
         }
     }
 
-    /// Its place in the registry.
+    /// Returns the connection's entry in the registry.
     fn entry(&self) -> &ConnectionEntry {
         self.admission.entry()
     }
@@ -253,6 +254,7 @@ impl Connection {
         clients.deregister(self.id);
     }
 
+    /// Does everything that is possible without blocking, and returns when to run again.
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
         let was_idle = std::mem::replace(&mut self.is_idle, false);
         let prefetch = self.prefetch.take();
@@ -278,8 +280,8 @@ impl Connection {
             if self.mailbox.take_new_limits() {
                 self.renew_limits();
             } else if stall == Stall::Input && !self.closing {
-                // What had arrived before the stop is still answered: a client cannot tell whether a request that is
-                // dropped was done.
+                // Requests that arrived before the stop are still answered: a client cannot know whether a dropped
+                // request was executed.
                 self.read(input)?;
                 stall = self.advance_received(now, input)?;
                 self.closing |= stall == Stall::Input;
@@ -301,7 +303,7 @@ impl Connection {
         Ok(())
     }
 
-    /// What the connection waits for after a turn, if it does.
+    /// Decides at the end of a run whether to close, to run again, or to wait and until when.
     fn next_wakeup(&mut self, now: Now, stall: Stall, unsent: usize, input: &mut Input) -> io::Result<Schedule> {
         self.wants_input = false;
         if let Mode::Watching(kinds) = self.mode
@@ -321,7 +323,7 @@ impl Connection {
         }
         self.wants_input = stall == Stall::Input && !self.closing;
         if self.wants_input && self.socket.is_readable() {
-            // One client with much to say must not starve this thread's others.
+            // Yield instead of reading again, so that one busy client cannot starve the thread's others.
             return Ok(Schedule::Yield);
         }
         input.release_buffer(&self.thread.handler.input_pool);
@@ -333,7 +335,7 @@ impl Connection {
         Ok(Schedule::Wait(self.timeout.map(|(at, _)| at)))
     }
 
-    /// Runs every whole command that may start.
+    /// Runs every complete command that may start.
     fn advance(&mut self, now: Now, input: &mut Input) -> Stall {
         self.thread.handler.stopwatch.begin_slice(now.mono);
         let stall = self.advance_at(now, input);
@@ -363,7 +365,7 @@ impl Connection {
                 },
             };
             if let Some(stall) = stalled {
-                // All that had come is dealt with: what comes next was sent later.
+                // The input is used up, so the next command is not pipelined behind these.
                 self.pipelined &= stall != Stall::Input;
                 return stall;
             }

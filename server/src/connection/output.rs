@@ -1,6 +1,4 @@
-//! Sends bytes: in each turn as many as the socket takes. With TLS, replies are cut into records as their requests were.
-//!
-//! Must not know what the bytes mean.
+//! Writes replies to the socket. With TLS, replies are split into records as their requests were.
 
 use std::io;
 
@@ -11,26 +9,27 @@ use super::replies::Replies;
 use super::{Connection, Stall};
 use crate::reactor::Socket;
 
-/// Bytes that one connection sends before others have their turn: a client that reads as fast as it is sent a large value
-/// must not hold its thread.
+/// The most bytes that a connection sends in one time slice, so that a fast reader of a large value cannot monopolise
+/// the thread.
 const SLICE_BYTES: usize = 128 * 1024;
 
 impl Connection {
-    /// Runs the commands that the last read has brought.
+    /// Runs the commands that the last read has delivered.
     #[inline(always)]
     pub(super) fn advance_received(&mut self, now: Now, input: &mut Input) -> io::Result<Stall> {
         let stall = self.advance(now, input);
         if self.socket.is_tls() { self.advance_records(now, input, stall) } else { Ok(stall) }
     }
 
-    /// Ends the replies to one TLS record, and goes on with the other records of the same read, so that all replies leave in one write.
+    /// Ends the replies to one TLS record, and continues with the other records of the same read, so that all replies
+    /// are sent in one write.
     #[inline(never)]
     fn advance_records(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
         let mut is_batching = false;
         let mut read = Ok(());
         while stall == Stall::Input && read.is_ok() {
             self.mailbox.replies.borrow_mut().end_record();
-            // A large data block is read from the socket, and so takes turns with other clients.
+            // A large data block is read from the socket, and so must yield to other clients.
             if self.closing || input.has_block() || !self.socket.has_decrypted() {
                 break;
             }
@@ -45,7 +44,7 @@ impl Connection {
         read.map(|()| stall)
     }
 
-    /// Sends as much as the socket takes now, and one turn may; how much is left.
+    /// Sends as much as the socket and the time slice allow. Returns how many bytes are still unsent.
     pub(super) fn flush(&mut self, now: Now) -> io::Result<usize> {
         let mut replies = self.mailbox.replies.borrow_mut();
         let mut sent = 0;
@@ -70,8 +69,8 @@ impl Connection {
         Ok(unsent)
     }
 
-    /// Whether the socket takes more after all: it is said to be writable only when much of its buffer is free, which a
-    /// slow client can take long to bring about.
+    /// Writes once although the socket is not reported writable, and returns whether it accepted anything. The kernel
+    /// reports that only when much of the buffer is free, which takes long with a slow reader.
     pub(super) fn try_write(&mut self, now: Now) -> io::Result<bool> {
         let mut replies = self.mailbox.replies.borrow_mut();
         let sent = if self.socket.is_tls() {
@@ -86,7 +85,7 @@ impl Connection {
         Ok(sent > 0)
     }
 
-    /// Notes that the client has taken bytes, or that it is to take some from now on.
+    /// Updates the byte counts and the time of the last progress after a write.
     fn record_written(&mut self, now: Now, sent: usize, unsent: usize) {
         self.thread.handler.traffic.count_written(sent);
         self.unsent_share.set(unsent);
@@ -98,7 +97,7 @@ impl Connection {
     }
 }
 
-/// Writes once by TLS; `None` if the socket takes nothing now.
+/// Writes once over TLS. Returns `None` if the socket would block.
 #[inline(never)]
 fn send_records(socket: &mut Socket, replies: &mut Replies) -> io::Result<Option<usize>> {
     let written = socket.write_records(&replies.slices(SLICE_BYTES), replies.record_cuts())?;

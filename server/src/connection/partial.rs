@@ -1,7 +1,8 @@
-//! A request that has not come whole: how long it may take, and what is kept of such requests of all clients.
+//! Limits the time and memory of requests that have only partly arrived.
 //!
-//! A line, or a value of up to 64 KiB; larger ones count in `large`. An honest client on a slow line has minutes. Only while
-//! the requests of all clients take too much memory, whoever holds much of it has a second. Must not know what requests say.
+//! This covers a line, or a value of up to 64 KiB; larger values have their own budget. A client on a slow network has
+//! minutes. Only while the partial requests of all clients take too much memory, a client that holds much of it has one
+//! second.
 
 use std::time::Duration;
 
@@ -11,17 +12,17 @@ use super::input::{Input, PARTIAL_BYTES_MAX};
 use super::{Connection, Mode, Stall};
 use crate::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
 
-/// How often it is looked whether there is still room for much.
+/// How often a large partial request checks whether memory has become short.
 const PRESSURE_POLL: Duration = Duration::from_secs(1);
 
-/// See the top of the file.
+/// The start time and memory of a request that has partly arrived.
 pub(super) struct PartialRequest {
     began: Mono,
     held: BacklogShare,
 }
 
 impl Connection {
-    /// Notes what the client has sent of its next request, before a wait.
+    /// Records the partial request in the input, before a wait.
     pub(super) fn track_partial(&mut self, now: Now, stall: Stall, input: &Input) {
         let parsed = if let Mode::LongLine(line) = &self.mode { line.bytes } else { 0 };
         let bytes = input.held_bytes() + parsed;
@@ -34,14 +35,14 @@ impl Connection {
         let partial = self
             .partial
             .get_or_insert_with(|| Box::new(PartialRequest { began: now.mono, held: BacklogShare::new(backlog) }));
-        // What was unfinished then has become a command since, or waits for others.
+        // The earlier partial request has been completed since, or it is the server that makes it wait.
         if partial.began < last_command || stall != Stall::Input {
             partial.began = now.mono;
         }
         partial.held.set(bytes);
     }
 
-    /// When it is to be looked at again whether the request takes too long.
+    /// Returns when to check next whether the partial request is overdue.
     pub(super) fn request_deadline(&self, now: Now) -> Option<Mono> {
         let partial = self.partial.as_ref()?;
         let at = self.thread.handler.context.request_timeout.map(|timeout| partial.began.after(timeout));
@@ -49,7 +50,7 @@ impl Connection {
         at.into_iter().chain(poll).min()
     }
 
-    /// Whether it does.
+    /// Whether the partial request has taken too long.
     pub(super) fn is_overdue(&self, now: Now) -> bool {
         let context = &self.thread.handler.context;
         self.partial.as_ref().is_some_and(|partial| {
@@ -59,7 +60,7 @@ impl Connection {
         })
     }
 
-    /// Whether it holds much of what is too much in all.
+    /// Whether the partial request is large while those of all clients exceed their limit.
     pub(super) fn crowds_out_requests(&self) -> bool {
         let backlog = &self.thread.handler.context.resources.partial_requests;
         self.partial.as_ref().is_some_and(|partial| partial.is_large()) && backlog.is_over()
@@ -67,7 +68,7 @@ impl Connection {
 }
 
 impl PartialRequest {
-    /// So little is kept of others that all connections together cannot fill the room.
+    /// Whether it exceeds the size at which all connections together could reach the limit.
     fn is_large(&self) -> bool {
         self.held.bytes() > PARTIAL_BYTES_MAX
     }

@@ -1,6 +1,4 @@
-//! What is owed for a request that is under way.
-//!
-//! Must not know what the reply says.
+//! What a connection remembers of a request in flight in order to encode its reply.
 
 use std::collections::VecDeque;
 
@@ -9,14 +7,14 @@ use memring_protocol::binary::BinaryResponder as Request;
 
 use crate::stopwatch::CommandLabel;
 
-/// Which part of a client's command a request is.
+/// Which part of a client's command a request covers, and how much of its reply is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReplyPart {
-    /// All of it.
+    /// The entire command.
     Whole,
-    /// All of it, and nobody wants the reply.
+    /// The entire command, with `noreply`: nothing is sent.
     Quiet,
-    /// All of it, and nobody wants to be told of a miss.
+    /// The entire command, but a miss is not reported.
     HidesMiss,
     /// Some keys of a long get; more follow.
     Some,
@@ -24,33 +22,33 @@ pub(super) enum ReplyPart {
     Last,
 }
 
-/// What is owed for a request that is under way.
+/// The bookkeeping for a request whose reply has not been encoded yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingReply {
     /// Which part of the client's command it is.
     pub(super) part: ReplyPart,
-    /// What is timed, if it is.
+    /// The latency histogram's labels, if the request is timed.
     pub(super) label: Option<CommandLabel>,
-    /// The turn in which it was begun.
+    /// The time of the loop iteration in which it started.
     pub(super) started: Mono,
 }
 
-/// Requests of the binary protocol: an answer repeats parts of its own.
+/// The headers of a connection's binary requests. Each reply echoes parts of its request's header.
 #[derive(Debug, Default)]
 pub(super) struct BinaryRequests {
-    /// The next one that is begun.
+    /// The request that starts next.
     pub(super) next: Option<Request>,
-    /// Those that are not answered, in their order.
+    /// Requests that have started and have no reply yet, oldest first.
     unanswered: VecDeque<Request>,
 }
 
 impl BinaryRequests {
-    /// The next one is begun.
+    /// Moves `next` to the unanswered requests.
     pub(super) fn start_next(&mut self) {
         self.unanswered.extend(self.next.take());
     }
 
-    /// The one that is answered now.
+    /// Removes the oldest unanswered request.
     pub(super) fn take(&mut self) -> Option<Request> {
         self.unanswered.pop_front()
     }

@@ -1,20 +1,20 @@
-//! The order of one connection's replies, and which of its commands may run at the same time.
+//! Orders one connection's replies, and decides which of its commands may run concurrently.
 //!
-//! Replies leave in the order of the requests. The next command may start while earlier ones run only if no client can
-//! notice: neither it nor any of them is a barrier, and it shares no key with one of them if either writes. Must not
-//! know sockets, commands or replies.
+//! Replies are sent in the order of the requests. A command may start while earlier ones run only if no client can
+//! notice: neither it nor any of them is a barrier, and it shares no key with one of them if either writes.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use smallvec::SmallVec;
 
-/// The most requests of one connection at once, answered ones behind an unanswered one included. Clients pipeline tens.
+/// The most requests of one connection in the pipeline, including answered ones behind an unanswered one. Clients
+/// typically pipeline tens.
 pub(crate) const PIPELINE_REQUESTS_MAX: usize = 256;
 
-/// The most keys of one connection in flight: with [`PIPELINE_REQUESTS_MAX`] it bounds what replies can come to.
+/// The most keys of one connection in flight. With [`PIPELINE_REQUESTS_MAX`] it bounds the size of the replies.
 pub(crate) const PIPELINE_KEYS_MAX: usize = 1024;
 
-/// A key, hashed. Two keys that share a mark only wait for each other.
+/// The hash of a key. A collision only makes two commands wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct KeyHash(pub(crate) u64);
 
@@ -25,12 +25,12 @@ pub(crate) enum Footprint {
     Nothing,
     /// These keys.
     Keys {
-        /// Each, duplicates allowed.
+        /// The hash of each key. Duplicates are allowed.
         hashes: SmallVec<[KeyHash; 2]>,
-        /// Whether it may change them.
+        /// Whether the command may change them.
         writes: bool,
     },
-    /// Everything: it runs alone.
+    /// Everything: the command runs alone.
     Barrier,
 }
 
@@ -43,7 +43,7 @@ impl Footprint {
     }
 }
 
-/// Requests in flight that touch one key.
+/// How many requests in flight read and write one key.
 #[derive(Clone, Copy, Default, Debug)]
 struct KeyUsers {
     readers: u32,
@@ -53,17 +53,17 @@ struct KeyUsers {
 #[derive(Debug)]
 struct PipelineSlot<T, R> {
     tag: T,
-    /// Taken when the reply comes.
+    /// `None` once the reply has arrived.
     footprint: Option<Footprint>,
     reply: Option<R>,
     reply_bytes: usize,
 }
 
-/// The requests of one connection that are not fully answered. Each keeps a tag of its caller's until its reply is taken.
+/// The requests of one connection whose replies have not been taken yet. Each carries a tag of type `T` for the caller.
 #[derive(Debug)]
 pub(crate) struct Pipeline<T, R> {
     slots: VecDeque<PipelineSlot<T, R>>,
-    /// The number of the next request. Slots are numbered without gaps up to it.
+    /// The sequence number of the next request. The slots are numbered consecutively up to it.
     next: u64,
     in_flight: usize,
     barriers: usize,
@@ -140,7 +140,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         index.and_then(|index| self.slots.get(index)).is_some_and(|slot| slot.footprint.is_some())
     }
 
-    /// Counts a request that was answered at once while nothing else was here: it never enters.
+    /// Uses up a sequence number for a request that was answered immediately while the pipeline was empty.
     pub(crate) fn skip_sequence(&mut self) {
         debug_assert!(self.slots.is_empty());
         self.next += 1;
@@ -163,13 +163,13 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
     }
 
-    /// Puts a reply that is already known in its place.
+    /// Appends a request whose reply is already known.
     pub(crate) fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
         self.waiting_bytes += reply_bytes;
         self.push(PipelineSlot { tag, footprint: None, reply: Some(reply), reply_bytes });
     }
 
-    /// Takes a reply in, and returns its request's tag; `None` if this request does not wait for one.
+    /// Stores a reply, and returns its request's tag. Returns `None` if no such request waits.
     pub(crate) fn answer(&mut self, sequence: u64, reply: R, reply_bytes: usize) -> Option<T> {
         let first = self.next - self.slots.len() as u64;
         let index = sequence.checked_sub(first).and_then(|index| usize::try_from(index).ok());
@@ -185,7 +185,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         Some(tag)
     }
 
-    /// The next reply in order, once it is there.
+    /// Removes the next reply in order, if it has arrived.
     pub(crate) fn take_next(&mut self) -> Option<(T, R)> {
         self.slots.front()?.reply.as_ref()?;
         let slot = self.slots.pop_front()?;

@@ -1,7 +1,6 @@
-//! Keys that several clients have asked for at once: hashed together, and looked for together before any is answered.
+//! Hashes and prefetches the keys of several clients together, before any of them is answered.
 //!
-//! A lookup waits for memory again and again, and many can wait at a time. No answer depends on it. Must not know whose keys
-//! they are.
+//! A lookup stalls on cache misses, and the misses of several lookups can overlap. No reply depends on this.
 
 use std::cell::RefCell;
 
@@ -9,29 +8,29 @@ use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::key::{KeyRef, Token};
 use smallvec::SmallVec;
 
-/// The place of a key among those of its turn.
+/// The index of a key in the [`PrefetchBatch`] of the current loop iteration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct PrefetchIndex(usize);
 
-/// See the top of the file.
+/// The keys that a worker's clients have requested in one loop iteration.
 #[derive(Debug, Default)]
 pub(super) struct PrefetchBatch(RefCell<BatchKeys>);
 
 #[derive(Debug, Default)]
 struct BatchKeys {
     bytes: Vec<u8>,
-    /// Where each ends.
+    /// The offset in `bytes` at which each key ends.
     ends: Vec<usize>,
-    /// Of those that were looked for: all before the first that was not.
+    /// The tokens of the leading keys that have been prefetched so far.
     tokens: Vec<Token>,
 }
 
 impl PrefetchBatch {
-    /// Adds the key of a client that will be answered in this turn.
+    /// Adds the key of a client that will be answered in this loop iteration.
     pub(super) fn add(&self, key: &[u8]) -> PrefetchIndex {
         let mut keys = self.0.borrow_mut();
         if !keys.tokens.is_empty() {
-            // They were an earlier turn's.
+            // These keys are from an earlier iteration.
             keys.bytes.clear();
             keys.ends.clear();
             keys.tokens.clear();
@@ -42,7 +41,8 @@ impl PrefetchBatch {
         PrefetchIndex(keys.ends.len() - 1)
     }
 
-    /// The token of a key. With it the next few are looked for, by `look`, unless they have been.
+    /// Returns the token of a key. If the key has not been prefetched yet, passes it and the next few keys to
+    /// `prefetch`.
     pub(super) fn token(
         &self,
         PrefetchIndex(index): PrefetchIndex,

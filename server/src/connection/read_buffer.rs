@@ -1,17 +1,16 @@
-//! Bytes that have come, with room behind them for more.
+//! A buffer of received bytes, with free space behind them.
 //!
-//! All of the memory is initialised, once. So a read needs no unsafe code, and a buffer that connections use in turn costs
-//! nothing for it. Must not know what the bytes mean.
+//! All of its memory is initialised once. So a read needs no unsafe code, and reusing a pooled buffer costs nothing.
 
 use super::buffer_pool::PooledBuffer;
 
-/// See the top of the file.
+/// Received bytes in `memory[start..end]`, followed by free space.
 #[derive(Debug, Default)]
 pub(super) struct ReadBuffer {
     memory: Vec<u8>,
-    /// Bytes at the front that are dealt with.
+    /// The offset of the first unconsumed byte.
     start: usize,
-    /// Where the room begins.
+    /// The offset of the free space.
     end: usize,
 }
 
@@ -24,7 +23,7 @@ impl ReadBuffer {
         self.end - self.start
     }
 
-    /// Room for at least so many bytes more.
+    /// Returns the free space, grown to at least `bytes`.
     pub(super) fn spare_mut(&mut self, bytes: usize) -> &mut [u8] {
         if self.memory.len() - self.end < bytes {
             self.reserve(bytes);
@@ -41,12 +40,12 @@ impl ReadBuffer {
         }
     }
 
-    /// So many bytes have come into the room.
+    /// Marks `count` bytes of the free space as filled.
     pub(super) fn add(&mut self, count: usize) {
         self.end += count;
     }
 
-    /// So many bytes at the front are dealt with.
+    /// Consumes `count` bytes at the front.
     pub(super) fn advance(&mut self, count: usize) {
         self.start += count;
         debug_assert!(self.start <= self.end);
@@ -55,7 +54,7 @@ impl ReadBuffer {
         }
     }
 
-    /// The same bytes, in memory that has no room.
+    /// Returns a copy without free space.
     pub(super) fn shrunk(&self) -> Self {
         Self { memory: self.bytes().to_vec(), start: 0, end: self.len() }
     }

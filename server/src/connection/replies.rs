@@ -1,7 +1,7 @@
-//! One connection's replies on their way out: in order, encoded and limited.
+//! Orders, encodes and limits the replies of one connection.
 //!
-//! Small replies form one run of bytes. A large value is sent from the store's memory, between two runs. Must not know
-//! sockets, nor what replies say.
+//! Small replies are appended to one buffer. A large value is not copied: it is sent from the store's memory, between
+//! two such buffers.
 
 mod unsent;
 
@@ -24,47 +24,48 @@ use super::tls_records::RecordBoundaries;
 use crate::client_socket::KeyPrefix;
 use crate::large::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit, SendPermit};
 
-/// Bytes of replies that are made together: room for two hundred of the largest items at the default `-I`. Large values count
-/// although they are not copied; one reply may pass the limit.
+/// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
+/// Large values count although they are not copied. A single reply may exceed it.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// What is kept of output buffers for the next replies: with room for what fills a connection's output, a thread that sends
-/// much asks for no memory.
+/// The capacity of a worker's pool of output buffers. It fits a full output, so a busy thread does not allocate.
 pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 
-/// `END` of a get that goes on with more keys: not sent.
+/// The terminator of a get's reply. It is removed from all batches of a long get but the last.
 const END: &[u8] = b"END\r\n";
 
 /// The replies of one connection.
 #[derive(Debug)]
 pub(super) struct Replies {
     pipeline: Pipeline<PendingReply, Response>,
-    /// What goes before `output`: large values, and what stands before each.
+    /// What is sent before `output`: large values, each preceded by the bytes that were encoded before it.
     pieces: VecDeque<Piece>,
     pieces_bytes: usize,
     output: BytesMut,
     pool: Rc<BufferPool<BytesMut>>,
     large: Arc<LargeValueBudget>,
-    /// Room of large values that were received, until the requests of these numbers are answered.
+    /// The permits of received large values, by the sequence number of their request. Each is held until that is
+    /// answered.
     permits: Vec<(u64, ReceivePermit)>,
-    /// How many bytes the client may owe us before no more requests are taken.
+    /// The amount of pending reply bytes at which no more requests are started.
     output_limit: usize,
-    /// A part of a long get failed: its error was the whole answer, and the parts behind it are dropped.
+    /// A batch of a long get has failed. Its error is the entire reply, and the later batches are dropped.
     skipping: bool,
-    /// Whether requests may be answered straight into the output: neither is a part skipped, nor does a key get shorter.
+    /// Whether replies may be written directly into the output: no batch is being skipped, and no key prefix is
+    /// stripped.
     is_direct: bool,
     filter: Option<Box<ReplyFilter>>,
-    /// What is asked by the binary protocol, if the client speaks that.
+    /// The unanswered requests, if the client uses the binary protocol.
     binary: Option<Box<BinaryRequests>>,
-    /// Only with TLS.
+    /// Present only with TLS.
     records: Option<Box<RecordBoundaries>>,
 }
 
-/// Bytes that are sent from where they lie.
+/// Bytes that are sent without being copied.
 #[derive(Debug)]
 struct Piece {
     bytes: Bytes,
-    /// Given back with it.
+    /// The large value budget that the bytes hold until they are sent.
     permit: Option<SendPermit>,
 }
 
@@ -87,17 +88,18 @@ impl Replies {
         }
     }
 
-    /// From now on the client speaks the binary protocol.
+    /// Switches to the binary protocol.
     pub(super) fn set_binary(&mut self) {
         self.binary = Some(Box::default());
     }
 
-    /// The next request that is begun, passed or rejected is this one of the binary protocol.
+    /// Sets the binary request to which the next started, answered or rejected command belongs.
     pub(super) fn set_next_request(&mut self, request: Option<Request>) {
         self.binary.iter_mut().for_each(|requests| requests.next = request.clone());
     }
 
-    /// Counts the bytes of all replies from now on, if those are limited, and cuts this prefix from their keys.
+    /// Sets whether the bytes of further replies are counted for rate limits, and which prefix is stripped from their
+    /// keys.
     pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
         self.filter = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
         self.set_skipping(self.skipping);
@@ -108,7 +110,7 @@ impl Replies {
         self.is_direct = !skipping && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
     }
 
-    /// Says who pays for the replies from the next request on.
+    /// Sets the quotas that pay for the replies from the next request on.
     pub(super) fn charge(&mut self, now: Mono, payers: Payers) {
         if let Some(filter) = &mut self.filter {
             filter.charge(now, self.pipeline.next_sequence(), payers);
@@ -130,17 +132,17 @@ impl Replies {
         self.pipeline.in_flight()
     }
 
-    /// Whether the client owes us reading.
+    /// Whether the client must read before more requests are started.
     pub(super) fn is_full(&self) -> bool {
         self.unsent() + self.pipeline.waiting_bytes() >= self.output_limit
     }
 
-    /// From how many bytes on it does.
+    /// Returns the amount of pending bytes at which [`Self::is_full`] holds.
     pub(super) fn output_limit(&self) -> usize {
         self.output_limit
     }
 
-    /// Says from how many bytes on it does.
+    /// Sets the amount of pending bytes at which [`Self::is_full`] holds.
     pub(super) fn set_output_limit(&mut self, bytes: usize) {
         self.output_limit = bytes;
     }
@@ -149,14 +151,14 @@ impl Replies {
         self.pipeline.may_start(footprint)
     }
 
-    /// The client is owed the rest of a reply, and nothing else.
+    /// Takes over the unsent remainder of a reply from the fast path. Nothing else may be unsent.
     pub(super) fn set_unsent(&mut self, release_buffer: BytesMut) {
         debug_assert!(self.unsent() == 0);
         self.output = release_buffer;
     }
 
-    /// Has the replies to requests written straight into the output, those that are due, if nothing is in flight: returns
-    /// how many were answered, as `answer` does, which leaves no more than their replies in the output.
+    /// Lets `answer` write replies directly into the output, if nothing is in flight. `answer` returns how many
+    /// requests it has answered, and must write nothing but their replies. Returns that number.
     pub(super) fn write_direct(&mut self, answer: impl FnOnce(&mut BytesMut) -> usize) -> usize {
         if !self.is_direct || !self.pipeline.is_idle() {
             return 0;
@@ -167,7 +169,8 @@ impl Replies {
         answered
     }
 
-    /// As [`Replies::pass_together`], of one request, which may be a part of a get; whether it was answered.
+    /// Like [`Replies::write_direct`] for one request, which may be a batch of a long get. Returns whether it was
+    /// answered.
     pub(super) fn write_direct_one(&mut self, part: ReplyPart, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
         let before = self.output.len();
         let answered = self.write_direct(answer) == 1;
@@ -180,7 +183,7 @@ impl Replies {
         answered
     }
 
-    /// Gives memory that holds nothing back before a wait: what was to be said may have been said to nobody.
+    /// Returns an empty output buffer to the pool before a wait. Quiet commands can leave one unused.
     pub(super) fn release_buffer(&mut self) {
         if self.output.is_empty() && self.output.capacity() > 0 {
             self.pool.put(std::mem::take(&mut self.output));
@@ -194,18 +197,18 @@ impl Replies {
         self.encode(part, response);
     }
 
-    /// Notes a request whose answer will come.
+    /// Adds a request that will be answered later.
     pub(super) fn start(&mut self, pending: PendingReply, footprint: Footprint) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         self.pipeline.start(pending, footprint);
     }
 
-    /// Puts an error of ours in its place.
+    /// Queues an error behind the requests in flight.
     pub(super) fn reject(&mut self, error: ErrorReply) {
         self.push_ready(Response::Failed(error));
     }
 
-    /// Puts an answer of ours in its place.
+    /// Queues a reply of the server's own behind the requests in flight.
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         let bytes = response_bytes(&response);
@@ -214,7 +217,7 @@ impl Replies {
         self.encode_ready();
     }
 
-    /// Takes an answer in; `None` if nobody waits for it.
+    /// Stores the reply to a request in flight. Returns `None` if no such request waits.
     pub(super) fn answer(&mut self, sequence: u64, response: Response) -> Option<PendingReply> {
         if !self.permits.is_empty() {
             self.permits.retain(|(number, _)| *number != sequence);
@@ -225,14 +228,15 @@ impl Replies {
         awaited
     }
 
-    /// Keeps the room of a request's value until that is answered: until then it may not be the store's yet.
+    /// Holds the permit of a request's large value until the request is answered, because the store may not count the
+    /// value before.
     pub(super) fn hold_permit(&mut self, sequence: u64, permit: ReceivePermit) {
         if self.pipeline.awaits(sequence) {
             self.permits.push((sequence, permit));
         }
     }
 
-    /// Whether there is a value to send that has taken room for that.
+    /// Whether an unsent value holds large value budget.
     pub(super) fn sends_pinned(&self) -> bool {
         self.pieces.iter().any(|piece| piece.permit.is_some())
     }
@@ -289,21 +293,21 @@ impl Replies {
         }
     }
 
-    /// Takes back the end of a get's answer: more of it follows.
+    /// Removes the `END` of a get's reply, because more values follow.
     fn cut_end(&mut self) {
         let end = self.output.len() - END.len();
         debug_assert_eq!(&self.output[end..], END);
         self.output.truncate(end);
     }
 
-    /// Memory for what is put into the output.
+    /// Takes an output buffer from the pool if there is none.
     fn acquire_buffer(&mut self) {
         if self.output.capacity() == 0 {
             self.output = self.pool.take();
         }
     }
 
-    /// Puts a reply behind all that is to be sent. `rooms` are those of its values that need some, the first one last.
+    /// Appends an encoded reply to the output. `permits` holds those of its pinned values, in reverse order.
     fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<SendPermit>) {
         self.acquire_buffer();
         let Self { pieces, pieces_bytes, .. } = self;
@@ -320,8 +324,9 @@ impl Replies {
         }
     }
 
-    /// Puts a reply with values that need room; those that find none are told to be missing, as from a cache that has had
-    /// to drop them: every client can go on from a miss, and few from an error. False if nobody is to be told that.
+    /// Appends a reply with values that need the large value budget. A value that does not fit is reported as a miss,
+    /// as if it had been evicted: every client handles a miss, and few handle an error. Returns false if nothing is
+    /// sent because the command hides misses.
     #[cold]
     fn put_pinned(&mut self, part: ReplyPart, request: Option<&Request>, response: &Response) -> bool {
         let large = Arc::clone(&self.large);

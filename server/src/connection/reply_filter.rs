@@ -1,7 +1,4 @@
-//! What is done with the replies of few clients: their bytes are counted, or their keys are told without what the port puts
-//! before them.
-//!
-//! Must not know how replies are written.
+//! Post-processes replies: counts their bytes for rate limits, and strips the port's key prefix.
 
 use memring_engine::now::Mono;
 use memring_protocol::text::Response;
@@ -9,41 +6,41 @@ use memring_protocol::text::Response;
 use super::meter::{Meter, Payers};
 use crate::client_socket::KeyPrefix;
 
-/// See the top of the file.
+/// The post-processing of one connection's replies. Most connections need none.
 #[derive(Debug)]
 pub(super) struct ReplyFilter {
-    /// Where bytes are limited.
+    /// Present if the client has a byte rate limit.
     meter: Option<Meter>,
     port_prefix: Option<KeyPrefix>,
 }
 
 impl ReplyFilter {
-    /// `None` if there is nothing to do.
+    /// Returns `None` if there is nothing to count or strip.
     pub(super) fn new(meter: Option<Meter>, port_prefix: Option<KeyPrefix>) -> Option<Box<Self>> {
         let is_needed = meter.is_some() || port_prefix.is_some();
         is_needed.then(|| Box::new(Self { meter, port_prefix }))
     }
 
-    /// As [`Meter::charge`].
+    /// Calls [`Meter::charge`] if bytes are limited.
     pub(super) fn charge(&mut self, now: Mono, from: u64, payers: Payers) {
         if let Some(meter) = &mut self.meter {
             meter.charge(now, from, payers);
         }
     }
 
-    /// As [`Meter::count`].
+    /// Calls [`Meter::count`] if bytes are limited.
     pub(super) fn count(&mut self, bytes: usize) {
         if let Some(meter) = &mut self.meter {
             meter.count(bytes);
         }
     }
 
-    /// Whether keys are told without something.
+    /// Whether a prefix is stripped from the keys in replies.
     pub(super) fn strips_prefix(&self) -> bool {
         self.port_prefix.is_some()
     }
 
-    /// The reply as the client is to see it, if that is another.
+    /// Returns the reply without the port's key prefix, or `None` if that changes nothing.
     pub(super) fn strip_prefix(&self, response: &Response) -> Option<Response> {
         response.without_prefix(self.port_prefix.as_ref()?)
     }

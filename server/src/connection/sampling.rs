@@ -1,6 +1,6 @@
-//! Shows a connection's requests to the tracer and to the usage sampler, on each of the ways that a request can take.
+//! Passes a connection's requests to the tracer and the usage sampler, on each path that a request can take.
 //!
-//! Unobserved requests only pass the sampler's countdown. Everything else here is cold.
+//! A request that is not sampled only decrements the sampler's countdown. Everything else here is cold.
 
 use bytes::BytesMut;
 use memring_engine::effect::Ticket;
@@ -15,7 +15,7 @@ use super::demand::RequiredAccess;
 use crate::usage::UsageSample;
 
 impl Connection {
-    /// Lets the node answer commands from its own store, times them, and returns how many it has answered.
+    /// Lets the worker answer commands from the local store, times them, and returns how many it has answered.
     #[inline(always)]
     pub(super) fn answer_locally(
         &self,
@@ -35,7 +35,7 @@ impl Connection {
         answered
     }
 
-    /// Answers the commands before the next sample, or the sampled command alone so that its reply can be told apart.
+    /// Answers the commands before the next sample, or the sampled command alone so that its reply can be isolated.
     #[cold]
     #[inline(never)]
     fn answer_observed(
@@ -100,7 +100,7 @@ impl Connection {
         }
     }
 
-    /// Counts a request that is about to start as an operation of the node. Returns whether it is observed.
+    /// Counts a request that is about to start as an operation of the worker. Returns whether it is observed.
     #[inline(always)]
     pub(super) fn observe_start(
         &self,
@@ -130,7 +130,7 @@ impl Connection {
         }
     }
 
-    /// The node has not taken an observed request after all.
+    /// Cancels the observation of a request that the worker did not accept.
     #[cold]
     pub(super) fn stop_observing(&self, ticket: Ticket) {
         if let Some(tracer) = &self.thread.tracer {

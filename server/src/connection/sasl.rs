@@ -1,6 +1,4 @@
 //! SASL logins of the binary protocol, with memcached's status codes.
-//!
-//! Must not know how requests are written (`protocol::binary`), nor who may log in.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -30,11 +28,11 @@ pub(super) enum SaslExchange {
 type SaslReply = (Status, Cow<'static, str>);
 
 impl Connection {
-    /// Takes a request about a login, or any request of a client that has not logged in.
+    /// Handles a SASL request, or any request of a client that has not logged in.
     pub(super) fn advance_sasl(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
         let Some(request) = BinaryResponder::of(bytes) else {
-            // Too little, or no request.
+            // The header is incomplete or invalid.
             let is_request = bytes.first().is_none_or(|first| *first == BINARY_REQUEST);
             (self.needed, self.closing) = (BINARY_HEADER_BYTES, self.closing || !is_request);
             return Some(Stall::Input);
@@ -74,7 +72,7 @@ impl Connection {
     }
 
     fn start_sasl(&mut self, now: Now, mechanism: Option<Mechanism>, message: &[u8]) -> SaslReply {
-        // A new login ends the old one, whatever comes of it.
+        // A new login ends the old one, even if it fails.
         (self.logged_in, self.sasl) = (false, None);
         let (exchange, challenge) = match (mechanism, message) {
             (Some(Mechanism::Plain), []) => (SaslExchange::Plain, String::new()),

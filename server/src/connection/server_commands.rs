@@ -1,7 +1,7 @@
-//! Commands about sockets, which the connection answers itself: logins, `stats conns`, `shutdown`. Their answers keep
-//! their place among the replies.
+//! Protocol detection, logins, and the commands that the server answers without the engine, such as `stats conns` and
+//! `shutdown`. Their replies stay in order with the others.
 //!
-//! With `--auth-file` a connection accepts only logins until one succeeds. Must not know what the node does.
+//! With `--auth-file` a connection accepts only logins until one succeeds.
 
 use std::borrow::Cow;
 
@@ -23,12 +23,12 @@ use crate::registry::ConnectionState;
 use crate::signals::StopReason;
 use crate::watch::CloseReason;
 
-/// Whether the arguments of `stats` are those of `stats conns`; memcached too ignores what stands behind.
+/// Whether these are the arguments of `stats conns`. Like memcached, it ignores further words.
 pub(super) fn is_stats_conns(arguments: &[u8]) -> bool {
     arguments.split(|&byte| byte == b' ').next() == Some(b"conns")
 }
 
-/// What of a command's reply is to be sent.
+/// Returns how much of a command's reply is sent.
 pub(super) fn reply_part(command: &Command<'_>) -> ReplyPart {
     match command {
         Command::MetaGet(request) if request.is_quiet() => ReplyPart::HidesMiss,
@@ -38,8 +38,8 @@ pub(super) fn reply_part(command: &Command<'_>) -> ReplyPart {
 }
 
 impl Connection {
-    /// Looks which protocol the client speaks. Who speaks none of those that are allowed would wait for ever for an answer that it
-    /// understands: it is closed, and the log says what helps.
+    /// Detects the client's protocol from its first byte. A client whose protocol is not allowed would wait for ever
+    /// for a reply that it understands, so it is closed and the remedy is logged.
     pub(super) fn detect_protocol(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
         let listener_protocol = self.admission.protocol;
@@ -89,7 +89,7 @@ impl Connection {
         self.admission.protocol.unwrap_or(self.thread.handler.context.shared.settings().compat.protocol)
     }
 
-    /// Closes a client that speaks something else.
+    /// Closes a connection whose input is not the memcached protocol.
     #[cold]
     pub(super) fn close_unparsable(&mut self, is_http: bool) {
         if is_http {
@@ -100,7 +100,7 @@ impl Connection {
         self.close_reason = CloseReason::Error;
     }
 
-    /// Starts a command: here if it is about connections, else at the node.
+    /// Starts a command: answers it here if it concerns the server, or passes it to the worker.
     pub(super) fn start_command(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         match command {
             Command::Stats { arguments } if is_stats_conns(arguments) => {
@@ -132,7 +132,7 @@ impl Connection {
         }
     }
 
-    /// Takes the login at the front.
+    /// Handles the text protocol login at the front of the input.
     pub(super) fn advance_login(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let done = match parse_login(input.bytes()) {
             LoginStep::Incomplete { needed } => {
@@ -167,7 +167,7 @@ impl Connection {
         }
     }
 
-    /// Whether the login at the front has to wait, and has not done so yet.
+    /// Whether the login at the front must still wait, because too many logins from this address have failed.
     pub(super) fn must_delay_login(&mut self, now: Now) -> bool {
         match self.login_at {
             Some(at) if now.mono < at => return true,
@@ -203,7 +203,7 @@ impl Connection {
         true
     }
 
-    /// From now on the client may do what these rights allow, and the limits that it is under.
+    /// Applies these rights, and the rate limits of this user and address, to all further commands.
     pub(super) fn set_rights(&mut self, user: Option<&[u8]>, rights: Rights) {
         let now = self.thread.reactor.now().mono;
         let shares = self.thread.handler.context.resources.rates.limits_for(now, user, self.entry().from().address());
@@ -218,7 +218,7 @@ impl Connection {
         self.mailbox.replies.borrow_mut().set_filter(counts_bytes, self.admission.prefix.clone());
     }
 
-    /// Gives an answer of the server's own, once all before it is answered.
+    /// Queues a reply that the server produces itself. Stalls until all earlier requests are answered.
     pub(super) fn answer_when_idle(&self, answer: impl FnOnce(&Self) -> Response) -> Result<(), Stall> {
         if !self.mailbox.replies.borrow().is_idle() {
             return Err(Stall::InFlight);
@@ -228,7 +228,7 @@ impl Connection {
         Ok(())
     }
 
-    /// `stats conns`.
+    /// Answers `stats conns`.
     pub(super) fn connection_stats(&self, now: Now) -> Response {
         self.entry().record_command(now.mono);
         self.entry().set_state(ConnectionState::Command);
@@ -240,7 +240,7 @@ impl Connection {
         Response::Stats(lines(&self.thread.handler.context))
     }
 
-    /// `stats tls`.
+    /// Answers `stats tls`.
     fn tls_stats(&self) -> Response {
         let lines = self.thread.handler.context.security.lines();
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Borrowed(name), value)).collect())
@@ -249,14 +249,14 @@ impl Connection {
     fn refresh_certificates(&self) -> Response {
         let security = &self.thread.handler.context.security;
         match security.options().clients() {
-            // As memcached answers that was built without TLS.
+            // The reply of a memcached that was built without TLS.
             None => Response::Failed(ErrorReply::Unknown),
             Some(_) if security.reload().is_err() => Response::Failed(ErrorReply::CertificatesUnread),
             Some(_) => Response::Ok,
         }
     }
 
-    /// `shutdown`: the process is told when all that is owed is sent.
+    /// Handles `shutdown`. The process is notified once all pending replies are sent.
     pub(super) fn shut_down(&mut self, mode: Option<ShutdownMode>, quiet: bool) -> Result<(), Stall> {
         if !self.mailbox.replies.borrow().is_idle() {
             return Err(Stall::InFlight);
@@ -275,13 +275,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Notes that the client has sent a command.
+    /// Records that the client has sent a command.
     pub(super) fn record_command(&mut self, now: Now) {
         self.last_heard = now.mono;
         self.entry().record_command(now.mono);
     }
 
-    /// Notes that bytes have come, if they are data: a large value on a slow line is no idleness.
+    /// Records the arrival of bytes of a data block, so that a large value on a slow network does not count as
+    /// idleness.
     pub(super) fn record_data(&mut self, input: &Input) {
         let counts =
             self.thread.handler.context.idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
@@ -290,7 +291,7 @@ impl Connection {
         }
     }
 
-    /// What the connection does while it waits.
+    /// Returns the state that `stats conns` shows while the connection waits.
     pub(super) fn state(&self, stall: Stall, unsent: usize, input: &Input) -> ConnectionState {
         match stall {
             _ if unsent > 0 => ConnectionState::Write,
@@ -304,14 +305,14 @@ impl Connection {
         }
     }
 
-    /// Why the connection has ended.
+    /// Returns why the connection is closed.
     pub(super) fn close_reason(&self) -> CloseReason {
         let stops = self.mailbox.is_stopping() || self.shutdown.is_some();
         if stops && self.close_reason == CloseReason::Normal { CloseReason::Shutdown } else { self.close_reason }
     }
 }
 
-/// Whether what has come is a request of HTTP.
+/// Whether the input starts with an HTTP request line.
 pub(super) fn is_http(bytes: &[u8]) -> bool {
     let line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
     line.rsplit(|byte| *byte == b' ').next().is_some_and(|word| word.starts_with(b"HTTP/"))

@@ -1,6 +1,4 @@
-//! How much room responses take: while they wait, and for what is sent from where it lies.
-//!
-//! Must not know who they are for.
+//! The memory that responses take while they wait, and which of their values need the large value budget.
 
 use bytes::Bytes;
 use memring_protocol::text::{Response, miss_line};
@@ -8,7 +6,7 @@ use memring_protocol::text::{Response, miss_line};
 use super::pending::ReplyPart;
 use crate::large::PINNED_VALUE_BYTES_MIN;
 
-/// How many values of a response need room.
+/// Counts the values of a response that need the large value budget.
 pub(super) fn pinned_values(response: &Response) -> usize {
     match response {
         Response::Values { values, .. } => values.iter().filter(|(_, item)| is_pinned(&item.value)).count(),
@@ -21,7 +19,8 @@ pub(super) fn is_pinned(value: &Bytes) -> bool {
     value.len() >= PINNED_VALUE_BYTES_MIN
 }
 
-/// The same with misses in place of values that find no room; `None` if nobody is to be told that.
+/// Returns the response with misses instead of the values for which `reserve` fails, or `None` if the command hides
+/// misses.
 pub(super) fn with_misses(
     part: ReplyPart,
     response: &Response,
@@ -40,9 +39,9 @@ pub(super) fn with_misses(
     })
 }
 
-/// About how many bytes a response encodes to: what it costs while it waits.
+/// Estimates the encoded size of a response, which is what it counts for while it waits.
 pub(super) fn response_bytes(response: &Response) -> usize {
-    /// Above the words and numbers of any line.
+    /// An upper bound for the keywords and numbers of any line.
     const LINE_BYTES: usize = 96;
     match response {
         Response::Values { values, .. } => {

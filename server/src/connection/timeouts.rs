@@ -1,6 +1,4 @@
-//! When a connection has waited long enough for its client.
-//!
-//! Must not know what the client should send or read.
+//! The timeouts of a client connection.
 
 use std::io;
 use std::time::Duration;
@@ -12,40 +10,42 @@ use super::input::Input;
 use crate::backlog::OVERLOAD_TIMEOUT;
 use crate::watch::CloseReason;
 
-/// How long a client may send nothing within a large data block, or take nothing of a large value where room for those is
-/// short: meanwhile it holds what others want.
+/// How long a client may pause within a large data block, or stop reading a large value while the budget for those is
+/// low. Meanwhile it holds memory that others need.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// While others wait for room, a large data block may take as long as [`STALL_PATIENCE`] and a second for so many bytes.
+/// While others wait for the large value budget, a data block may take [`STALL_TIMEOUT`] plus one second for this many
+/// bytes.
 const CONTENDED_BYTES_PER_SECOND_MIN: usize = 1024 * 1024;
 
-/// How often that is looked at once the time is over.
+/// How often an overdue data block checks whether others are waiting.
 const CONTENTION_POLL: Duration = Duration::from_secs(1);
 
-/// What a client has let pass.
+/// The timeouts that a connection can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timeout {
-    /// It sent no command for as long as `--idle-timeout` says.
+    /// The client has sent no command for `--idle-timeout`.
     Idle,
-    /// It sent nothing of a large data block.
+    /// The client has paused within a large data block.
     Block,
-    /// It has sent a large data block too slowly for those who wait for room.
+    /// The client sends a large data block too slowly while others wait for the budget.
     SlowBlock,
-    /// It has not finished a request in time.
+    /// The client has not completed a request in time.
     Request,
-    /// Its large data block has found no room: what is refused is the command, not the client.
+    /// A large data block has waited too long for the budget. The command is refused, and the connection stays open.
     BlockBudget,
-    /// Its login has waited, and is looked at now.
+    /// A delayed login is now checked.
     Login,
-    /// It took nothing of what waits for it. That is its own business for as long as there is room for what others are owed.
+    /// The client does not read its replies. It is closed only if they take memory that others need.
     Reading,
 }
 
 impl Connection {
-    /// What the client will have let pass next, and when. It may be silent only where it is its turn.
+    /// Returns the timeout that expires next, and its deadline. Silence counts against the client only while the
+    /// connection reads from it.
     pub(super) fn next_timeout(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Timeout)> {
         let idle_timeout = self.thread.handler.context.idle_timeout;
-        // Nearly always: it is spared what follows.
+        // The common case: no timeout applies.
         let waits = self.block_wait.is_some() || self.login_at.is_some() || self.partial.is_some();
         if idle_timeout.is_none() && unsent == 0 && !input.has_block() && !waits {
             return None;
@@ -73,7 +73,8 @@ impl Connection {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Ends the connection for it. A client that does not read is owed nothing more.
+    /// Handles an expired timeout, and closes the connection if necessary. A client that does not read loses its unsent
+    /// replies.
     pub(super) fn on_timeout(&mut self, now: Now, timeout: Timeout, input: &mut Input) -> io::Result<()> {
         if !self.must_close(now, timeout)? {
             return Ok(());
@@ -95,7 +96,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Whether it is reason enough.
+    /// Whether this expired timeout closes the connection.
     fn must_close(&mut self, now: Now, timeout: Timeout) -> io::Result<bool> {
         Ok(match timeout {
             Timeout::Idle | Timeout::Block => true,
@@ -106,7 +107,7 @@ impl Connection {
         })
     }
 
-    /// Whether what waits for the client takes room that others may need.
+    /// Whether the client's buffered bytes take memory that others may need.
     fn blocks_others(&self, now: Now) -> bool {
         let resources = &self.thread.handler.context.resources;
         let is_stalled = |last_write: Mono| now.mono.since(last_write) >= STALL_TIMEOUT;

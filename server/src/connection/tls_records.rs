@@ -1,12 +1,13 @@
-//! Where the TLS records of a connection's replies end.
+//! Tracks where the TLS records of a connection's replies end.
 //!
-//! memcached answers the requests of one record before it reads the next, so replies to two records never share one. Amazon's
-//! Java client depends on that: it reads one reply of each record. Here the requests of all records run at once, and only the
-//! output is cut. Must not know what replies say, nor how records are encrypted.
+//! memcached answers the requests of one record before it reads the next, so replies to two records never share one.
+//! Amazon's Java client depends on that: it reads one reply of each record. Here the requests of all records run at
+//! once, and only the output is split.
 
 use std::collections::VecDeque;
 
-/// See the top of the file. It has at most one entry for each request in the pipeline and for each unsent reply.
+/// The TLS record boundaries in a connection's replies. It has at most one entry for each request in the pipeline and
+/// for each unsent reply.
 #[derive(Debug, Default)]
 pub(super) struct RecordBoundaries {
     /// For each record that is not answered yet, the sequence number behind its last request.
@@ -25,7 +26,7 @@ impl RecordBoundaries {
         }
     }
 
-    /// The replies before this sequence number are encoded, and so many bytes of them are not sent.
+    /// Records that the replies before `sequence` are encoded, and that `unsent` bytes of them are not sent yet.
     pub(super) fn on_encoded(&mut self, sequence: u64, unsent: usize) {
         let end = self.sent + unsent as u64;
         let ends_record = self.awaited.pop_front_if(|awaited| *awaited <= sequence).is_some();

@@ -1,6 +1,4 @@
-//! A connection that watches: it takes no commands any more, and gets a line for each event.
-//!
-//! Must not know what the events are, or how lines are written (`watch`).
+//! Serves the `watch` command: the connection accepts no more commands, and gets a line for each event.
 
 use std::io;
 use std::time::Duration;
@@ -14,26 +12,27 @@ use crate::reactor::{ReadResult, Schedule};
 use crate::registry::ConnectionState;
 use crate::watch::WatchHandle;
 
-/// How often it is looked whether a client that has ended its side is still there to listen.
+/// How often a watcher that has closed its sending side is checked for still being connected.
 const HALF_CLOSED_POLL: Duration = Duration::from_secs(1);
 
-/// What a watcher says is read and dropped in pieces of this size.
+/// A watcher's input is read and discarded in pieces of this size.
 const IGNORED_BYTES: usize = 4 * 1024;
 
-/// Writes of one turn.
+/// The most writes in one time slice.
 const SLICE_WRITES_MAX: usize = 16;
 
-/// What a connection that watches has.
+/// The state of a connection that watches.
 pub(super) struct WatchStream {
     subscription: WatchHandle,
-    /// Lines that the socket has not taken yet.
+    /// Lines that the socket has not accepted yet.
     lines: BytesMut,
-    /// For a client that has ended its side: when it is looked at again.
+    /// When to check the connection again, if the client has closed its sending side.
     next_check: Option<Mono>,
 }
 
 impl Connection {
-    /// `watch`: begins once all earlier replies are sent, unless the client has not waited for those.
+    /// Handles `watch`, which starts once all earlier replies are sent. It is refused if it was pipelined behind other
+    /// commands.
     pub(super) fn start_watch(&mut self, kinds: WatchKinds) -> Result<(), Stall> {
         let enabled = self.thread.handler.context.shared.settings().watch_enabled;
         let refusal = match () {
@@ -49,7 +48,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Begins to watch, unless there are too many watchers: then the client is told, and may say something else.
+    /// Subscribes to events. If there are too many watchers, queues an error and returns to serving commands.
     pub(super) fn subscribe(&mut self, now: Now, kinds: WatchKinds) -> io::Result<Schedule> {
         let Some(subscription) = self.thread.handler.context.watchers.register(kinds, self.mailbox.waker.remote())
         else {
@@ -62,8 +61,8 @@ impl Connection {
         self.poll_watch(now)
     }
 
-    /// Watches until the client goes or the node stops: one that only ends its side, as `printf 'watch\n' | nc` does, still
-    /// listens.
+    /// Sends events until the client disconnects or the node stops. A client that only closes its sending side, as
+    /// `printf 'watch\n' | nc` does, keeps receiving.
     pub(super) fn poll_watch(&mut self, now: Now) -> io::Result<Schedule> {
         let Some(mut stream) = self.watch.take() else { return Ok(Schedule::Done) };
         let has_more = self.send_lines(&mut stream)?;
@@ -81,7 +80,7 @@ impl Connection {
                 stream.subscription.is_evicted() || self.socket.is_disconnected()
             }
         };
-        // What was told up to the stop is sent, as far as the socket takes it.
+        // The events up to the stop have been sent, as far as the socket accepted them.
         if is_over || self.mailbox.is_stopping() {
             (self.mode, self.closing) = (Mode::Commands, true);
             return self.close(now);
@@ -92,7 +91,7 @@ impl Connection {
         Ok(if has_more { Schedule::Yield } else { Schedule::Wait(deadline) })
     }
 
-    /// Sends as much as the socket takes now, and one turn may; whether there is more for the next one.
+    /// Sends as many lines as the socket and the time slice allow. Returns whether the time slice ran out first.
     fn send_lines(&mut self, stream: &mut WatchStream) -> io::Result<bool> {
         for _ in 0..SLICE_WRITES_MAX {
             stream.subscription.take(&mut stream.lines);
@@ -106,7 +105,7 @@ impl Connection {
         Ok(true)
     }
 
-    /// Drops what the client says; false if it will say no more.
+    /// Discards input. Returns false at its end.
     fn ignore_input(&mut self) -> io::Result<bool> {
         match self.socket.read(&mut [0; IGNORED_BYTES])? {
             ReadResult::Bytes(count) => self.thread.handler.traffic.count_read(count),

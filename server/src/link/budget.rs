@@ -1,7 +1,7 @@
-//! Room for large messages between nodes, shared by all links of the process.
+//! The memory budget for large messages between nodes, shared by all links of the process.
 //!
-//! Messages that are half received, and replies that wait for sending, count against `-I` and `-m`. A message without
-//! room waits. Must not know messages or links.
+//! It covers partly received messages and unsent replies, and is derived from `-I` and `-m`. A message that does not
+//! fit waits.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,33 +14,33 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::gauges::SharedCounter;
 
-/// What a message has beside the largest item: the fields of it, and a page of smaller ones.
+/// The size of a message beyond its largest item: that item's fields, and a page of smaller items.
 const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 
-/// Room is given in pieces of this size.
+/// The granularity of the budget.
 const UNIT_BYTES: usize = 64 * 1024;
 
-/// The process's room.
+/// The process's memory budget for large messages on links.
 #[derive(Debug)]
 pub(crate) struct LinkBudget {
-    /// For messages that come in fragments: their whole length, from when they may go on until they are handed over.
+    /// The budget for fragmented messages. Each holds its full length from its credit until its delivery.
     incoming: Arc<Semaphore>,
     incoming_bytes_max: usize,
     /// Bytes of large replies that are not sent yet, on all links.
     replies_bytes: AtomicUsize,
-    /// For large requests that are not sent yet, on one link. They are held by the operations that they belong to anyway.
+    /// The limit for the unsent large requests of one link. Their operations hold their bytes anyway.
     requests_bytes_max: usize,
-    /// Links that were given up, and what waited on them refused, since their peers let too much pile up.
+    /// Links that were closed, and their queued messages refused, because the peer did not read enough.
     pub(crate) links_given_up: SharedCounter,
-    /// One a thread.
+    /// The send queue lengths of each thread.
     queues: Mutex<Vec<Arc<PeerQueues>>>,
 }
 
-/// Bytes that one thread has to send to each peer, as its loop has told last.
+/// One thread's unsent bytes for each peer, as last published by its event loop.
 pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
 
 impl LinkBudget {
-    /// For a node with these `-I` and `-m`.
+    /// Creates the budget of a node with these `-I` and `-m`.
     pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
         let largest = item_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
         let incoming_bytes_max = largest.max(memory_limit_bytes / 8);
@@ -54,14 +54,14 @@ impl LinkBudget {
         }
     }
 
-    /// Where a thread tells how much it has to send.
+    /// Registers a thread, and returns where it publishes its queue lengths.
     pub(super) fn add_queues(&self) -> Arc<PeerQueues> {
         let queues = Arc::new(PeerQueues::default());
         self.queues.lock().push(Arc::clone(&queues));
         queues
     }
 
-    /// Bytes that all threads have to send to each peer, a second old at most: as many peers as have links.
+    /// Returns the unsent bytes of all threads for each peer that has a link. The numbers are at most a second old.
     pub(crate) fn queued(&self) -> BTreeMap<SocketAddr, usize> {
         let mut sums = BTreeMap::new();
         for queues in self.queues.lock().iter() {
@@ -72,17 +72,18 @@ impl LinkBudget {
         sums
     }
 
-    /// Whether a message is too large for this node at any time.
+    /// Whether a message exceeds the entire budget.
     pub(super) fn never_fits(&self, bytes: usize) -> bool {
         bytes > self.incoming_bytes_max
     }
 
-    /// Room for a message that comes in, if there is some now and nobody waits for it.
+    /// Reserves budget for an incoming message, if enough is free and nobody is waiting.
     pub(super) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()
     }
 
-    /// Room for a message that comes in; first come, first served. `None` never comes: nobody closes it.
+    /// Waits for budget for an incoming message, first come, first served. Never returns `None`, since the semaphore is
+    /// never closed.
     pub(super) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()
     }
@@ -95,7 +96,7 @@ impl LinkBudget {
         self.replies_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether so much waits to be sent that no further request is to be answered. One reply may pass it.
+    /// Whether so many reply bytes are unsent that no further request may be answered. One reply may exceed the limit.
     pub(super) fn is_full_of_replies(&self) -> bool {
         self.replies_bytes.load(Ordering::Relaxed) > self.incoming_bytes_max
     }
@@ -105,7 +106,7 @@ impl LinkBudget {
     }
 }
 
-/// Far below what a semaphore counts: it is asked for messages that fit.
+/// Converts bytes to permits. Only messages that fit get here, so the result is far below a semaphore's maximum.
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }

@@ -1,6 +1,4 @@
-//! The turns of a link, for both sides: read what has come, pass on whole messages, send what is queued.
-//!
-//! Must not know what messages mean.
+//! The I/O of a connected link, on either side: reads frames, delivers complete messages, and sends what is queued.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,29 +19,29 @@ use super::outbox::Outbox;
 use super::{LINK_REPLY_BYTES_MAX, Links};
 use crate::reactor::{ReadResult, Readiness, Schedule, Socket};
 
-/// What an emptied read buffer may keep.
+/// An empty read buffer with more capacity than this is freed.
 const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
 
-/// How long a long message waits for the peer to say what it understands: it says so before anything else.
+/// How long a long message waits for the peer's feature bits. A peer that has any sends them first.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A peer that was given room for a message and sends nothing of any for so long has stalled.
+/// A peer that has credit for a message and sends no fragment for this long has stalled.
 const FRAGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A peer that gives no leave for any of the messages that wait for it, or does not read, for so long has stalled. Longer
-/// than it waits for room itself, as long as what has the room moves.
+/// A peer that grants no credit to any waiting message, or does not read, for this long has stalled. It exceeds the
+/// peer's own wait for its budget, as long as the messages that hold the budget make progress.
 const SEND_CREDIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often a link that waits for the peer looks at the clock.
+/// How often a link that waits for the peer checks its timeouts.
 const TIMEOUT_POLL: Duration = Duration::from_secs(1);
 
-/// How often a link with parked requests looks whether other links' replies have gone.
+/// How often a link with parked requests checks whether other links' replies have been sent.
 const BUDGET_POLL: Duration = Duration::from_millis(5);
 
-/// Requests of one link that wait until the process's large replies are sent; more are refused.
+/// The most requests of one link that are parked until the process's large replies are sent. More are refused.
 const PARKED_MAX: usize = 4096;
 
-/// Why a link ended.
+/// Why a link was closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("{0}")]
@@ -65,13 +63,13 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
-    /// Tells it: aloud if the peer has done what no memring node does.
+    /// Logs that the link is down, as a warning if the peer has done what no memring node does.
     pub(super) fn log(&self, peer: impl std::fmt::Display, direction: &str) {
         match self {
             Self::Frame(_) | Self::WrongSide | Self::Stalled => {
                 tracing::warn!(%peer, end = %self, "{direction} link down")
             }
-            // Strangers are told of once, where they are refused.
+            // Unauthenticated peers are logged once, where they are refused.
             Self::Socket(_) | Self::Closed | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
                 tracing::debug!(%peer, end = %self, "{direction} link down")
             }
@@ -79,23 +77,23 @@ impl LinkError {
     }
 }
 
-/// What a link hands over.
+/// What a link delivers to its thread.
 pub(super) enum LinkEvent<'a> {
     Message(Message),
-    /// What need not be kept beyond the call.
+    /// A message that borrows from the read buffer.
     InPlace(BorrowedMessage<'a>),
-    /// A request of a newer version, or one too many: to be refused.
+    /// A request to refuse: one of a newer version, or one too many.
     Refusable(RequestId),
-    /// More of this request was sent, or more of its reply has come. On the side that dialled.
+    /// More of this request was sent, or more of its reply has arrived. Only on the side that dialled.
     Progress(RequestId),
-    /// The trace that the request of this id belongs to, which comes next.
+    /// The trace context of the request with this id, which arrives next.
     Trace(RequestId, TraceContext),
 }
 
 /// Which side of a link this is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Side {
-    /// Sends requests. Replies are taken however much is unsent: they are what frees the requests.
+    /// Sends requests. Replies are read however much is unsent, because they complete the requests.
     Dialled,
     /// Sends replies. While more than [`LINK_REPLY_BYTES_MAX`] of them are unsent nothing is read.
     Serving,
@@ -109,18 +107,18 @@ pub(super) struct Channel {
     side: Side,
     input: BytesMut,
     inbox: Inbox,
-    /// Requests that are here, and wait until earlier replies are sent.
+    /// Received requests that wait until earlier replies are sent.
     parked: VecDeque<Message>,
-    /// The peer has not said its first word.
+    /// The peer has not sent its preamble or a first reply yet.
     is_negotiating: bool,
     started: Mono,
-    /// When the peer last sent some of a large message, or owed none.
+    /// When the peer last sent a fragment of a large message.
     last_fragment: Mono,
-    /// Frames of long messages that had begun when that last changed, and when; `None` if none was waiting.
+    /// The count of started frames of long messages, and when it last changed. `None` if no long message is waiting.
     send_progress: Option<(u64, Mono)>,
 }
 
-/// Takes what a link hands over.
+/// Receives the events of a link.
 pub(super) trait EventSink {
     fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError>;
 }
@@ -132,7 +130,7 @@ impl<F: FnMut(LinkEvent<'_>) -> Result<(), LinkError>> EventSink for F {
 }
 
 impl Channel {
-    /// `input` is what has come already.
+    /// Creates the channel. `input` holds the bytes that have already been read.
     pub(super) fn new(
         socket: Socket,
         outbox: &Rc<Outbox>,
@@ -156,7 +154,7 @@ impl Channel {
         }
     }
 
-    /// Does what can be done now, and says when to go on.
+    /// Does everything that is possible without blocking, and returns when to run again.
     pub(super) fn poll(
         &mut self,
         now: Now,
@@ -184,7 +182,7 @@ impl Channel {
         }
         self.check_timeouts(now)?;
         let is_full = self.is_full();
-        // What the socket has taken at once leaves whole frames to decode, or more to read or send.
+        // The flush may have made space to decode buffered frames, and there may be more to read or send.
         let continues = !is_full && (was_full || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
         Ok(if continues {
@@ -194,7 +192,7 @@ impl Channel {
         })
     }
 
-    /// Hands over whole messages; true if it stopped because too much is unsent.
+    /// Delivers the complete messages in the input. Returns true if it stopped because too much is unsent.
     fn decode(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         if self.is_negotiating && !self.negotiate(links)? {
             return Ok(false);
@@ -203,7 +201,7 @@ impl Channel {
             if self.is_full() {
                 return Ok(true);
             }
-            // Large replies that are not sent yet do not hold up what is answered in a word.
+            // These messages have short replies, so they are not parked behind large unsent replies.
             if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
                 sink.deliver(LinkEvent::InPlace(read))?;
                 self.input.advance(frame_len);
@@ -242,7 +240,8 @@ impl Channel {
         Ok(false)
     }
 
-    /// A peer that knows fragments answers with its preamble first, an older one with a reply. False: nothing came yet.
+    /// Learns the peer's features. A peer that supports fragments first sends its preamble, an older one a reply.
+    /// Returns false if neither has arrived.
     fn negotiate(&mut self, links: &Links) -> Result<bool, LinkError> {
         let features = match is_preamble(&self.input) {
             None => return Ok(false),
@@ -289,10 +288,10 @@ impl Channel {
         Ok(())
     }
 
-    /// What began to come will not come whole.
+    /// Handles a large message that was refused after its first fragment.
     fn refuse_arrival(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
         match self.side {
-            // The peer is told in place of a reply.
+            // The peer gets the refused credit instead of a reply.
             Side::Serving => Ok(()),
             Side::Dialled => {
                 let refused = Reply::Control(ControlReply::Refused(Refusal::Busy));
@@ -305,7 +304,7 @@ impl Channel {
         if self.side == Side::Dialled { sink.deliver(LinkEvent::Progress(id)) } else { Ok(()) }
     }
 
-    /// Tells what was sent of requests, and which are not sent at all.
+    /// Reports the requests that have made progress, and those that will not be sent.
     fn report_sent(&self, sink: &mut impl EventSink) -> Result<(), LinkError> {
         for id in self.outbox.take_progressed() {
             self.report_progress(id, sink)?;
@@ -343,7 +342,7 @@ impl Channel {
         self.side == Side::Serving && self.outbox.unsent_bytes() > LINK_REPLY_BYTES_MAX
     }
 
-    /// How long to wait at most; `None` if nothing is to be looked at.
+    /// Returns the longest wait before the next run, or `None` if there is nothing to check.
     fn poll_interval(&self) -> Option<Duration> {
         if !self.parked.is_empty() {
             return Some(BUDGET_POLL);

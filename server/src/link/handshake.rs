@@ -1,6 +1,7 @@
-//! The first bytes of a link that a peer has dialled: is it a node of this cluster, and for which thread?
+//! Reads the preamble of an incoming link, which says whether the peer belongs to this cluster and which thread the
+//! link is for.
 //!
-//! A stranger costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`]. Must not know messages.
+//! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`].
 
 use std::io;
 use std::time::Duration;
@@ -15,13 +16,14 @@ use memring_protocol::ring_message::RingMessage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// How long a dialler may take for its first byte, and then to say who it is.
+/// How long a caller may take for its first byte, and then again for its preamble.
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Links and strangers at once: far above what a thousand nodes with many threads need, far below the kernel's limits.
+/// The most incoming links and handshakes at once: far above what a thousand nodes with many threads need, far below
+/// the kernel's limits.
 pub(crate) const PEER_LINKS_MAX: usize = 32 * 1024;
 
-/// Why a link is not taken.
+/// Why an incoming link is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("{0}")]
@@ -34,7 +36,7 @@ pub(crate) enum HandshakeError {
     Silent,
 }
 
-/// What this node says first on a link, with these features besides.
+/// Encodes this node's preamble, with additional feature bits.
 pub(crate) fn preamble(settings: &Settings, features: u64) -> Bytes {
     let mut preamble = Preamble::new(&settings.cluster, settings.name.clone(), settings.generation);
     (preamble.features, preamble.address) = (preamble.features | features, Some(settings.peer));
@@ -43,7 +45,7 @@ pub(crate) fn preamble(settings: &Settings, features: u64) -> Bytes {
     encoded.freeze()
 }
 
-/// An encoded preamble with the ring that the node is in now.
+/// Adds the node's current ring to an encoded preamble.
 pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
     let Ok(Some(preamble)) = decode_preamble(&mut BytesMut::from(&encoded[..])) else { return encoded.clone() };
     let mut encoded = BytesMut::new();
@@ -51,7 +53,7 @@ pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
     encoded.freeze()
 }
 
-/// What it answers to a node of another cluster.
+/// Encodes the response to a node of another cluster.
 pub(crate) fn refusal(settings: &Settings) -> Bytes {
     let mut bytes = BytesMut::from(&preamble(settings, 0)[..]);
     let message = RingMessage::OtherCluster { cluster: settings.cluster.clone() };
@@ -61,16 +63,16 @@ pub(crate) fn refusal(settings: &Settings) -> Bytes {
     bytes.freeze()
 }
 
-/// Tells a node of another cluster so, that it can tell its operator.
+/// Sends `refusal` if the caller belongs to another cluster, so that it can report that to its operator.
 pub(crate) async fn send_refusal(stream: &mut TcpStream, error: &HandshakeError, refusal: &[u8]) {
     if matches!(error, HandshakeError::Refused(PreambleError::Cluster(_))) {
-        // A fresh socket takes so little at once; one that does not is closed without it.
+        // A new socket accepts so few bytes at once. One that does not is closed without them.
         let _ = tokio::time::timeout(PREAMBLE_TIMEOUT, stream.write_all(refusal)).await;
     }
 }
 
-/// The dialler's first byte, which stays to be read. `None` if it has closed before: so do `memring doctor` and health checks, to
-/// see that the port is open.
+/// Peeks at the caller's first byte. Returns `None` if it closes first, as `memring doctor` and health checks do when
+/// they test the port.
 pub(crate) async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, HandshakeError> {
     let mut first = [0];
     match tokio::time::timeout(PREAMBLE_TIMEOUT, stream.peek(&mut first)).await {
@@ -82,7 +84,7 @@ pub(crate) async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, Handsha
     }
 }
 
-/// Reads and checks the preamble. Returns it with the bytes that came behind it.
+/// Reads and checks the preamble. Returns it with the bytes that followed it.
 pub(crate) async fn handshake(
     stream: &mut (impl AsyncRead + Unpin),
     cluster: &str,
@@ -100,7 +102,7 @@ async fn read_preamble(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Preambl
         if let Some(preamble) = decode_preamble(&mut input)? {
             return Ok((preamble, input));
         }
-        // A whole preamble fits, or `decode_preamble` has refused it.
+        // A complete preamble fits, or `decode_preamble` has refused it.
         if stream.read_buf(&mut input).await? == 0 {
             return Err(HandshakeError::Silent);
         }

@@ -1,6 +1,4 @@
-//! What arrives on one link, and the room that a large message needs before the rest may come.
-//!
-//! Must not know sockets, or what messages mean.
+//! Reassembles the messages that arrive on one link, and grants the peer credit for large ones as the budget allows.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -16,15 +14,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::budget::LinkBudget;
 use super::outbox::Outbox;
 
-/// Room that is waited for.
+/// A pending reservation of the link budget.
 type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
 
-/// What becomes of a large message that has begun.
+/// The decision on a large message whose first fragment has arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Acceptance {
-    /// It goes on, now or once there is room.
+    /// The rest may be sent, now or once the budget allows.
     Accepted,
-    /// It is too large, at any time.
+    /// The message can never be received.
     Refused,
 }
 
@@ -35,12 +33,12 @@ pub(super) struct Inbox {
     outbox: Rc<Outbox>,
     of_replies: bool,
     permits: BTreeMap<RequestId, OwnedSemaphorePermit>,
-    /// Messages that wait for room, in the order in which they began.
+    /// Messages that wait for the budget, in the order in which they started.
     waiting: Vec<(RequestId, PermitFuture)>,
 }
 
 impl Inbox {
-    /// Nothing has come. Leave to go on is given through `outbox`.
+    /// Creates the incoming half of a link that sends its credits through `outbox`.
     pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
         Self {
             streams: FrameDecoder::default(),
@@ -57,7 +55,8 @@ impl Inbox {
         self.streams.decode(input)
     }
 
-    /// A message of so many bytes has begun: it goes on when there is room.
+    /// Handles the first fragment of a message of `bytes` bytes. The peer gets credit for the rest when the budget
+    /// allows.
     pub(super) fn begin(&mut self, id: RequestId, bytes: usize) -> Acceptance {
         if self.budget.never_fits(bytes) {
             tracing::warn!(bytes, "refused a message from a peer: larger than -I of this node allows");
@@ -69,12 +68,12 @@ impl Inbox {
         }
         let budget = Arc::clone(&self.budget);
         self.waiting.push((id, Box::pin(async move { budget.acquire(bytes).await })));
-        // The next turn takes its place in the queue.
+        // The future joins the queue when the link's next run polls it.
         self.outbox.wake();
         Acceptance::Accepted
     }
 
-    /// Lets those go on for which there is room by now. Returns those that must be refused after all.
+    /// Grants credit to the waiting messages that fit the budget by now. Returns those that must be refused after all.
     pub(super) fn admit(&mut self) -> Vec<RequestId> {
         if self.waiting.is_empty() {
             return Vec::new();
@@ -95,14 +94,14 @@ impl Inbox {
             .collect()
     }
 
-    /// A message was handed over: its room is the store's business from here on.
+    /// Releases the budget of a delivered message. From here on the store accounts for it.
     pub(super) fn release(&mut self, id: RequestId) {
         if !self.permits.is_empty() {
             self.permits.remove(&id);
         }
     }
 
-    /// Whether the peer owes the rest of something.
+    /// Whether the peer has credit for a message that it has not finished.
     pub(super) fn expects_fragments(&self) -> bool {
         self.streams.expects_fragments()
     }

@@ -1,6 +1,4 @@
-//! Links that peers have dialled: requests in, replies out.
-//!
-//! Must not know what is asked, nor who may ask (`handshake`).
+//! Serves the links that peers have dialled: requests in, replies out.
 
 use std::rc::Rc;
 
@@ -20,13 +18,13 @@ use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
 use crate::reactor::{RawStream, Readiness, Schedule, Task};
 
-/// Who dialled.
+/// The peer that has dialled a link.
 pub(crate) struct Caller {
-    /// The preamble's.
+    /// The feature bits of its preamble.
     pub(crate) features: u64,
-    /// Holds while no other process has taken its name.
+    /// Stays valid while no other process has taken the peer's name.
     pub(crate) pass: LinkPermit,
-    /// The connection's half of TLS, if it is secure.
+    /// The TLS session, if the link has one.
     pub(crate) session: Option<Session>,
 }
 
@@ -37,11 +35,11 @@ struct IncomingLink<M, S> {
     pass: LinkPermit,
     outbox: Rc<Outbox>,
     channel: Channel,
-    /// Counts the link.
+    /// Counts against the limit of links.
     _permit: OwnedSemaphorePermit,
 }
 
-/// Serves a link whose preamble has passed, until it ends. `input` is what came behind the preamble; `permit` counts the link.
+/// Serves a link whose preamble was accepted, until it closes. `input` holds the bytes that followed the preamble.
 pub(crate) fn serve<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     stream: std::net::TcpStream,
@@ -57,7 +55,7 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
         set_socket_options(&socket);
         socket.begin();
         let links = &thread.links;
-        // An older peer would not know what a preamble means here.
+        // An older peer would not understand a preamble here.
         let first = if features & FRAGMENTS != 0 { &links.preamble[..] } else { &[] };
         let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
         let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
@@ -84,7 +82,7 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
     }
 }
 
-/// What a link may deliver although its pass does not hold.
+/// Filters the events of a link whose pass is no longer valid: only ring messages are delivered.
 #[cold]
 fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'a>, LinkError> {
     match event {
@@ -118,7 +116,7 @@ fn deliver<M: Machine, S: EffectHandler>(
             thread.call_at(now, |machine, now, fx| machine.on_peer_request(now, link, id, request, fx), |_effects| {});
         }
         LinkEvent::Refusable(id) => {
-            // It will ask in an older way, or someone else.
+            // The peer retries with an older kind of request, or with another node.
             let refusal = Reply::Control(ControlReply::Refused(Refusal::Busy));
             outbox.push(&Message::Reply(id, refusal));
         }

@@ -1,7 +1,7 @@
-//! One link's long messages on their way out: whose turn it is, and what may be sent.
+//! Schedules the fragments of the long messages that one link sends.
 //!
-//! At most limits::STREAMS_MAX have begun. They take turns once the peer has room for them, and the others wait. Values
-//! are shared, not copied. Must not know sockets, or what messages are for.
+//! At most `STREAMS_MAX` messages are started, and the others wait. Started messages for which the peer has granted
+//! credit are sent round robin. Values are shared, not copied.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,17 +15,17 @@ use memring_protocol::message::{Message, RequestId};
 use super::budget::LinkBudget;
 use super::outbox::Slices;
 
-/// Refusals that the link's task has not taken yet; above it they are left to the requests' patience.
+/// The most refusals that wait for the link's task. Further requests are left to time out.
 const REFUSED_MAX: usize = 1024;
 
-/// A message of which something was sent.
+/// A message whose first fragment has been sent.
 #[derive(Debug)]
 struct StartedMessage {
     message: FragmentedMessage,
     has_credit: bool,
 }
 
-/// The queue.
+/// The long messages that wait to be sent on one link.
 pub(super) struct LongQueue {
     budget: Arc<LinkBudget>,
     of_replies: bool,
@@ -37,19 +37,20 @@ pub(super) struct LongQueue {
     unfragmented: VecDeque<FragmentedMessage>,
     /// Bytes of messages that are not in a frame yet.
     bytes: usize,
-    /// How many frames have begun.
+    /// How many frames have been started.
     frames: u64,
     refused: Vec<Message>,
     progressed: Vec<RequestId>,
 }
 
 impl LongQueue {
-    /// Above the room's limit for one link they are refused; one may pass it.
+    /// Creates a queue of requests. Requests beyond the budget's limit for one link are refused, but a single one may
+    /// exceed it.
     pub(super) fn of_requests(budget: &Arc<LinkBudget>) -> Self {
         Self::new(budget, false)
     }
 
-    /// They are counted in the room's replies.
+    /// Creates a queue of replies, which count against the process's budget for replies.
     pub(super) fn of_replies(budget: &Arc<LinkBudget>) -> Self {
         Self::new(budget, true)
     }
@@ -88,17 +89,18 @@ impl LongQueue {
         self.bytes
     }
 
-    /// How many frames have begun: while it stays the same, nothing moves.
+    /// Returns how many frames have been started. While it stays the same, the queue makes no progress.
     pub(super) fn frames(&self) -> u64 {
         self.frames
     }
 
-    /// The peer does not know fragments: what fits goes as one frame.
+    /// Sends each waiting message that fits as one frame, for a peer that does not support fragments.
     pub(super) fn disable_fragments(&mut self) {
         self.unfragmented.append(&mut self.waiting);
     }
 
-    /// See `Outbox::hear_leave`. A leave for a message that is not there says nothing.
+    /// Handles the peer's credit for a message, and ignores one for an unknown message. Returns a substitute reply if
+    /// the peer refuses.
     pub(super) fn on_credit(&mut self, id: RequestId, credit: SendCredit) -> Option<Message> {
         let at = self.started.iter().position(|started| started.message.id() == id && !started.has_credit)?;
         if credit == SendCredit::Granted {
@@ -134,13 +136,13 @@ impl LongQueue {
         !self.waiting.is_empty() && self.started.len() < STREAMS_MAX
     }
 
-    /// Begins the next frame, if anything may be sent.
+    /// Starts the next frame. Returns false if nothing may be sent.
     pub(super) fn begin_frame(&mut self, in_fragments: bool) -> bool {
         if let Some(message) = self.unfragmented.pop_front() {
             self.begin_unfragmented(message);
             return true;
         }
-        // Openings first: the peer makes room while others go on.
+        // First fragments have priority, so that the peer reserves memory while other messages are sent.
         let next = if in_fragments && self.may_begin() {
             self.waiting.pop_front().map(|message| StartedMessage { message, has_credit: false })
         } else {
@@ -172,13 +174,13 @@ impl LongQueue {
         }
     }
 
-    /// Offers the frame's bytes.
+    /// Passes the unsent bytes of the current frame to `write`.
     pub(super) fn with_frame<T>(&self, write: impl FnOnce(&[io::IoSlice<'_>]) -> T) -> T {
         let slices: Slices<'_> = self.frame.iter().map(|piece| io::IoSlice::new(piece)).collect();
         write(&slices)
     }
 
-    /// So much of the frame was sent.
+    /// Drops `sent` bytes of the current frame.
     pub(super) fn advance(&mut self, mut sent: usize) {
         while let Some(piece) = self.frame.front_mut() {
             let part = sent.min(piece.len());

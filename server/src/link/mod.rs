@@ -1,14 +1,15 @@
 //! Links between nodes: one from each thread to each peer that it talks to, and those that peers have dialled.
 //!
-//! A thread has its own links, so a reply arrives at the worker that asked. The side that dials sends requests, and the
-//! other side replies. When an outgoing link ends, its open questions are lost, and the machine is told once. Must not
-//! know what messages mean.
+//! Each thread has its own links, so a reply arrives at the worker that sent the request. The side that dials sends
+//! requests, and the other side replies. When an outgoing link closes, its requests in flight are lost, and the state
+//! machine is notified once. A long message is sent in fragments: the receiver reserves memory after the first one, and
+//! then grants credit for the rest. Must not know what messages mean.
 //!
 //! ```text
-//! outgoing   dial, preamble, requests out, replies in        outbox      what waits to be sent, bounded
-//! incoming   requests in, replies out                        long_queue  of it, what goes in fragments
-//! handshake  whose link is this, and which thread's?         arrivals    what comes, and its room
-//! exchange   the turns that both take                         room        for large messages, the process's
+//! outgoing   dials, sends requests         outbox      the bounded send queue
+//! incoming   serves requests               long_queue  its fragmented messages
+//! handshake  checks the preamble           inbox       incoming fragments and credit
+//! channel    the I/O of both sides         budget      the process's memory for large messages
 //! ```
 
 mod budget;
@@ -47,51 +48,51 @@ use crate::security::Security;
 /// Set in a preamble's features by a control thread: the link is for the other side's control thread.
 pub(crate) const CONTROL_LINK: u64 = 1 << 63;
 
-/// Unsent bytes of whole frames at which an outgoing link is given up: a peer that lets so much pile up is lost for now.
-/// Long messages have a limit of their own ([`Room`]).
+/// The amount of unsent complete frames at which an outgoing link is closed and its peer counts as lost. Long messages
+/// have a limit of their own ([`LinkBudget`]).
 const LINK_QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Unsent bytes of replies in whole frames at which an incoming link is no longer read. One frame may pass it. Long
-/// replies have a limit of their own ([`Room`]).
+/// The amount of unsent replies in complete frames at which an incoming link is no longer read. One frame may exceed
+/// it. Long replies have a limit of their own ([`LinkBudget`]).
 const LINK_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// How long a dial may take: a node of the same cluster answers within milliseconds.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How much longer the handshake of TLS may take: it is work, and waits for its turn.
+/// The additional time for a TLS handshake, which needs CPU time and may be queued.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// After a failed dial, or a link that ended as soon as it was up, a peer counts as lost for this long without another
-/// dial, or as little as half of it by chance, so that all who lost it at once do not come back at once; twice as long after
-/// each failure…
+/// The first backoff after a failed dial, or after a link that closed as soon as it was up. Meanwhile the peer counts
+/// as lost and is not dialled. It doubles with each failure, and random jitter shortens it by up to half so that not
+/// all nodes redial at once.
 const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// … up to this: a node that is back waits no longer for its traffic.
+/// The longest backoff, which bounds how long a node that is back waits for its traffic.
 const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(400);
 
-/// A link that lived for so long was no failure.
+/// A link that was up for this long resets the backoff.
 const STABLE_LINK_MIN: Duration = Duration::from_secs(1);
 
-/// How long after its last failed dial a peer's pause is remembered: addresses that are gone must not pile up.
+/// How long a peer's backoff is remembered after its last failed dial, so that dead addresses do not accumulate.
 const BACKOFF_RETENTION: Duration = Duration::from_secs(60);
 
-/// How long sent bytes may stay unacknowledged: after a cut the kernel would go on for a quarter of an hour, and try
-/// again a minute after it healed. Longer than any stall that is not a failure.
+/// How long sent bytes may stay unacknowledged. After a network partition the kernel would otherwise retry for a
+/// quarter of an hour, and resume only a minute after it healed. It is longer than any stall that is not a failure.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
-/// After how long without a word the kernel asks whether the other side is still there: in large clusters most links rest most of
-/// the time. Who is gone is told by gossip; this frees what its links hold, and keeps them alive in firewalls.
+/// The idle time before TCP keepalive probes start: in large clusters most links are mostly idle. Gossip detects failed
+/// nodes; keepalive frees their links, and keeps live links open in firewalls.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
-/// How much the kernel may hold unsent: enough to keep a fast network busy between two turns, and what a small message
-/// that overtakes a large one waits behind at most, with what is on the way.
+/// How many unsent bytes the kernel may hold. It keeps a fast network busy between two iterations. Together with the
+/// bytes in transit, it bounds the wait of a small message that overtakes a large one.
 #[cfg(target_os = "linux")]
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
-/// How often it is told how much waits to be sent.
+/// How often the lengths of the send queues are published.
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What one read may take at most.
+/// The most bytes of one read.
 const READ_BYTES: usize = 64 * 1024;
 
 /// A thread's links.
@@ -99,7 +100,7 @@ pub(crate) struct Links {
     preamble: Bytes,
     addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
-    /// What is read, until the link has it: one link reads at a time.
+    /// A read buffer that all links share, since one link reads at a time.
     read_buffer: RefCell<Vec<u8>>,
     budget: Arc<LinkBudget>,
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
@@ -111,7 +112,7 @@ pub(crate) struct Links {
     rng: Rng,
 }
 
-/// A peer whose last dial failed.
+/// The redial backoff of a peer whose last dial failed.
 #[derive(Clone, Copy)]
 struct Backoff {
     until: Mono,
@@ -119,7 +120,8 @@ struct Backoff {
 }
 
 impl Links {
-    /// No links yet. `preamble` is what this thread says first, encoded; `room` is the process's; `seed` is the thread's own.
+    /// Creates a thread's links. `preamble` is the encoded preamble that it sends, `budget` is shared by the process,
+    /// and `seed` is unique to the thread.
     pub(crate) fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
         Self {
             preamble,
@@ -137,15 +139,15 @@ impl Links {
         }
     }
 
-    /// Makes the links that this thread dials name the node's ring, and end when the node leaves it.
+    /// Makes the links that this thread dials name the node's ring, and close when the node leaves it.
     pub(crate) fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
         Self { addresses: Arc::clone(addresses), ..self }
     }
 
-    /// Reads once, behind what is in `input`.
+    /// Reads once, and appends the bytes to `input`.
     fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
         let mut read_buffer = self.read_buffer.borrow_mut();
-        // Once a thread, and not on one without links.
+        // Allocates once, and never on a thread without links.
         read_buffer.resize(READ_BYTES, 0);
         let arrived = socket.read(&mut read_buffer)?;
         if let ReadResult::Bytes(count) = arrived {
@@ -154,21 +156,21 @@ impl Links {
         Ok(arrived)
     }
 
-    /// Queues a reply on the link that its request came on; dropped if the link is gone.
+    /// Queues a reply on the link of its request, or drops it if the link is closed.
     pub(crate) fn answer(&self, link: LinkId, message: &Message) {
         if let Some(outbox) = self.incoming.borrow().get(&link) {
             outbox.push(message);
         }
     }
 
-    /// The same, for an acknowledgement.
+    /// Like [`Self::answer`], for an acknowledgement.
     pub(crate) fn acknowledge(&self, link: LinkId, id: RequestId, ack: Acknowledgement) {
         if let Some(outbox) = self.incoming.borrow().get(&link) {
             outbox.acknowledge(id, ack);
         }
     }
 
-    /// Tells how much waits to be sent to each peer, once in [`QUEUES_TOLD_EVERY`].
+    /// Publishes the unsent bytes for each peer, at most once in [`QUEUE_REPORT_INTERVAL`].
     pub(crate) fn report_queues(&self, now: Mono) {
         if self.queues_reported.get().is_some_and(|reported| now.since(reported) < QUEUE_REPORT_INTERVAL) {
             return;
@@ -204,7 +206,7 @@ impl Links {
         backoffs.insert(peer, Backoff { until, wait });
     }
 
-    /// A link that was up at `since` has ended.
+    /// Updates the backoff for a link that came up at `since` and has closed.
     fn link_closed(&self, peer: SocketAddr, since: Mono, now: Mono) {
         if now.since(since) >= STABLE_LINK_MIN {
             self.backoffs.borrow_mut().remove(&peer);
@@ -213,14 +215,14 @@ impl Links {
         }
     }
 
-    /// A part of a time, as long as chance has it.
+    /// Returns a random duration below `time`.
     fn jitter(&self, time: Duration) -> Duration {
         let fraction = self.rng.next_u64() % 1024;
         time * fraction as u32 / 1024
     }
 }
 
-/// Sets what every link's socket needs. A socket that refuses still works, only slower to notice a cut.
+/// Sets the options of a link's socket. If that fails the link still works, but detects a network partition later.
 fn set_socket_options(socket: &Socket) {
     let socket = socket.options();
     let _ = socket.set_tcp_nodelay(true);

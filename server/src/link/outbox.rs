@@ -1,8 +1,8 @@
-//! What waits to be sent on one link: whole frames, batches of acknowledgements, and fragments of long messages.
+//! The send queue of one link: complete frames, batches of acknowledgements, and fragments of long messages.
 //!
-//! A whole frame overtakes long messages: it waits for one fragment at most. Long messages take turns, so a shorter one
-//! does not wait for the longest. Messages whose form depends on the peer's release wait until that is known. Must not
-//! know which side dialled, nor what happens when the link ends.
+//! A complete frame overtakes long messages, and waits for one fragment at most. Long messages are interleaved, so a
+//! shorter one does not wait for the longest. Messages whose encoding depends on the peer's release are held until its
+//! features are known.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
@@ -21,18 +21,18 @@ use super::budget::LinkBudget;
 use super::long_queue::LongQueue;
 use crate::reactor::{LocalWaker, Socket};
 
-/// What an emptied outbox may keep.
+/// An empty outbox with more capacity than this frees it.
 const SPARE_BYTES_MAX: usize = 64 * 1024;
 
-/// What one flush may send of long messages: a peer that reads as fast must not keep a thread from its other tasks.
+/// The most bytes of long messages in one flush, so that a fast peer cannot keep the thread from its other tasks.
 const FLUSH_BYTES_MAX: usize = 1024 * 1024;
 
-/// What the other side understands.
+/// The protocol features that the peer supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum PeerFeatures {
-    /// It has not said it yet: long messages wait, and so do those that tell a part of a second.
+    /// Not known yet. Long messages are held, and so are those with an expiry in fractions of a second.
     Unknown,
-    /// The features of its preamble.
+    /// The feature bits of the peer's preamble.
     Known(u64),
 }
 
@@ -56,7 +56,7 @@ impl PeerFeatures {
         if downgraded.is_some() || self.has_evictions() { downgraded } else { message.without_eviction_fields() }
     }
 
-    /// How it is told when items end.
+    /// Returns how expiry times are encoded for this peer.
     fn expiry_format(self) -> ExpiryFormat {
         match self {
             Self::Unknown => ExpiryFormat::WholeSecondsOnly,
@@ -66,29 +66,29 @@ impl PeerFeatures {
     }
 }
 
-/// Filled by effects, emptied by the link's task.
+/// The send queue of one link. Effects fill it, and the link's task drains it.
 pub(crate) struct Outbox {
     unsent: RefCell<BytesMut>,
-    /// What the next flush makes a frame of. `None` for a peer that takes them one by one.
+    /// The acknowledgements that the next flush sends in one frame. `None` for a peer that does not support batches.
     acknowledgements: Option<RefCell<AckBatch>>,
     long: RefCell<LongQueue>,
-    /// What waits for the peer's first word, with all that is said before: a few milliseconds' worth.
+    /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
     held: RefCell<Vec<Message>>,
     held_bytes: Cell<usize>,
     peer: Cell<PeerFeatures>,
     waker: Rc<LocalWaker>,
-    /// The link's task is about to flush: what is queued until then need not wake it.
+    /// The link's task is about to flush, so a push need not wake it.
     will_flush: Cell<bool>,
     closed: Cell<bool>,
 }
 
 impl Outbox {
-    /// For requests, on a link that is being dialled: starts with these bytes.
+    /// Creates the outbox of a link that is being dialled. `first` is sent before any request.
     pub(super) fn for_requests(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         Self::new(first, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
     }
 
-    /// For replies, on a link that a peer with these features has dialled.
+    /// Creates the outbox of a link that a peer with these features has dialled.
     pub(super) fn for_replies(first: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         let batches = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
         Self::new(first, PeerFeatures::Known(features), batches, LongQueue::of_replies(budget), waker)
@@ -108,7 +108,7 @@ impl Outbox {
         }
     }
 
-    /// Queues a message; what is queued in one turn is sent together.
+    /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
         if !self.peer.get().has_prefix_flushes()
             && let Some(downgraded) = self.peer.get().downgrade(message)
@@ -125,7 +125,7 @@ impl Outbox {
         self.queued(unsent, start, encoded, || message.clone());
     }
 
-    /// As [`Outbox::push`], for a replicate that others get too.
+    /// Like [`Outbox::push`], for a borrowed replicate request that other peers get too.
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
         let (peer, message) = (self.peer.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
         if (peer != PeerFeatures::Unknown && !peer.has_fragments())
@@ -139,14 +139,14 @@ impl Outbox {
         self.queued(unsent, start, encoded, message);
     }
 
-    /// Says which trace the next request belongs to, if the peer is known to understand that. It goes with the request.
+    /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
         if matches!(self.peer.get(), PeerFeatures::Known(features) if features & CONTEXTS != 0) {
             put_context(id, context, &mut self.unsent.borrow_mut());
         }
     }
 
-    /// `encoded` is what came of `message`, of which a whole frame lies in `unsent` from `start` on.
+    /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in `unsent`.
     fn queued(
         &self,
         unsent: &mut BytesMut,
@@ -156,7 +156,7 @@ impl Outbox {
     ) {
         match encoded {
             Ok(None) if self.held_bytes.get() > 0 => {
-                // It does not overtake what was asked before it.
+                // It must not overtake the messages that are held.
                 let bytes = unsent.len() - start;
                 unsent.truncate(start);
                 return self.hold(message(), bytes);
@@ -165,7 +165,7 @@ impl Outbox {
             Ok(None) => {}
             Ok(Some(long)) => self.long.borrow_mut().push(long),
             Err(error) => {
-                // The other side waits until its patience ends.
+                // The requester will time out.
                 tracing::warn!(%error, "cannot send a message to a peer");
                 return;
             }
@@ -178,7 +178,7 @@ impl Outbox {
         self.held_bytes.set(self.held_bytes.get() + bytes);
     }
 
-    /// Queues an acknowledgement; those of one turn go in one frame if the peer takes it.
+    /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
         match &self.acknowledgements {
             Some(batch) => {
@@ -189,13 +189,13 @@ impl Outbox {
         }
     }
 
-    /// Lets the peer send the rest of a long message, or tells it not to.
+    /// Grants or refuses the peer the credit to send the rest of a long message.
     pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: SendCredit) {
         put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut());
         self.wake_to_send();
     }
 
-    /// The peer has said what it understands.
+    /// Sets the peer's features, and queues the messages that were held for them.
     pub(super) fn set_features(&self, features: u64) {
         let peer = PeerFeatures::Known(features);
         self.peer.set(peer);
@@ -203,48 +203,49 @@ impl Outbox {
             self.long.borrow_mut().disable_fragments();
         }
         self.held_bytes.set(0);
-        // In a statement of its own, so that the borrow is over before they are queued.
+        // A separate statement ends the borrow before the messages are queued.
         let held = self.held.take();
         held.iter().for_each(|message| self.push(message));
     }
 
-    /// Whether something waits for the peer to say what it understands.
+    /// Whether any message is held until the peer's features are known.
     pub(super) fn awaits_features(&self) -> bool {
         self.peer.get() == PeerFeatures::Unknown && (self.long.borrow().bytes() > 0 || self.held_bytes.get() > 0)
     }
 
-    /// The peer has answered the opening of a long message. What stands for the reply to a request that it will not take.
+    /// Handles the peer's credit for a long message. Returns a substitute reply if the peer refuses the message.
     pub(super) fn on_credit(&self, id: RequestId, credit: SendCredit) -> Option<Message> {
         self.long.borrow_mut().on_credit(id, credit)
     }
 
-    /// What stands for the replies to requests that were not sent: too much was queued, or the peer cannot take them.
+    /// Takes the substitute replies to requests that were not sent, because too much was queued or the peer cannot
+    /// receive them.
     pub(super) fn take_refused(&self) -> Vec<Message> {
         self.long.borrow_mut().take_refused()
     }
 
-    /// Long messages of which something was sent since this was asked last.
+    /// Takes the ids of the long messages that have made progress since the last call.
     pub(super) fn take_progressed(&self) -> Vec<RequestId> {
         self.long.borrow_mut().take_progressed()
     }
 
-    /// How many frames of long messages have begun, if some are waiting.
+    /// Returns how many frames of long messages have been started, or `None` if none is waiting.
     pub(super) fn long_frames(&self) -> Option<u64> {
         let long = self.long.borrow();
         (long.bytes() > 0).then(|| long.frames())
     }
 
-    /// Bytes of whole frames, and of what becomes one.
+    /// Returns the size of the complete frames and batched acknowledgements.
     pub(super) fn unsent_bytes(&self) -> usize {
         self.unsent.borrow().len() + self.acknowledgements.as_ref().map_or(0, |batch| batch.borrow().bytes())
     }
 
-    /// The same, and those of what waits for the peer's first word.
+    /// Returns [`Self::unsent_bytes`] plus the size of the held messages.
     pub(super) fn short_bytes(&self) -> usize {
         self.unsent_bytes() + self.held_bytes.get()
     }
 
-    /// Bytes of all that waits to be sent.
+    /// Returns the size of everything queued, including long messages.
     pub(super) fn queued_bytes(&self) -> usize {
         self.short_bytes() + self.long.borrow().bytes()
     }
@@ -254,7 +255,7 @@ impl Outbox {
         self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.peer.get().has_fragments())
     }
 
-    /// Ends the link, whatever is queued.
+    /// Closes the link, and discards whatever is queued.
     pub(super) fn close(&self) {
         self.closed.set(true);
         self.waker.wake();
@@ -264,7 +265,7 @@ impl Outbox {
         self.closed.get()
     }
 
-    /// The link's task runs, and will flush before it waits.
+    /// Records that the link's task is running and will flush before it waits.
     pub(super) fn expect_flush(&self) {
         self.will_flush.set(true);
     }
@@ -275,17 +276,17 @@ impl Outbox {
         }
     }
 
-    /// Has the link's task look again.
+    /// Wakes the link's task.
     pub(super) fn wake(&self) {
         self.waker.wake();
     }
 
-    /// The same, for a future.
+    /// Returns a waker of the link's task for a future.
     pub(super) fn waker(&self) -> Waker {
         self.waker.remote()
     }
 
-    /// Sends as much as the socket takes now, of long messages at most [`FLUSH_BYTES_MAX`].
+    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages.
     pub(super) fn flush(&self, socket: &mut Socket) -> io::Result<()> {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
@@ -295,7 +296,7 @@ impl Outbox {
         let mut long = self.long.borrow_mut();
         let mut remaining = FLUSH_BYTES_MAX;
         loop {
-            // A frame that has begun ends before another one begins.
+            // Frames must not interleave, so a started frame is finished first.
             let sent = if long.is_inside_frame() {
                 let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
                 remaining = remaining.saturating_sub(sent.unwrap_or(0));
@@ -321,5 +322,5 @@ impl Outbox {
     }
 }
 
-/// The most slices of one write: a fragment has few pieces, and what is left goes with the next.
+/// The slices of one vectored write. A fragment has few.
 pub(super) type Slices<'a> = smallvec::SmallVec<[IoSlice<'a>; 8]>;

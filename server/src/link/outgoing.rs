@@ -1,6 +1,6 @@
-//! Links that this thread dials: requests out, replies in.
+//! The links that this thread dials: requests out, replies in.
 //!
-//! However a link ends, the machine hears once that the peer is lost. Must not know what is asked.
+//! However a link closes, the state machine is notified once that the peer is lost.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,9 +20,11 @@ use crate::event_loop::{EffectHandler, EventLoop};
 use crate::machine::Machine;
 use crate::reactor::{RawStream, Readiness, Schedule, Socket, Task};
 
-/// Queues a request for a peer by `push`, dialling first if there is no link. False if a dial has just failed. Whatever is queued
-/// on a link that ends is lost, and so is what comes behind [`LINK_QUEUE_BYTES_MAX`] that the peer has let pile up: that
-/// ends the link.
+/// Queues a request for a peer through `push`, dialling first if there is no link. Returns false if a dial has just
+/// failed.
+///
+/// Whatever is queued on a link that closes is lost. A link with more than [`LINK_QUEUE_BYTES_MAX`] unsent is closed,
+/// and the request is lost with it.
 pub(crate) fn send<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
@@ -46,7 +48,7 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
         },
     };
     if outbox.short_bytes() > LINK_QUEUE_BYTES_MAX {
-        // Its task tells of the loss, this message's too, when it next runs.
+        // The link's task reports the loss, which covers this message, when it next runs.
         if !outbox.is_closed() {
             links.budget.links_given_up.increment();
         }

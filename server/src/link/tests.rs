@@ -168,7 +168,7 @@ fn ending(id: u64, bytes: usize, expiry: Expiry) -> Message {
     )
 }
 
-/// Asks for no more than an acknowledgement.
+/// A request that is answered by a mere acknowledgement.
 fn confirm(id: u64) -> Message {
     let key = Key::copy_from(b"key").expect("legal");
     Message::Request(
@@ -181,7 +181,7 @@ fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message
     send(machine, peer, |outbox| outbox.push(message))
 }
 
-/// Takes the next link and serves it with a machine of this room; what that saw, and the machine.
+/// Accepts the next link and serves it with a machine that has this budget. Returns the machine and what it records.
 async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>, features: Option<u64>) -> Served {
     let (mut stream, _from) = listener.accept().await.expect("a link");
     let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
@@ -311,7 +311,7 @@ fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
 fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        // Room for one of the large ones at a time.
+        // The budget fits one of the large messages at a time.
         let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
         let (requester, notes) = machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 64 * ITEM_MAX)), None);
         let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000];

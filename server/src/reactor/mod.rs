@@ -1,10 +1,16 @@
-//! One thread's sockets, tasks and times: a single wait serves them all.
+//! The reactor of one thread: a single wait serves all its sockets, wake-ups and deadlines.
 //!
-//! A [`Task`] owns a socket. It runs when that is ready, when somebody has woken it, or at its time; it does what can be done
-//! at once, and never waits. A task that is run in vain must take no harm, so that nothing here has to count exactly.
+//! A [`Task`] owns a socket. It runs when the socket is ready, when it is woken, or at its deadline. It does what is
+//! possible without blocking, and returns when it wants to run again. Tasks must tolerate spurious runs, so a late
+//! wake-up for a reused index, or a deadline that has moved, does no harm.
 //!
-//! It waits by epoll, or has a ring: then io_uring waits, receives and sends, and epoll is left with calls from other
-//! threads. Must not know what tasks do.
+//! One iteration waits, then runs the tasks with ready sockets, the deferred tasks, those whose deadline has passed,
+//! and those that were woken. A task that yields goes to the back of the run queue and runs only after the other ready
+//! tasks, so none can starve the rest. A task is taken out of its slot while it runs, so it can register and wake
+//! others.
+//!
+//! The reactor waits with epoll or with io_uring. In the latter case io_uring also receives and sends, and epoll
+//! handles only wake-ups from other threads. Must not know what tasks do.
 
 mod registration;
 mod socket;
@@ -32,38 +38,38 @@ use self::waker::RunQueue;
 pub(crate) use self::waker::{LocalWaker, ThreadWaker};
 use crate::clock::Clock;
 
-/// Sockets that one turn serves at most, before it looks at what is due.
+/// The most epoll events that one iteration handles before it checks the deadlines.
 const EVENTS_MAX: usize = 256;
 
-/// More tasks do not run together: what they hold meanwhile is not little.
+/// The most deferred tasks in one batch. Each holds its read buffer until it runs.
 const DEFERRED_MAX: usize = 32;
 
-/// So many sockets that are ready at once are a crowd.
+/// With at least this many ready sockets, it pays to defer tasks and batch their work.
 const BUSY_SOCKETS_MIN: usize = 4;
 
-/// The token of what other threads wake this one by.
+/// The epoll token for wake-ups from other threads.
 const REMOTE: Token = Token(usize::MAX);
 
-/// What a thread's reactor runs.
+/// A state machine that a [`Reactor`] runs.
 pub(crate) trait Task {
-    /// Does what can be done at once.
+    /// Does what is possible without blocking, and returns when to run again.
     fn run(&mut self, now: Now, ready: Readiness) -> Schedule;
 }
 
 /// When a task is to run again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Schedule {
-    /// When its socket is ready or it is woken, and at this time at the latest.
+    /// When its socket is ready or it is woken, or at the deadline if there is one.
     Wait(Option<Mono>),
-    /// Once others have had their turn.
+    /// After the other ready tasks have run.
     Yield,
-    /// At the end of this turn, with all others that say so.
+    /// Later in this iteration, in a batch with the other deferred tasks.
     Defer,
-    /// Never: it is over.
+    /// Never: the task is dropped.
     Done,
 }
 
-/// What a reactor waits with. It is made before the thread, so that others can wake that.
+/// The epoll instance of a reactor. It is created before the thread starts, so that other threads can get its waker.
 pub(crate) struct Poller {
     poll: Poll,
     remote: Arc<ThreadWaker>,
@@ -76,13 +82,13 @@ impl Poller {
         Ok(Self { poll, remote })
     }
 
-    /// How other threads wake this one.
+    /// Returns the handle with which other threads wake this one.
     pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
         &self.remote
     }
 }
 
-/// See the top of the file.
+/// Runs the tasks of one thread. The module's documentation describes the scheduling.
 pub(crate) struct Reactor {
     clock: Clock,
     now: Cell<Now>,
@@ -90,14 +96,14 @@ pub(crate) struct Reactor {
     uring: OnceCell<Rc<RefCell<Ring>>>,
     poll: RefCell<Poll>,
     events: RefCell<Events>,
-    /// Whether several sockets are ready in this turn.
+    /// Whether several sockets are ready in this iteration.
     is_busy: Cell<bool>,
-    /// Tasks that run at its end.
+    /// The tasks that have returned [`Schedule::Defer`].
     deferred: RefCell<Vec<usize>>,
     tasks: RefCell<Tasks>,
     run_queue: Rc<RunQueue>,
     remote: Arc<ThreadWaker>,
-    /// For secure sockets.
+    /// Buffers for TLS sockets.
     scratch: Rc<TlsBuffers>,
 }
 
@@ -119,7 +125,8 @@ impl Reactor {
         }
     }
 
-    /// Has io_uring work for the sockets that are entered from now on, on this thread alone. An error if the system does not allow it.
+    /// Uses io_uring for all sockets that are registered from now on. Only the calling thread may use the reactor
+    /// afterwards. Fails if the system does not allow io_uring.
     pub(crate) fn enable_uring(&self) -> io::Result<()> {
         let uring = Ring::new(&*self.poll.borrow())?;
         self.uring.get_or_init(|| Rc::new(RefCell::new(uring)));
@@ -131,24 +138,25 @@ impl Reactor {
         self.uring.get().is_some_and(|uring| uring.borrow().counts_as_iowait())
     }
 
-    /// The time of this turn.
+    /// Returns the cached time of this iteration.
     pub(crate) fn now(&self) -> Now {
         self.now.get()
     }
 
-    /// Whether [`Next::Together`] is worth saying.
+    /// Whether enough sockets are ready for [`Schedule::Defer`] to pay.
     pub(crate) fn is_busy(&self) -> bool {
         self.is_busy.get()
     }
 
-    /// The time, for whoever has done much since the turn began.
+    /// Refreshes and returns the cached time.
     pub(crate) fn read_clock(&self) -> Now {
         let now = self.clock.now();
         self.now.set(now);
         now
     }
 
-    /// Has a task run whenever this socket is ready, and once at the beginning. The task has the socket [begin](Socket::begin).
+    /// Registers a socket and creates its task, which runs once at the start and whenever the socket is ready. The task
+    /// must call [`Socket::begin`] once the socket is connected.
     pub(crate) fn register(
         &self,
         stream: RawStream,
@@ -173,7 +181,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Waits until there is something to do, or for this time, and lets every task run that has something to do.
+    /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready.
     pub(crate) fn run_once(&self, until: Mono) -> io::Result<()> {
         let wait = if self.run_queue.is_empty() {
             until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
@@ -190,7 +198,8 @@ impl Reactor {
         while let Some(index) = self.next_due() {
             self.run(index, Readiness::NOTHING);
         }
-        // Whoever is woken from here on, and whoever has more to do, waits until others have been looked at.
+        // The count is fixed here: a task that is woken or yields during this loop waits until the sockets have been
+        // polled again.
         for _ in 0..self.run_queue.len() {
             if let Some(index) = self.run_queue.next() {
                 self.run(index, Readiness::NOTHING);
@@ -221,7 +230,7 @@ impl Reactor {
         self.is_busy.set(uring.borrow_mut().wait(wait)? >= BUSY_SOCKETS_MIN);
         self.read_clock();
         loop {
-            // In a statement of its own: the task uses the ring.
+            // A separate statement ends the borrow, because the task uses the ring.
             let event = uring.borrow_mut().next_event();
             match event {
                 None => return Ok(()),
@@ -238,38 +247,38 @@ impl Reactor {
     fn run_deferred(&self) {
         let mut deferred = self.deferred.take();
         deferred.drain(..).for_each(|index| self.run(index, Readiness::NOTHING));
-        // Kept for its memory.
+        // Reuse the allocation.
         self.deferred.replace(deferred);
     }
 
-    /// Whether the next turn will find something to do without waiting.
+    /// Whether the next iteration will find work without waiting.
     pub(crate) fn has_more(&self) -> bool {
         !self.run_queue.is_empty() || self.events.borrow().iter().count() == EVENTS_MAX
     }
 
-    /// When the next turn must be at the latest.
+    /// Returns the earliest deadline of any task.
     pub(crate) fn next_deadline(&self) -> Mono {
         self.tasks.borrow().next_deadline()
     }
 
-    /// Ends all tasks.
+    /// Drops all tasks.
     pub(crate) fn drop_tasks(&self) {
-        // In a statement of its own: what a task owns may wake others as it goes.
+        // A separate statement ends the borrow, because dropping a task may wake others.
         let tasks = self.tasks.take();
         drop(tasks);
     }
 
-    /// What other threads wake this one by.
+    /// Returns the handle with which other threads wake this one.
     pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
         &self.remote
     }
 
-    /// What [`Socket::secured`] needs.
+    /// Returns the buffers that [`Socket::with_tls`] needs.
     pub(crate) fn scratch(&self) -> &Rc<TlsBuffers> {
         &self.scratch
     }
 
-    /// What is said on this thread to whoever turns the reactor as a guest.
+    /// Returns the run queue, which also wakes the tokio task that drives the reactor on the control thread.
     pub(crate) fn run_queue(&self) -> &RunQueue {
         &self.run_queue
     }
@@ -282,7 +291,7 @@ impl Reactor {
 
     #[inline(always)]
     fn run(&self, index: usize, ready: Readiness) {
-        // In a statement of its own: a task may enter others.
+        // A separate statement ends the borrow, because a task may register others.
         let task = self.tasks.borrow_mut().take(index);
         let Some(mut task) = task else { return };
         let next = task.run(self.now.get(), ready);
@@ -310,7 +319,7 @@ impl Reactor {
 }
 
 impl AsRawFd for Reactor {
-    /// Readable when a turn would find something to do.
+    /// The descriptor is readable when an iteration would find work.
     fn as_raw_fd(&self) -> RawFd {
         self.poll.borrow().as_raw_fd()
     }

@@ -1,6 +1,6 @@
-//! A socket's place on a ring: io_uring receives and sends for it.
+//! Registers a socket with io_uring, which then receives and sends for it.
 //!
-//! What is large the socket reads and writes by itself, because the ring would copy it. Must not know what the bytes mean.
+//! Large values bypass the ring, which would copy them: the socket reads and writes those directly.
 
 use std::cell::RefCell;
 use std::io;
@@ -10,7 +10,7 @@ use memring_uring::{Ring, WriteResult};
 
 use super::RawStream;
 
-/// See the top of the file. The place is given up when dropped, which must be before the socket is closed.
+/// A socket's registration with io_uring. It must be dropped before the socket is closed.
 pub(super) struct Registration {
     ring: Rc<RefCell<Ring>>,
     index: usize,
@@ -22,19 +22,20 @@ impl Registration {
         Self { ring: Rc::clone(ring), index }
     }
 
-    /// Begins to receive, on a socket that is connected.
+    /// Starts receiving on a connected socket.
     pub(super) fn begin(&self) {
         self.ring.borrow_mut().begin(self.index);
     }
 
-    /// What was read, as the system says it, and whether there is more.
+    /// Returns the result of [`Ring::read`], and whether more can be read.
     pub(super) fn read(&self, buffer: &mut [u8]) -> io::Result<(Option<usize>, bool)> {
         let mut ring = self.ring.borrow_mut();
         let read = ring.read(self.index, buffer)?;
         Ok((read, ring.is_readable(self.index)))
     }
 
-    /// Moves what is here of a large value; `None` if the ring still receives, so that nobody else may.
+    /// Appends the bytes that the ring has buffered. Returns `None` while a receive is in flight, during which the
+    /// socket must not be read directly.
     pub(super) fn take_rest(&self, buffer: &mut Vec<u8>, max: usize) -> Option<usize> {
         self.ring.borrow_mut().take_rest(self.index, buffer, max)
     }

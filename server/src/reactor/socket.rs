@@ -1,7 +1,6 @@
-//! A socket that never waits, and what is known of whether it would have to.
+//! A non-blocking socket that tracks its own readiness.
 //!
-//! The system tells a change once (edge-triggered). So a socket counts as ready until a call has shown that it is not.
-//! Must not know what the bytes mean.
+//! Events are edge-triggered, so a socket counts as ready until a call has shown that it is not.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -17,7 +16,7 @@ use socket2::SockRef;
 use super::registration::Registration;
 use super::tls::{TlsBuffers, TlsLayer};
 
-/// What a socket is ready for, as far as is known.
+/// The operations for which a socket is believed to be ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Readiness(u8);
 
@@ -25,11 +24,11 @@ impl Readiness {
     pub(crate) const NOTHING: Self = Self(0);
     pub(super) const READ: Self = Self(1);
     pub(super) const WRITE: Self = Self(2);
-    /// The other side sends no more: stays until that was read.
+    /// The peer has closed its sending side. The flag stays set until a read would block.
     const READ_CLOSED: Self = Self(4);
-    /// The other side takes no more.
+    /// The peer accepts no more data.
     const WRITE_CLOSED: Self = Self(8);
-    /// TLS has opened more than was read.
+    /// TLS has decrypted more than was read.
     const DECRYPTED: Self = Self(16);
 
     pub(super) fn of(event: &Event) -> Self {
@@ -55,18 +54,18 @@ impl Readiness {
     }
 }
 
-/// What a read brought.
+/// The result of one read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReadResult {
     Bytes(usize),
-    /// Nothing is there now.
+    /// No data is available now.
     WouldBlock,
-    /// The other side will send no more.
+    /// The peer has closed its sending side.
     Eof,
 }
 
-/// A connection of either kind, which does not block. Not mio's types: through those, a large value's memory is cleared before each
-/// read, and read in small pieces.
+/// A non-blocking TCP or Unix stream. These are not mio's types, through which a large value's memory is zeroed before
+/// each read, and filled in small pieces.
 #[derive(Debug)]
 pub(crate) enum RawStream {
     Tcp(TcpStream),
@@ -74,7 +73,7 @@ pub(crate) enum RawStream {
 }
 
 impl RawStream {
-    /// Sends as much of this as the socket takes at once.
+    /// Writes as much as the socket accepts without blocking.
     #[inline(always)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
@@ -84,38 +83,38 @@ impl RawStream {
     }
 }
 
-/// See the top of the file.
+/// A non-blocking stream with its readiness, and optionally with TLS and io_uring.
 pub(crate) struct Socket {
-    /// If io_uring works for it. Given up before the socket is closed.
+    /// Present with io_uring. It is declared first so that it is dropped before the stream is closed.
     registration: Option<Registration>,
     stream: RawStream,
     ready: Readiness,
-    /// If it is secure: taken out while the plain socket below works for it.
+    /// Present with TLS. It is taken out while it uses the underlying socket.
     pub(super) tls: Option<Box<TlsLayer>>,
 }
 
 impl Socket {
-    /// One that is ready for anything, as far as is known.
+    /// Wraps a stream, which is assumed to be writable.
     pub(crate) fn new(stream: RawStream) -> Self {
         Self { registration: None, stream, ready: Readiness::WRITE, tls: None }
     }
 
-    /// One that a ring works for.
+    /// Wraps a stream that is registered with io_uring.
     pub(super) fn registered(registration: Registration, stream: RawStream) -> Self {
         Self { registration: Some(registration), ..Self::new(stream) }
     }
 
-    /// The same with TLS over it.
+    /// Adds a TLS layer to the socket.
     pub(crate) fn with_tls(mut self, session: Session, scratch: &Rc<TlsBuffers>) -> Self {
         if session.has_plaintext() {
-            // Its first words came with the end of its handshake.
+            // The first data arrived together with the end of the handshake.
             self.ready = self.ready.with(Readiness::DECRYPTED);
         }
         self.tls = Some(Box::new(TlsLayer::new(session, scratch)));
         self
     }
 
-    /// What TLS knows of the other side, if it is there.
+    /// Returns the TLS session, if there is one.
     pub(crate) fn session(&self) -> Option<&Session> {
         self.tls.as_ref().map(|tls| tls.session())
     }
@@ -132,14 +131,14 @@ impl Socket {
         self.run_tls(|tls, socket| tls.write(socket, bytes))
     }
 
-    /// Sends what TLS has left; whoever reads or writes next hears of an error.
+    /// Sends buffered ciphertext. An error is left for the next read or write to report.
     #[cold]
     #[inline(never)]
     fn flush_tls(&mut self) {
         let _ = self.run_tls(TlsLayer::flush);
     }
 
-    /// Lets TLS work on the plain socket.
+    /// Runs `work` with the TLS layer and the underlying socket.
     fn run_tls<T>(&mut self, work: impl FnOnce(&mut TlsLayer, &mut Self) -> io::Result<T>) -> io::Result<T> {
         let Some(mut tls) = self.tls.take() else { return Err(ErrorKind::NotConnected.into()) };
         let done = work(&mut tls, self);
@@ -150,8 +149,8 @@ impl Socket {
         done
     }
 
-    /// Whether bytes can be exchanged: the handshake of TLS, if there is one, is over. If not, the socket becomes readable when
-    /// it goes on.
+    /// Advances the TLS handshake, if there is one, and returns whether it is complete. If not, the socket becomes
+    /// readable when it can continue.
     pub(crate) fn is_established(&mut self) -> io::Result<bool> {
         if self.tls.is_some()
             && self.run_tls(|tls, socket| tls.flush(socket).and_then(|_| tls.read(socket, &mut [])))? == ReadResult::Eof
@@ -161,7 +160,7 @@ impl Socket {
         Ok(self.session().is_none_or(Session::is_established))
     }
 
-    /// The system has told this.
+    /// Records readiness that the kernel has reported.
     pub(crate) fn add_readiness(&mut self, ready: Readiness) {
         self.ready = self.ready.with(ready);
         if self.tls.is_some() {
@@ -169,7 +168,7 @@ impl Socket {
         }
     }
 
-    /// Whether a read may bring something.
+    /// Whether a read may return data.
     pub(crate) fn is_readable(&self) -> bool {
         self.ready.has(Readiness::READ.with(Readiness::READ_CLOSED).with(Readiness::DECRYPTED))
     }
@@ -183,12 +182,12 @@ impl Socket {
         self.ready.has(Readiness::DECRYPTED)
     }
 
-    /// Whether a write may take something.
+    /// Whether a write may succeed.
     pub(crate) fn is_writable(&self) -> bool {
         self.ready.has(Readiness::WRITE)
     }
 
-    /// Whether the other side takes nothing any more, as far as is known: TCP learns it from the answer to what is sent.
+    /// Whether the peer is known to accept no more data. TCP learns that only from the response to a write.
     pub(crate) fn is_disconnected(&self) -> bool {
         self.ready.has(Readiness::WRITE_CLOSED) || self.registration.as_ref().is_some_and(Registration::is_broken)
     }
@@ -217,7 +216,7 @@ impl Socket {
             Ok(0) => Ok(ReadResult::Eof),
             Ok(count) => {
                 if count < buffer.len() {
-                    // It is empty now: saves the call that would only say so.
+                    // A short read has drained the socket, which saves the call that would block.
                     self.ready = self.ready.without(Readiness::READ);
                 }
                 Ok(ReadResult::Bytes(count))
@@ -226,7 +225,7 @@ impl Socket {
         }
     }
 
-    /// Reads at most so much, behind what is in `buffer`, which has room for it.
+    /// Appends at most `max` bytes to `buffer`, which has the capacity for them.
     pub(crate) fn read_append(&mut self, buffer: &mut Vec<u8>, max: usize) -> io::Result<ReadResult> {
         if self.tls.is_some() {
             return self.run_tls(|tls, socket| tls.read_append(socket, buffer, max));
@@ -250,7 +249,7 @@ impl Socket {
                     self.registration.iter().for_each(Registration::await_readable);
                 }
                 match self.on_read_error(error)? {
-                    // What was read before the error is there.
+                    // Report the bytes that were read before the error.
                     ReadResult::WouldBlock if count > 0 => Ok(ReadResult::Bytes(count)),
                     nothing => Ok(nothing),
                 }
@@ -271,7 +270,7 @@ impl Socket {
         }
     }
 
-    /// Writes once; `None` if the socket takes nothing now.
+    /// Writes once. Returns `None` if the socket would block.
     #[inline(always)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
         if self.tls.is_some() {
@@ -285,7 +284,7 @@ impl Socket {
         self.write_with(|stream| stream.write(bytes))
     }
 
-    /// The same of several pieces.
+    /// Like [`Self::write`], for several slices.
     pub(crate) fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
         if self.tls.is_some() {
             return self.write_records(parts, std::iter::empty());
@@ -299,7 +298,7 @@ impl Socket {
         })
     }
 
-    /// The same on a secure socket, with a new TLS record at each of these ascending offsets.
+    /// Like [`Self::write_vectored`] on a TLS socket, with a new record at each of the ascending offsets in `cuts`.
     pub(crate) fn write_records(
         &mut self,
         parts: &[IoSlice<'_>],
@@ -327,38 +326,39 @@ impl Socket {
         None
     }
 
-    /// Whether the system has all that was written. If not, the socket becomes writable when it does.
+    /// Whether the kernel has all written bytes. If not, the socket becomes writable when it does.
     pub(crate) fn is_flushed(&self) -> bool {
         self.registration.as_ref().is_none_or(Registration::is_flushed)
             && self.session().is_none_or(|tls| tls.outgoing().is_empty())
     }
 
-    /// Drops what has come, up to so many bytes, on a connection that nobody reads any more.
+    /// Discards up to `max` received bytes of a connection that is being closed.
     pub(crate) fn drain(&mut self, max: usize) {
         let mut dropped = vec![0; max];
-        // Whatever a ring still receives is dropped too.
+        // This bypasses io_uring. Whatever that still receives is discarded too.
         let _ = match &mut self.stream {
             RawStream::Tcp(stream) => stream.read(&mut dropped),
             RawStream::Unix(stream) => stream.read(&mut dropped),
         };
     }
 
-    /// The last bytes were written: TLS says so too, before the socket [ends](Self::end_writing).
+    /// Ends the TLS session, if there is one. Call it after the last write and before [`Self::shutdown_write`].
     pub(crate) fn close_tls(&mut self) -> io::Result<()> {
         if self.tls.is_some() { self.run_tls(TlsLayer::close) } else { Ok(()) }
     }
 
-    /// Tells the other side that no more will be sent.
+    /// Closes the sending side.
     pub(crate) fn shutdown_write(&self) -> io::Result<()> {
         self.options().shutdown(Shutdown::Write)
     }
 
-    /// The connection is there: it can be read from now on.
+    /// Starts receiving, once the socket is connected.
     pub(crate) fn begin(&self) {
         self.registration.iter().for_each(Registration::begin);
     }
 
-    /// Whether a connection that was begun is there; if not, the socket becomes writable when it is. An error if it will not be.
+    /// Whether a non-blocking connect has completed. If not, the socket becomes writable when it does. Fails if the
+    /// connect has failed.
     pub(crate) fn is_connected(&self) -> io::Result<bool> {
         let is_connected = self.has_peer()?;
         if is_connected {
@@ -381,7 +381,7 @@ impl Socket {
         }
     }
 
-    /// For options of the system.
+    /// Gives access to the socket options.
     pub(crate) fn options(&self) -> SockRef<'_> {
         SockRef::from(&self.stream)
     }

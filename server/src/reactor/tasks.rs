@@ -1,6 +1,4 @@
-//! A reactor's tasks, each with a number of its own, and when they are due.
-//!
-//! Must not know what they do.
+//! The task table of a reactor.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,12 +10,12 @@ use super::{LocalWaker, Task};
 /// No deadline.
 const NEVER: Mono = Mono(u64::MAX);
 
-/// See the top of the file.
+/// A reactor's tasks by index, with their deadlines.
 pub(super) struct Tasks {
     slots: Vec<TaskSlot>,
     free: Vec<usize>,
     deadlines: BTreeSet<(Mono, usize)>,
-    /// The first of those.
+    /// The earliest of `deadlines`.
     next_deadline: Mono,
 }
 
@@ -25,8 +23,8 @@ struct TaskSlot {
     waker: Rc<LocalWaker>,
     /// `None` while it runs.
     task: Option<Box<dyn Task>>,
-    /// When it runs whatever happens. It may have moved its deadline back since: then it runs in vain, once. So a deadline that
-    /// moves with every request costs nothing.
+    /// When the task runs at the latest. A later deadline does not replace an earlier one, at the price of one spurious
+    /// run. So a deadline that moves with every request costs nothing.
     deadline: Mono,
 }
 
@@ -37,7 +35,7 @@ impl Default for Tasks {
 }
 
 impl Tasks {
-    /// Takes a number for a task that is about to come.
+    /// Reserves an index for a task that is about to be created.
     pub(super) fn reserve(&mut self, waker: impl FnOnce(usize) -> LocalWaker) -> Rc<LocalWaker> {
         let index = self.free.pop().unwrap_or(self.slots.len());
         let waker = Rc::new(waker(index));
@@ -50,18 +48,18 @@ impl Tasks {
         waker
     }
 
-    /// The task of this number has come.
+    /// Stores the task for a reserved index.
     pub(super) fn fill(&mut self, index: usize, task: Box<dyn Task>) {
         self.slots[index].task = Some(task);
     }
 
-    /// Takes a task out to run it. `None` if it runs, or is over: a wake-up may come late.
+    /// Takes a task out to run it. Returns `None` if it is running or has finished, since a wake-up may come late.
     #[inline(always)]
     pub(super) fn take(&mut self, index: usize) -> Option<Box<dyn Task>> {
         self.slots.get_mut(index)?.task.take()
     }
 
-    /// It has run, and must do so again at this time at the latest.
+    /// Stores a task that has run, to run again by `deadline` at the latest.
     #[inline(always)]
     pub(super) fn put_back(&mut self, index: usize, task: Box<dyn Task>, deadline: Option<Mono>) -> &Rc<LocalWaker> {
         let slot = &mut self.slots[index];
@@ -79,7 +77,7 @@ impl Tasks {
         &self.slots[index].waker
     }
 
-    /// It is over.
+    /// Frees the index of a finished task.
     pub(super) fn free(&mut self, index: usize) {
         let deadline = std::mem::replace(&mut self.slots[index].deadline, NEVER);
         if deadline != NEVER {
@@ -89,12 +87,12 @@ impl Tasks {
         self.free.push(index);
     }
 
-    /// When the first of them is due.
+    /// Returns the earliest deadline.
     pub(super) fn next_deadline(&self) -> Mono {
         self.next_deadline
     }
 
-    /// Takes the first deadline away, and says whose it was.
+    /// Removes the earliest deadline, and returns the index of its task.
     pub(super) fn take_due(&mut self) -> Option<usize> {
         let (_, index) = self.deadlines.pop_first()?;
         self.slots[index].deadline = NEVER;

@@ -10,7 +10,7 @@ use super::*;
 
 type Notes = Rc<RefCell<Vec<String>>>;
 
-/// Reads all that comes, and waits as long as it is told.
+/// Reads all input, and waits for the configured time.
 struct Reader {
     socket: Socket,
     notes: Notes,

@@ -1,7 +1,7 @@
-//! TLS under a socket: whoever reads and writes has plain bytes, by epoll and by io_uring alike.
+//! The TLS layer of a [`Socket`]: callers read and write plaintext, with epoll and io_uring alike.
 //!
-//! A write that the system takes only a part of has not happened yet: the caller keeps its bytes and comes again. So what
-//! waits for a slow reader is counted where it is counted without TLS. Must not know what the bytes mean.
+//! If the kernel accepts only part of a write, the write is reported as blocked, and the caller keeps its bytes and
+//! retries. So the bytes that wait for a slow reader are counted by the caller, as without TLS.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice};
@@ -12,16 +12,16 @@ use smallvec::SmallVec;
 
 use super::socket::{ReadResult, Socket};
 
-/// What one read of sealed bytes takes at least: a handshake's messages.
+/// The minimum size of one read of ciphertext: enough for the messages of a handshake.
 const READ_BYTES_MIN: usize = 4 * 1024;
 
-/// What a record adds to the bytes that it carries.
+/// An upper bound for the overhead of one record.
 const RECORD_BYTES: usize = 256;
 
-/// The most records of one write that the caller has cut. It limits the memory for their overhead.
+/// The most record boundaries that a caller can set in one write. It bounds the memory for the records' overhead.
 const CUTS_MAX: usize = 256;
 
-/// A thread's memory for bytes on their way: one socket uses it at a time.
+/// A thread's buffers for encryption and decryption. One socket uses them at a time.
 pub(crate) struct TlsBuffers {
     incoming: RefCell<Vec<u8>>,
     gathered: RefCell<Vec<u8>>,
@@ -29,17 +29,17 @@ pub(crate) struct TlsBuffers {
 }
 
 impl TlsBuffers {
-    /// Takes no memory before the first secure connection.
+    /// Allocates nothing before the first TLS connection.
     pub(super) fn new() -> Self {
         Self { incoming: RefCell::default(), gathered: RefCell::default(), encrypted: RefCell::default() }
     }
 }
 
-/// The secure half of a socket.
+/// The TLS state of a socket.
 pub(super) struct TlsLayer {
     session: Session,
     scratch: Rc<TlsBuffers>,
-    /// Plain bytes that are sealed, but not sent whole; 0 if there are none.
+    /// The plaintext length of a write that is encrypted but not completely sent, or 0.
     pending: usize,
 }
 
@@ -52,7 +52,7 @@ impl TlsLayer {
         &self.session
     }
 
-    /// Reads once. `socket` is the one below.
+    /// Reads and decrypts once. `socket` is the underlying socket.
     pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<ReadResult> {
         if self.session.has_plaintext() {
             return Ok(ReadResult::Bytes(self.session.take(buffer)));
@@ -61,7 +61,7 @@ impl TlsLayer {
             return Ok(ReadResult::Eof);
         }
         let mut incoming = self.scratch.incoming.borrow_mut();
-        // Not much more than is asked for: the rest would have to be kept.
+        // Read little more than the caller wants, because the excess would have to be buffered.
         let len = (buffer.len() + RECORD_BYTES).max(READ_BYTES_MIN);
         if incoming.len() < len {
             incoming.resize(len, 0);
@@ -72,7 +72,7 @@ impl TlsLayer {
         };
         let decrypted = self.session.decrypt(&mut incoming[..count], buffer);
         drop(incoming);
-        // Answers of TLS's own, and what is wrong.
+        // Send TLS's own responses and alerts.
         self.flush(socket)?;
         match decrypted.map_err(invalid_data)? {
             0 if self.session.is_peer_closed() => Ok(ReadResult::Eof),
@@ -81,7 +81,7 @@ impl TlsLayer {
         }
     }
 
-    /// Reads at most so much, behind what is in `buffer`.
+    /// Appends at most `max` decrypted bytes to `buffer`.
     pub(super) fn read_append(
         &mut self,
         socket: &mut Socket,
@@ -96,7 +96,7 @@ impl TlsLayer {
             let len = (max - (buffer.len() - before)).min(PLAIN_BYTES_MAX);
             match self.read(socket, &mut gathered[..len])? {
                 ReadResult::Bytes(count) => buffer.extend_from_slice(&gathered[..count]),
-                // What was read before is there; the end is found again.
+                // Report the bytes read so far. The next call finds the end of the stream again.
                 other if buffer.len() == before => return Ok(other),
                 _ => break,
             }
@@ -104,7 +104,7 @@ impl TlsLayer {
         Ok(ReadResult::Bytes(buffer.len() - before))
     }
 
-    /// Writes once; `None` if the socket takes nothing now.
+    /// Writes once. Returns `None` if the socket would block.
     pub(super) fn write(&mut self, socket: &mut Socket, bytes: &[u8]) -> io::Result<Option<usize>> {
         self.encrypt_and_write(socket, &bytes[..bytes.len().min(PLAIN_BYTES_MAX)], &[])
     }
@@ -134,7 +134,8 @@ impl TlsLayer {
         }
     }
 
-    /// The same of several pieces. Records carry what there is of them, and a new one begins at each of the ascending `cuts`.
+    /// Writes several slices once, in records that are as full as possible. A new record starts at each of the
+    /// ascending offsets in `cuts`.
     pub(super) fn write_records(
         &mut self,
         socket: &mut Socket,
@@ -156,7 +157,7 @@ impl TlsLayer {
         self.encrypt_and_write(socket, &gathered, &cuts)
     }
 
-    /// Sends what was sealed earlier: whether the socket has taken all of it.
+    /// Sends buffered ciphertext. Returns whether the socket accepted all of it.
     pub(super) fn flush(&mut self, socket: &mut Socket) -> io::Result<bool> {
         while !self.session.outgoing().is_empty() {
             match socket.write(self.session.outgoing())? {
@@ -167,7 +168,7 @@ impl TlsLayer {
         Ok(true)
     }
 
-    /// Says that no more will be sent.
+    /// Sends TLS's notification that no more data follows.
     pub(super) fn close(&mut self, socket: &mut Socket) -> io::Result<()> {
         self.session.close();
         self.flush(socket).map(drop)

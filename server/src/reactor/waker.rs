@@ -1,6 +1,4 @@
-//! Wakes tasks: from their own thread, and from others.
-//!
-//! Must not know why.
+//! Wakes tasks, from their own thread and from others.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,11 +9,11 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use parking_lot::Mutex;
 
-/// The tasks of one thread that are to run.
+/// The woken tasks of one thread.
 #[derive(Default)]
 pub(crate) struct RunQueue {
     queue: RefCell<VecDeque<Rc<LocalWaker>>>,
-    /// Who turns the reactor, if it is a guest on its thread.
+    /// The tokio task that drives the reactor, on the control thread.
     driver: RefCell<Option<Waker>>,
     is_notified: Cell<bool>,
 }
@@ -35,7 +33,7 @@ impl RunQueue {
         Some(waker.index)
     }
 
-    /// Has the host turn the reactor, where there is one: there is something to do.
+    /// Makes the tokio task that drives the reactor, if there is one, run another iteration.
     pub(crate) fn notify_driver(&self) {
         if !self.is_notified.replace(true)
             && let Some(driver) = self.driver.take()
@@ -44,7 +42,7 @@ impl RunQueue {
         }
     }
 
-    /// Ready once for all the calls since it was ready last.
+    /// Is ready once for all notifications since it was last ready.
     pub(crate) fn poll_notified(&self, cx: &Context<'_>) -> Poll<()> {
         if self.is_notified.replace(false) {
             return Poll::Ready(());
@@ -71,7 +69,7 @@ impl LocalWaker {
         self.index
     }
 
-    /// Has the task run soon. Twice is once.
+    /// Queues the task to run, unless it is queued already.
     pub(crate) fn wake(self: &Rc<Self>) {
         if !self.is_woken.replace(true) {
             self.run_queue.queue.borrow_mut().push_back(Rc::clone(self));
@@ -79,17 +77,17 @@ impl LocalWaker {
         }
     }
 
-    /// The same for other threads, and for futures.
+    /// Returns a waker of the same task for other threads and for futures.
     pub(crate) fn remote(&self) -> Waker {
         Arc::new(RemoteWaker { index: self.index, remote: Arc::clone(&self.remote) }).into()
     }
 }
 
-/// What other threads wake a thread by.
+/// The handle with which other threads wake a reactor's thread.
 pub(crate) struct ThreadWaker {
     waker: mio::Waker,
     woken: Mutex<Vec<usize>>,
-    /// It is the thread that is called, and none of its tasks.
+    /// Whether the thread itself has been notified, rather than one of its tasks.
     is_notified: AtomicBool,
 }
 
@@ -98,15 +96,15 @@ impl ThreadWaker {
         Self { waker, woken: Mutex::default(), is_notified: AtomicBool::new(false) }
     }
 
-    /// Has the thread look at what it is told from outside.
+    /// Makes the thread check for work from other threads.
     pub(crate) fn notify(&self) {
         self.is_notified.store(true, Ordering::Release);
         self.interrupt();
     }
 
-    /// Whether it was called since this was asked last.
+    /// Returns and clears the flag that [`Self::notify`] sets.
     pub(crate) fn take_notified(&self) -> bool {
-        // The cheaper question first: nearly always nobody has.
+        // The load is cheaper than the swap, and the flag is nearly always clear.
         self.is_notified.load(Ordering::Relaxed) && self.is_notified.swap(false, Ordering::Acquire)
     }
 

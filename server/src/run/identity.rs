@@ -1,6 +1,6 @@
-//! Who a node is: its name, its certificates, and the user that it runs as.
+//! A node's identity: its name, its certificates, and the user that it runs as.
 //!
-//! Must not create a file or a socket: those are to belong to the user.
+//! No file or socket may be created before this, because those must belong to that user.
 
 use std::sync::Arc;
 

@@ -13,7 +13,8 @@ use crate::signals::Signals;
 use crate::snapshot::{SnapshotContent, SnapshotFile};
 
 impl Process {
-    /// For the next start, if there is a folder or a disk. Without `control`, a member of a larger ring writes no snapshot.
+    /// Saves the items for the next start, if there is a data directory or a disk. Without `control`, a member of a
+    /// larger ring writes no snapshot.
     pub(super) async fn save_items(
         &self,
         config: &Config,
@@ -35,7 +36,7 @@ impl Process {
         }
     }
 
-    /// Before anybody is let in. False if the node is to stop instead.
+    /// Restores the saved items, before any connection is accepted. Returns false if the node must stop instead.
     pub(super) async fn restore_items(
         &self,
         config: &Config,

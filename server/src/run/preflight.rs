@@ -1,7 +1,7 @@
-//! Finds what would end a node's start, without starting it: `serve --check`.
+//! Finds the errors that would prevent a start, without starting: `serve --check`.
 //!
 //! Operators check before a restart, while the old process still has its ports and locks. So those are no error, as in
-//! `nginx -t`. Must not write a file, listen or connect.
+//! `nginx -t`. The check writes no file, and neither listens nor connects.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -56,19 +56,19 @@ fn check_disk(path: &Path, config: &Config) -> io::Result<()> {
         Err(error) => Err(error),
     };
     match usable {
-        // The node takes this for trouble of the disk, and serves from memory.
+        // The node treats this as a disk failure, and serves from memory.
         Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => Ok(()),
         usable => usable,
     }
 }
 
-/// Whether this file can be created in its folder.
+/// Checks that the file can be created in its directory.
 fn check_directory(path: &Path, config: &Config) -> io::Result<()> {
     let directory = directory_of(path);
     match fs::metadata(directory) {
         Ok(found) if found.is_dir() => may_write(directory),
         Ok(_) => Err(ErrorKind::NotADirectory.into()),
-        // The data folder is created first, and was checked with its option.
+        // The data directory is created first, and was checked with its option.
         Err(_) if config.data_dir.as_ref().is_some_and(|data| data.starts_with(directory)) => Ok(()),
         Err(error) => Err(error),
     }

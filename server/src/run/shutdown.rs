@@ -1,8 +1,8 @@
-//! How a node stops without a gap for clients: it serves until others hold its data and know that it goes, finishes its
-//! clients' requests, and ends.
+//! Graceful shutdown: the node serves until others hold its data and know that it is leaving, finishes its clients'
+//! requests, and exits.
 //!
 //! Clients can connect until the end. Many clients avoid a node that refuses them for longer than a restart takes, but
-//! ask again if a connection closes. Must not know what told the node to stop.
+//! retry if a connection closes.
 
 use std::io;
 use std::rc::Rc;
@@ -17,17 +17,18 @@ use crate::control::ControlLoop;
 use crate::signals::Signals;
 use crate::worker::{Phase, STOP_GRACE};
 
-/// How long what was announced at the stop has to leave on links that are up.
+/// The time that the stop announcement gets to be sent on the open links.
 const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);
 
-/// How often a node that is to stop looks whether it may.
+/// How often a stopping node checks whether its copies are safe.
 const STOP_WAIT_POLL: Duration = Duration::from_millis(20);
 
-/// How often it is looked whether the clients are gone, and then the workers.
+/// How often it checks whether the clients have closed, and then whether the workers have exited.
 const EXIT_POLL: Duration = Duration::from_millis(5);
 
 impl Process {
-    /// Stops so that no request is lost and nobody misses this node's copies; ends early, and says false, at a second signal.
+    /// Stops without losing a request or a copy that others need. A second signal cuts it short, and then the result is
+    /// false.
     pub(super) async fn stop_gracefully(
         &self,
         control: &Rc<ControlLoop>,
@@ -50,8 +51,8 @@ impl Process {
         }
     }
 
-    /// Until enough others hold what this node holds, or for `stop_wait`: in a rolling restart, stopping while the node before
-    /// is still copying would leave partitions with one copy, or none.
+    /// Waits, at most `stop_wait`, until enough other nodes hold this node's data. In a rolling restart, stopping while
+    /// the previous node is still recovering would leave partitions with one copy or none.
     async fn until_copies_are_safe(&self, control: &Rc<ControlLoop>, stop_wait: Duration) {
         self.stopping.store(true, Ordering::Relaxed);
         control.call(|control, now, fx| control.depart(now, stop_wait, fx));
@@ -60,7 +61,7 @@ impl Process {
         }
     }
 
-    /// Lets requests in flight finish and their replies leave. Whoever connects from now on is closed at once.
+    /// Lets the requests in flight finish and their replies be sent. New connections are closed at once.
     async fn finish_clients(&self) {
         self.enter_phase(Phase::Finishing);
         let finished = async {
@@ -71,7 +72,7 @@ impl Process {
         let _ = tokio::time::timeout(STOP_GRACE, finished).await;
     }
 
-    /// Ends the workers, and waits for them unless they hang. False if one does.
+    /// Makes the workers exit, and joins them. Returns false if one hangs.
     pub(super) async fn join_workers(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
         self.enter_phase(Phase::Ended);
         let exited = async {

@@ -1,6 +1,4 @@
-//! The threads of a node: its workers, and the control thread's own loop.
-//!
-//! Must not know what they do.
+//! Starts the worker threads, and builds the control thread's event loop.
 
 use std::io;
 use std::rc::Rc;
@@ -25,7 +23,7 @@ use crate::spans::Traces;
 use crate::worker::{HANDOFFS_MAX, WorkerThread};
 use crate::{admin, threads};
 
-/// How workers get sockets, and when they end.
+/// The handles for passing sockets to the workers, and those for joining their threads.
 pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);
 
 /// Whether workers are to use io_uring: a container may be forbidden to.
@@ -78,7 +76,7 @@ fn check_uring_setups(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Resul
     Ok(())
 }
 
-/// Starts all of them.
+/// Starts all worker threads.
 pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Traces>) -> Result<Workers, String> {
     let use_uring = may_use_uring(io, process.clock)?;
     let (uring_setup, uring_setups) = sync_channel(process.shared.settings().workers.into());
@@ -111,7 +109,7 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
         let security = Arc::clone(&process.context.security);
         let seed = process.shared.settings().seed.wrapping_add(1 + index as u64);
         let heartbeat = Arc::clone(&process.heartbeats[index]);
-        // Another seed than that of the links: what comes by chance is to have nothing in common.
+        // The tracer's seed differs from the links', so that their random numbers are independent.
         let tracer = traces.map(|traces| traces.tracer(!seed));
         let work = move || {
             let links = Links::new(preamble, security, link_budget, seed).with_addresses(worker.shared.addresses());
@@ -125,7 +123,7 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
     Ok((worker_handles, handles))
 }
 
-/// The control thread's own loop.
+/// Builds the control thread's event loop.
 pub(super) fn control_loop(process: &Process, effects: ControlEffects) -> Result<Rc<ControlLoop>, String> {
     let parts = LoopParts {
         clock: process.clock,

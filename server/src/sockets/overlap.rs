@@ -1,19 +1,17 @@
-//! Addresses of `--listen` that share a port: which need a socket, and which contradict each other.
-//!
-//! Must not bind anything or look names up.
+//! Decides which addresses of `--listen` that share a port need a socket, and which conflict.
 
 use std::net::{Ipv6Addr, SocketAddr};
 
 use crate::config::ListenAddress;
 
-/// One address that a part of `--listen` stands for.
+/// One of the addresses to which an entry of `--listen` resolves.
 #[derive(Clone, Copy)]
 pub(super) struct ResolvedListen<'a> {
     pub(super) address: SocketAddr,
     pub(super) entry: &'a ListenAddress,
 }
 
-/// `::` takes IPv4 too, unless IPv4 has a listener on that port which it cannot replace.
+/// Whether a listener on `::` must be IPv6 only, because the port has an IPv4 listener that it cannot replace.
 pub(super) fn is_only_v6(own: ResolvedListen<'_>, all: &[ResolvedListen<'_>]) -> bool {
     let is_rival = |other: &ResolvedListen<'_>| {
         let is_beside = other.address.is_ipv4() && other.address.port() == own.address.port();

@@ -1,6 +1,6 @@
-//! One node in this process, on free ports, and clients that check what it answers byte by byte.
+//! One node in this process, on free ports, and clients that check its replies byte by byte.
 //!
-//! Must not know what is tested with it. A node ends when it is told to, or with the process.
+//! A node exits when it is stopped, or with the process.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
@@ -141,7 +141,7 @@ impl<S: Read + Write> Client<S> {
         String::from_utf8(answer).expect("text")
     }
 
-    /// The figures that a stats command answers, as lines without `STAT`.
+    /// Returns the lines of a `stats` reply, without `STAT`.
     pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
         self.0.write_all(request.as_bytes()).expect("sent");
         let mut answer = Vec::new();
@@ -178,7 +178,7 @@ pub(crate) fn free_port() -> u16 {
     panic!("no free ports");
 }
 
-/// Waits for something that nobody tells of.
+/// Polls for a condition that has no notification.
 pub(crate) fn until(mut happened: impl FnMut() -> bool) {
     for _ in 0..LOOKS_MAX {
         if happened() {

@@ -1,6 +1,4 @@
 //! The encoded replies that wait for the socket: their pieces, and where their TLS records end.
-//!
-//! Must not know how replies are encoded.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -10,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::Replies;
 
-/// Pieces that one write takes: two replies with large values, and what is behind them.
+/// The most pieces in one vectored write: two replies with large values, and the bytes after them.
 const WRITE_PIECES: usize = 5;
 
 impl Replies {
@@ -19,22 +17,22 @@ impl Replies {
         self.pieces_bytes + self.output.len()
     }
 
-    /// Whether they are one run.
+    /// Whether all unsent bytes are in one buffer.
     pub(in crate::connection) fn is_contiguous(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// The last run of them; all there are, if they are one run.
+    /// Returns the last buffer of unsent bytes, which is all of them if they are contiguous.
     pub(in crate::connection) fn output(&self) -> &[u8] {
         &self.output
     }
 
-    /// The first of them.
+    /// Returns the first buffer of unsent bytes.
     pub(in crate::connection) fn next_piece(&self) -> &[u8] {
         self.pieces.front().map_or(&self.output, |piece| &piece.bytes)
     }
 
-    /// The first of them, for one write of so many bytes at most.
+    /// Returns the first unsent bytes, at most `bytes_max`, for one vectored write.
     pub(in crate::connection) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; WRITE_PIECES]> {
         let pieces = self.pieces.iter().map(|piece| &piece.bytes[..]).chain([&self.output[..]]);
         let truncate = |piece| {
@@ -79,7 +77,7 @@ impl Replies {
         }
     }
 
-    /// Drops what was sent of the pieces; returns what was sent behind them.
+    /// Drops the sent bytes of the pieces, and returns how many more were sent.
     fn sent_pieces(&mut self, mut bytes: usize) -> usize {
         while let Some(piece) = self.pieces.front_mut() {
             let sent = bytes.min(piece.bytes.len());
