@@ -1,6 +1,4 @@
-//! `memring cluster`: a local cluster of real processes, in the foreground.
-//!
-//! It starts `memring serve` with flags that anyone can use. Must not know how nodes find each other.
+//! `memring cluster`: runs a local cluster in the foreground, as one `memring serve` process per node.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -18,22 +16,22 @@ use crate::http::AdminClient;
 use crate::members::ClusterState;
 use crate::tls::{NodeFiles, Trust};
 
-/// Ports from one node to the next: a round number, so that people can count them.
+/// The distance between the ports of consecutive nodes; a round number is easy to remember.
 const PORT_STEP: u16 = 10;
 
-/// The most nodes: they share one machine.
+/// The maximum number of nodes, which all share one machine.
 const NODES_MAX: u16 = 64;
 
-/// How long nodes may take to see each other before the user is told so.
+/// How long the nodes may take to see each other before a warning is printed.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often the first node is asked meanwhile.
+/// How often the first node is polled during startup.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long nodes may take to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Flags that the cluster itself gives.
+/// Flags that this command sets for each node, and the user therefore cannot.
 const OWN_FLAGS: [&str; 6] = ["port", "peer-port", "admin-port", "name", "join", "expect"];
 
 pub(crate) fn command() -> Command {
@@ -85,21 +83,21 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// What to start.
+/// The validated configuration of the local cluster.
 struct LocalCluster {
     nodes: u16,
     base_port: u16,
     /// Where the nodes listen for clients.
     listen: Vec<String>,
-    /// Where this machine reaches them.
+    /// The host at which this machine reaches the client ports.
     host: String,
     /// Where they listen for each other and for HTTP.
     peer_listen: String,
-    /// Where this machine reaches that.
+    /// The host at which this machine reaches the peer and admin ports.
     peer_host: String,
     /// The path of their Unix sockets, to which each adds its name.
     socket: Option<String>,
-    /// The folder in which each has one of its own.
+    /// The parent of the nodes' data directories.
     data_dir: Option<PathBuf>,
     /// The certificate of their ports, if they have one, and its CAs.
     certificate: Option<NodeFiles>,
@@ -113,7 +111,7 @@ impl LocalCluster {
         if let Some((name, _)) = given.iter().find(|(name, _)| OWN_FLAGS.contains(name)) {
             return Err(format!("--{name}: memring cluster sets this option for each node (see --base-port)"));
         }
-        // Checked here, so that a wrong value is told once and not by every node.
+        // Validate here, so that an invalid value is reported once and not by every node.
         let config: Config = config::from_arguments(matches).map_err(|error| error.to_string())?;
         if let Some(address) = config.listen.iter().find(|address| address.port.is_some()) {
             return Err(format!("--listen {address}: memring cluster sets the port of each node (see --base-port)"));
@@ -142,8 +140,8 @@ impl LocalCluster {
         self.base_port + node * PORT_STEP
     }
 
-    /// Tries all ports first: with some of them taken, by another cluster more often than not, there would be half a
-    /// cluster, and its first node might be the other's.
+    /// Checks that all ports are free. Otherwise only some nodes would start, and the first port might belong to
+    /// another local cluster.
     fn check_ports(&self) -> Result<(), String> {
         for node in 0..self.nodes {
             let port = self.port(node);
@@ -200,7 +198,7 @@ impl LocalCluster {
             process.args([flag, &value]);
         }
         if self.nodes == 1 {
-            // There is nobody to wait for, whatever the environment says.
+            // A single node must not wait for peers, even if the environment names some.
             process.args(["--join", ""]);
         } else {
             let peers = (0..self.nodes).map(|other| format!("{}:{}", self.peer_host, self.port(other) + 1));
@@ -212,13 +210,13 @@ impl LocalCluster {
         if let Some(path) = &self.data_dir {
             process.arg("--data-dir").arg(path.join(format!("n{}", node + 1)));
         }
-        // A group of its own: Ctrl-C reaches this process, which then stops the nodes. The stdin pipe stops them even if
-        // this process is killed.
+        // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the nodes. The stdin
+        // pipe stops them even if this process is killed.
         process.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).process_group(0).kill_on_drop(true);
         process.spawn()
     }
 
-    /// Waits until the nodes see each other, then says how to use them.
+    /// Waits until the nodes see each other, then prints how to use them.
     async fn welcome(self) {
         let ready = tokio::time::timeout(READY_TIMEOUT, self.wait_until_ready()).await;
         if ready.is_err() {
@@ -285,7 +283,7 @@ impl LocalCluster {
     }
 }
 
-/// Where this machine reaches what listens there.
+/// Converts a listen address into a host that this machine can connect to.
 fn reachable(listen: &str) -> String {
     match listen {
         "0.0.0.0" | "::" => "127.0.0.1".to_owned(),
@@ -294,12 +292,12 @@ fn reachable(listen: &str) -> String {
     }
 }
 
-/// This program as the user called it, so that what is printed can be typed.
+/// Returns the program as the user invoked it, so that printed commands can be pasted.
 fn program_name() -> String {
     std::env::args().next().unwrap_or_else(|| "memring".to_owned())
 }
 
-/// Shows a node's log lines under its name until it ends; returns how it ended.
+/// Prints a node's log lines under its name until it exits, and returns a description of the exit.
 async fn forward_log(name: String, mut child: Child) -> String {
     if let Some(stderr) = child.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
@@ -313,7 +311,7 @@ async fn forward_log(name: String, mut child: Child) -> String {
     }
 }
 
-/// Nodes stop when their stdin closes; those that do not are killed when `ends` is dropped.
+/// Stops the nodes by closing their stdin. Any that do not exit in time are killed when `exits` is dropped.
 async fn stop(stdins: Vec<ChildStdin>, mut exits: JoinSet<String>) {
     drop(stdins);
     let all = async { while exits.join_next().await.is_some() {} };

@@ -1,6 +1,4 @@
-//! `memring completions`: a script with which a shell completes memring's commands and flags.
-//!
-//! It is made from the description of the commands that also gives their help. Must not know the commands.
+//! `memring completions`: generates a shell completion script from the clap definitions of the commands.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,4 @@
-//! `memring incr` and `memring decr`: count up and down.
-//!
-//! Must not know how a server keeps numbers.
+//! `memring incr` and `memring decr`: change a numeric value.
 
 use std::process::ExitCode;
 

@@ -1,6 +1,4 @@
 //! `memring delete`: removes keys.
-//!
-//! Must not know how a server forgets them.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,6 @@
-//! `memring drain`: makes one node leave the ring, and shows its progress; or cancels that.
+//! `memring drain`: makes one node leave the ring and shows the progress, or cancels a drain.
 //!
-//! The node moves its share by itself, and continues without this command. A second call only watches. Must not know
-//! how a share moves.
+//! The node transfers its partitions by itself, and continues without this command. A second call only watches.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -17,13 +16,13 @@ use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{json, print, status, tls};
 
-/// How often the node is asked how far it is.
+/// How often the node is polled for its progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// For so long the node may not answer before watching is given up.
+/// How long the node may be unreachable before the command stops watching.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Letters of the bar on a terminal.
+/// The width of the progress bar in characters.
 const BAR_WIDTH: usize = 30;
 
 /// A cancellation that takes this long is explained.
@@ -33,13 +32,13 @@ const PATH: &str = "/api/drain";
 const FORCE_PATH: &str = "/api/drain?force=true";
 const CANCEL_PATH: &str = "/api/drain/cancel";
 
-/// What helps with an admin port that answers 401.
+/// The error message for HTTP status 401 from an admin port.
 pub(crate) const TOKEN_HINT: &str = "it requires a token or a certificate: set --token-file, or --cert";
 
-/// How a node's answer ends that takes this from operators alone (`--disable-drain`).
+/// The end of the error with which a node refuses a drain on its client port (`--disable-drain`).
 const DISABLED: &str = "disabled on this node";
 
-/// What a node says of its drain.
+/// The progress of a drain, as the node reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
 struct DrainState {
     state: String,
@@ -60,7 +59,7 @@ struct JsonLine<'a> {
 /// How progress is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProgressStyle {
-    /// One line that changes.
+    /// A progress bar that is redrawn in place.
     Bar,
     /// A line for each change.
     Lines,
@@ -104,16 +103,16 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// Where a node is asked.
+/// The port on which a draining node is polled.
 enum DrainEndpoint<'a> {
-    /// On its port for clients, or its Unix socket: it may be the only one that can be reached.
+    /// The client port or Unix socket, which may be the only reachable endpoint.
     Clients(&'a Servers, &'a str),
-    /// On its admin port.
+    /// The admin port.
     Admin(AdminClient),
 }
 
 impl DrainEndpoint<'_> {
-    /// How far the node is.
+    /// Fetches the progress of the drain.
     async fn poll(&self) -> Result<DrainState, String> {
         match self {
             Self::Clients(servers, server) => {
@@ -126,7 +125,7 @@ impl DrainEndpoint<'_> {
     }
 }
 
-/// What a node says of itself, as far as it is about this.
+/// The part of a node's status that describes its drain.
 #[derive(Deserialize)]
 struct NodeStatus {
     drain: DrainState,
@@ -155,7 +154,7 @@ impl DrainTarget {
         admin.map_err(|error| format!("{}: {error}", self.server))
     }
 
-    /// Tells the node to leave, and returns how it can be watched.
+    /// Starts the drain, and returns the endpoint on which to watch it.
     async fn begin(&self, force: bool) -> Result<DrainEndpoint<'_>, String> {
         let Self { servers, server, .. } = self;
         if !force {
@@ -163,7 +162,7 @@ impl DrainTarget {
             match servers.connect(server).await.map_err(context)?.drain().await {
                 Ok(()) => return Ok(DrainEndpoint::Clients(servers, server)),
                 Err(Error::Failed(message)) if !message.ends_with(DISABLED) => return Err(message),
-                // Told to take it from operators alone, or of an earlier release.
+                // The node accepts drains only on its admin port, or runs an earlier release.
                 Err(Error::Failed(_)) => {}
                 Err(Error::Refused(message)) if message == "ERROR" => {}
                 Err(error) => return Err(context(servers::describe_error(error))),
@@ -249,7 +248,7 @@ pub(crate) async fn fetch_cluster(admin: &AdminClient) -> Result<doctor::RingSta
     serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| parse_error(&error))
 }
 
-/// Tells a node that will stop in any case to leave first; the error says why it cannot.
+/// Starts a forced drain, for a node that will stop in any case.
 pub(crate) async fn begin(admin: &AdminClient) -> Result<(), String> {
     post(admin, FORCE_PATH).await.map(drop)
 }
@@ -268,13 +267,13 @@ async fn post(admin: &AdminClient, path: &str) -> Result<DrainState, String> {
     }
 }
 
-/// Until all is done, with a line for each change: how many partitions that were.
+/// Waits until the drain is done, printing a line for each change. Returns the number of partitions.
 pub(crate) async fn watch(admin: &AdminClient) -> Result<usize, String> {
     let mut progress = DrainProgress { style: ProgressStyle::Lines, node: "", last: None };
     watch_with(&DrainEndpoint::Admin(admin.clone()), &mut progress).await.map(|drain| drain.partitions_total)
 }
 
-/// Until all is done: what the node says then.
+/// Polls until the drain is done, and returns its final state.
 async fn watch_with(endpoint: &DrainEndpoint<'_>, progress: &mut DrainProgress<'_>) -> Result<DrainState, String> {
     let mut silent = Duration::ZERO;
     loop {
@@ -283,7 +282,7 @@ async fn watch_with(endpoint: &DrainEndpoint<'_>, progress: &mut DrainProgress<'
             Ok(drain) if drain.state == "none" && (progress.last.is_some() || silent >= UNREACHABLE_TIMEOUT) => {
                 return Err("the node is not draining: the drain was cancelled, or the node has restarted".to_owned());
             }
-            // It has been told, and begins in a moment.
+            // The node has accepted the request, and starts in a moment.
             Ok(drain) if drain.state == "none" => silent += POLL_INTERVAL,
             Ok(drain) => {
                 silent = Duration::ZERO;
@@ -304,7 +303,7 @@ fn parse_error(error: &serde_json::Error) -> String {
     format!("cannot parse the answer: {error}")
 }
 
-/// What was shown last.
+/// Prints the progress of a drain whenever it changes.
 struct DrainProgress<'a> {
     style: ProgressStyle,
     /// The name in the JSON.
@@ -327,13 +326,13 @@ impl DrainProgress<'_> {
         self.last = Some(drain.clone());
     }
 
-    /// Before anything else is said.
+    /// Returns the newline that must follow a progress bar before other output.
     fn line_end(&self) -> &'static str {
         if self.style == ProgressStyle::Bar && self.last.is_some() { "\n" } else { "" }
     }
 }
 
-/// Rounded down: 100 is said only when nothing is left.
+/// Rounded down, so that 100 means that nothing is left.
 fn percent(drain: &DrainState) -> usize {
     let DrainState { partitions_total: total, partitions_left: left, .. } = *drain;
     (total - left.min(total)) * 100 / total.max(1)

@@ -113,7 +113,7 @@ impl Explanation {
 }
 
 impl ReplicaRow {
-    /// Reads a line of `name=value` words with percent-encoded values.
+    /// Parses a line of `name=value` words with percent-encoded values.
     fn parse(line: &str) -> Self {
         let field = |name: &str| {
             let value = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))?;

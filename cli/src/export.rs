@@ -1,6 +1,6 @@
 //! `memring export`: writes the items of a cache to a file or to standard output.
 //!
-//! A file has its name only when it is whole. Must not know its format.
+//! A file is written under a temporary name, and renamed when it is complete.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, ErrorKind, IsTerminal};
@@ -26,7 +26,7 @@ use crate::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{import, json};
 
-/// Bytes that are written at a time.
+/// The size of the output buffer.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
 pub(crate) fn command() -> Command {
@@ -128,7 +128,8 @@ async fn to_file(
     Ok(Some(exported))
 }
 
-/// The file that a name stands for: not a link to it, which would be replaced, and no device.
+/// Resolves the output path. Symbolic links are followed, because the rename would replace them, and devices are
+/// refused.
 fn target(path: &Path) -> Result<PathBuf, String> {
     match fs::canonicalize(path) {
         Ok(path) if path.is_file() => Ok(path),

@@ -1,6 +1,6 @@
-//! `memring flush`: empties a cluster, at once or over a time, or removes the keys with a prefix.
+//! `memring flush`: empties a cluster, at once or gradually, or removes the keys with a prefix.
 //!
-//! The nodes spread the flush by themselves, and a paced one continues without this command. Must not know how.
+//! The nodes propagate the flush by themselves, and a gradual flush continues without this command.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -14,10 +14,10 @@ use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{json, print};
 
-/// How often it is asked how far it has come.
+/// How often the progress of a gradual flush is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// For so long no server may answer before watching is given up.
+/// How long all servers may be unreachable before the command stops watching.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest `--over`, in seconds: the servers' own limit, a week.
@@ -115,7 +115,7 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Until all is done.
+/// Shows the progress until the flush is complete.
 async fn watch(servers: &Servers, progress: &mut FlushProgress) -> Result<(), String> {
     let mut silent = Duration::ZERO;
     loop {
@@ -144,7 +144,7 @@ async fn poll(connection: &mut Connection) -> Result<(u32, u32), String> {
     Ok((count("flush_over_partitions")?, count("flush_over_left")?))
 }
 
-/// What was seen of a paced flush.
+/// The last known progress of a gradual flush.
 struct FlushProgress {
     seconds: u32,
     done: u32,
@@ -179,7 +179,7 @@ impl FlushProgress {
         }
     }
 
-    /// One line that changes on a terminal, a line for each per cent elsewhere.
+    /// Redraws one line on a terminal. Otherwise prints a line whenever the percentage changes.
     fn show(&mut self, done: u32, left: u32) {
         (self.done, self.left) = (done, left);
         let (percent, left) = (self.percent(), self.time_left());
@@ -207,7 +207,7 @@ impl FlushProgress {
         if self.on_terminal && self.shown.is_some() { "\n" } else { "" }
     }
 
-    /// What was done and what was not, for whoever stops watching.
+    /// Describes what is flushed and what remains, for when the command exits early.
     fn summary(&self) -> String {
         let (done, left) = (self.done, self.time_left());
         format!(

@@ -1,6 +1,4 @@
-//! `memring get`: the values of keys, as they are or as JSON.
-//!
-//! Must not know how a server finds them.
+//! `memring get`: prints the values of keys, raw or as JSON.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -35,7 +33,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::from_args(matches)?;
     let level = level::from_args(matches)?;
     let values = servers::request_any(matches, async |connection| {
-        // One key a request: with a level they are meta commands.
+        // One request per key, because with a level they are sent as meta commands.
         let answers =
             level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.get(&[key], false)));
         let values = answers.await?.into_iter().filter_map(|answer| match answer {

@@ -1,7 +1,4 @@
-//! A minimal HTTP client for a node's admin port and the API server of Kubernetes.
-//!
-//! It speaks HTTP/1.0, so the answer is everything until the connection ends. Must not know what is asked, nor how
-//! certificates are checked.
+//! An HTTP client for a node's admin port and the Kubernetes API server.
 
 use std::io;
 use std::time::Duration;
@@ -12,16 +9,16 @@ use tokio::net::TcpStream;
 use crate::servers::TLS_HINT;
 use crate::tls::Trust;
 
-/// The largest answer: the state of a thousand nodes fits ten times over.
+/// The size limit of a response: ten times the status of a thousand nodes.
 const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// What is shown of an answer that refuses: a sentence.
+/// The longest error text of a response that is shown to the user.
 const MESSAGE_BYTES_MAX: usize = 200;
 
-/// How long an answer may take.
+/// The timeout of a request, including connecting.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The admin port of a node.
+/// A client for the admin port of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminClient {
     address: String,
@@ -30,17 +27,17 @@ pub(crate) struct AdminClient {
 }
 
 impl AdminClient {
-    /// At this address, with TLS and a token if it wants them.
+    /// Creates a client. `trust` enables TLS, and `token` is sent as a bearer token.
     pub(crate) fn new(address: String, trust: Option<Trust>, token: Option<String>) -> Self {
         Self { address, trust, token }
     }
 
-    /// `host:port`.
+    /// Returns the address as `host:port`.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
-    /// The body of `path`, if the answer is 200.
+    /// Sends a GET request and returns the body. Any status other than 200 is an error.
     pub(crate) async fn get(&self, path: &str) -> io::Result<Vec<u8>> {
         match self.request("GET", path, "").await? {
             (200, body) => Ok(body),
@@ -48,17 +45,17 @@ impl AdminClient {
         }
     }
 
-    /// Posts nothing to `path`: status and body of the answer.
+    /// Sends a POST request without a body, and returns the response's status and body.
     pub(crate) async fn post(&self, path: &str) -> io::Result<(u16, Vec<u8>)> {
         self.request("POST", path, "").await
     }
 
-    /// Posts a JSON text to `path`: status and body of the answer.
+    /// Sends a POST request with a JSON body, and returns the response's status and body.
     pub(crate) async fn post_json(&self, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
         self.request("POST", path, json).await
     }
 
-    /// Any request: status and body of the answer.
+    /// Sends a request, and returns the response's status and body.
     pub(crate) async fn request(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
         let (address, length) = (&self.address, json.len());
         let kind = if json.is_empty() { "" } else { "Content-Type: application/json\r\n" };
@@ -78,7 +75,7 @@ impl AdminClient {
     }
 }
 
-/// What a status means, with the first words of whoever answered.
+/// Formats an unexpected HTTP status, with the first line of the body if that is short.
 pub(crate) fn describe_status(status: u16, body: &[u8]) -> String {
     let message = std::str::from_utf8(body).unwrap_or_default().lines().next().unwrap_or_default().trim();
     match message.len() {
@@ -91,15 +88,14 @@ pub(crate) fn describe_status(status: u16, body: &[u8]) -> String {
 /// take is the caller's to say.
 pub(crate) async fn over(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<(u16, Vec<u8>)> {
     stream.write_all(request.as_bytes()).await?;
-    // An encrypted stream may keep what is written until it is told not to.
+    // A TLS stream may buffer writes until it is flushed.
     stream.flush().await?;
     let mut answer = Vec::new();
     let read = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
     let is_whole = read.is_ok() || is_whole(&answer);
     match (read, status_and_body(answer)) {
         (Err(error), Err(_)) => Err(error),
-        // Some servers end a connection without a word, or before they have read all: by the length they told, nothing was cut
-        // off. Of those who refuse, a part says enough.
+        // Some servers close abruptly. That is harmless if the body is complete, or if the status is an error.
         (Err(error), Ok((200, _))) if !is_whole => Err(error),
         (_, answer) => answer,
     }
@@ -115,7 +111,7 @@ fn is_whole(answer: &[u8]) -> bool {
     length.is_some_and(|bytes| answer.len() - end - END_OF_HEAD.len() >= bytes)
 }
 
-/// What a server of TLS answers to plain words (RFC 8446, 5.1 and 6).
+/// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
 const END_OF_HEAD: &[u8] = b"\r\n\r\n";

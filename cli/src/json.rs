@@ -1,21 +1,19 @@
-//! A server's bytes and figures as JSON.
-//!
-//! Must not know which command shows them.
+//! The `--json` flag, and conversions of keys, values and statistics to JSON.
 
 use clap::{Arg, ArgAction, ArgMatches};
 use serde_json::{Map, Number, Value};
 
-/// The `--json` flag; `help` says what the JSON is.
+/// The `--json` flag; `help` describes the output.
 pub(crate) fn argument(help: &'static str) -> Arg {
     Arg::new("json").long("json").action(ArgAction::SetTrue).help(help)
 }
 
-/// Whether it was given.
+/// Whether `--json` was given.
 pub(crate) fn is_enabled(matches: &ArgMatches) -> bool {
     matches.get_flag("json")
 }
 
-/// Puts bytes into an object: as text under their name, or, if they are not UTF-8, as base64 under `name_base64`.
+/// Inserts bytes as a string under `name` or, if they are not UTF-8, as base64 under `name_base64`.
 pub(crate) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
@@ -23,14 +21,15 @@ pub(crate) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8
     };
 }
 
-/// A number, if the text is just how a number is written, else the text: a version or a leading zero stays as it is.
+/// Converts a statistic to a JSON number if it is a canonical decimal. Anything else, such as a version or a number
+/// with a leading zero, stays a string.
 pub(crate) fn number_or_string(text: &str) -> Value {
     let number = if let Ok(number) = text.parse::<u64>() {
         Some(Number::from(number))
     } else if let Ok(number) = text.parse::<i64>() {
         Some(Number::from(number))
     } else {
-        // As memcached writes times; what JSON would write otherwise stays text.
+        // memcached formats times as `seconds.fraction`. Other float syntax stays a string.
         text.parse().ok().filter(|_| text.contains('.')).and_then(Number::from_f64)
     };
     let round_trips = |number: &Number| match number.as_f64() {

@@ -1,6 +1,4 @@
 //! `memring keys`: lists the keys of a cache, each once.
-//!
-//! Must not know which servers hold them.
 
 use std::ffi::OsString;
 use std::io::{BufWriter, IsTerminal, Write};
@@ -18,13 +16,14 @@ use crate::outcome::{self, FAILED, Failure};
 use crate::servers::{self, Servers};
 use crate::{json, keys};
 
-/// Bytes that are written at a time.
+/// The size of the output buffer.
 const WRITE_BYTES: usize = 64 * 1024;
 
 /// Keys that are checked together.
 const BATCH_KEYS: usize = 100;
 
-/// Uncertain keys wait for the end of the list, because checking them can evict others. So many take up to 35 MB.
+/// Uncertain keys are checked at the end of the listing, because checking them can evict others. This many take up to
+/// 35 MB.
 const UNCERTAIN_KEYS_MAX: usize = 100_000;
 
 pub(crate) fn command() -> Command {
@@ -57,7 +56,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let pattern = matches.get_one::<OsString>("prefix").map_or(&b""[..], |pattern| pattern.as_encoded_bytes());
     let as_json = json::is_enabled(matches);
     let cache = Cache::source(Servers::from_args(matches)?).await?;
-    // Times are those of the servers.
+    // Listed times are by the server's clock.
     let ahead_s = cache.time(0).await? as i64 - now_s();
     let mut listing = cache.list().await;
     let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
@@ -72,7 +71,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
     };
     let (mut uncertain, mut is_done) = (Vec::new(), false);
-    // Whoever reads the list may stop at any time: that is no failure of ours.
+    // The reader may close the pipe at any time, which is not an error.
     while written.is_ok() && !is_done {
         match listing.next().await.map_err(|error| error.why)? {
             Some(entry) if !is_match(pattern, &entry.listed.key) => {}

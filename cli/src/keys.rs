@@ -1,6 +1,4 @@
-//! Keys on the command line.
-//!
-//! Must not know what is done with them.
+//! The `KEY` arguments of commands, and the escaping of keys for display.
 
 use std::ffi::OsString;
 
@@ -9,7 +7,7 @@ use memring_client::raw::is_sendable_key;
 
 use crate::outcome::Failure;
 
-/// The most keys of one command: what one request asks for.
+/// The maximum number of keys in one command, which sends them as one request.
 const KEYS_MAX: usize = 10_000;
 
 /// The name of the argument.
@@ -29,7 +27,7 @@ pub(crate) fn several() -> Arg {
     one().num_args(1..)
 }
 
-/// The keys that were given, in their order.
+/// Returns the validated keys in command-line order.
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
     let keys: Vec<&[u8]> =
         matches.get_many::<OsString>(KEY).into_iter().flatten().map(|key| key.as_encoded_bytes()).collect();
@@ -45,7 +43,7 @@ pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
     Ok(keys)
 }
 
-/// Bytes for people: text as it is, what is unprintable or no text escaped.
+/// Formats bytes for a terminal, escaping control characters, backslashes and invalid UTF-8.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     bytes.utf8_chunks().fold(String::new(), |mut shown, chunk| {
         for c in chunk.valid().chars() {
@@ -59,7 +57,7 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
     })
 }
 
-/// Whether a letter changes the order in which a terminal shows others (Unicode Standard Annex 9, 2).
+/// Whether a character changes the direction in which text is displayed (Unicode Standard Annex 9, section 2).
 fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,8 +1,7 @@
-//! Asks the API server of Kubernetes about a StatefulSet.
+//! Reads a StatefulSet from the Kubernetes API server (`apps/v1`, GET by namespace and name).
 //!
-//! It uses the files that Kubernetes mounts into a pod: the account's token, and the cluster's own CA, the only one
-//! that counts here. A complete HTTP client would bring other CAs. Kubernetes API, `apps/v1`: GET of one object by
-//! namespace and name. Must not know what the answer is used for.
+//! It authenticates with the service account token that Kubernetes mounts into a pod, and trusts only the cluster's own
+//! CA.
 
 use std::io;
 use std::net::IpAddr;
@@ -16,7 +15,7 @@ use tokio::net::TcpStream;
 use crate::http;
 use crate::tls::read_token;
 
-/// Where Kubernetes mounts what a pod asks the API server with.
+/// The directory where Kubernetes mounts a pod's service account credentials.
 pub(crate) const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// The longest name of an object, as in RFC 1123.
@@ -31,7 +30,7 @@ pub(crate) struct Pod {
 }
 
 impl Pod {
-    /// From the pod's name, which is its set's and its number.
+    /// Validates the names, and takes the ordinal from the pod's name, which is `SET-ORDINAL`.
     pub(crate) fn new(stateful_set: String, pod: &str, namespace: String) -> Result<Self, String> {
         for (flag, name) in [("statefulset", stateful_set.as_str()), ("namespace", &namespace)] {
             let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
@@ -40,7 +39,7 @@ impl Pod {
             }
         }
         let number = pod.strip_prefix(&stateful_set).and_then(|rest| rest.strip_prefix('-'));
-        // A sign would be read too.
+        // `parse` would also accept a sign.
         let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
         let ordinal = number.and_then(|number| number.parse().ok());
         let ordinal = ordinal.ok_or_else(|| format!("--pod {pod}: not a pod of --statefulset {stateful_set}"))?;
@@ -48,18 +47,18 @@ impl Pod {
     }
 }
 
-/// Where the API server is, and how to ask it.
+/// The address of the API server, and the credentials for it.
 pub(crate) struct ApiServer<'a> {
-    /// Its address or name.
+    /// An IP address or a host name.
     pub(crate) host: &'a str,
     pub(crate) port: u16,
-    /// The folder with the files `token` and `ca.crt`.
+    /// The directory with the files `token` and `ca.crt`.
     pub(crate) credentials: &'a Path,
-    /// How long all of a question may take.
+    /// The timeout of a request, including connecting.
     pub(crate) timeout: Duration,
 }
 
-/// Of a StatefulSet what is asked here. The API server fills in what its author left out.
+/// The fields of a StatefulSet that are used here. The API server fills in the defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct StatefulSet {
     metadata: ObjectMeta,
@@ -99,12 +98,12 @@ struct SetStatus {
 }
 
 impl StatefulSet {
-    /// Whether it is on its way out as a whole.
+    /// Whether the StatefulSet itself is being deleted.
     pub(crate) fn is_being_deleted(&self) -> bool {
         self.metadata.deletion_timestamp.is_some()
     }
 
-    /// How many pods it is to have.
+    /// Returns the desired number of pods.
     pub(crate) fn replicas(&self) -> u32 {
         self.spec.replicas
     }
@@ -125,25 +124,26 @@ impl StatefulSet {
         self.status.ready_replicas > 0
     }
 
-    /// Whether it is to have a pod of this number. Numbers begin with `spec.ordinals.start`, which may be raised later.
+    /// Whether the spec includes a pod with this ordinal. Ordinals begin at `spec.ordinals.start`, which may be raised
+    /// later.
     pub(crate) fn has_ordinal(&self, ordinal: u32) -> bool {
         ordinal.checked_sub(self.spec.ordinals.start).is_some_and(|index| index < self.replicas())
     }
 }
 
-/// Why there is no answer.
+/// A failed request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ApiError {
-    /// In one line.
+    /// A one-line description.
     pub(crate) why: String,
-    /// Whether the same question may be answered in some seconds: the server is busy, restarts, or is not reached.
+    /// Whether a retry may succeed: the server is busy, restarting or unreachable.
     pub(crate) is_transient: bool,
     /// Whether the account does not exist, or may not read the StatefulSet.
     pub(crate) is_forbidden: bool,
 }
 
 impl ApiError {
-    /// By HTTP status: 429 and 5xx are about the server's state, all others about the question.
+    /// 429 and 5xx reflect the server's state and are transient. Other statuses are caused by the request.
     fn status(status: u16) -> Self {
         let is_transient = status == 429 || (500..600).contains(&status);
         Self { why: format!("HTTP status {status}"), is_transient, is_forbidden: matches!(status, 401 | 403) }
@@ -163,14 +163,14 @@ impl From<TlsError> for ApiError {
 }
 
 impl From<io::Error> for ApiError {
-    /// What cannot be understood, a certificate of another CA too, is `InvalidData`; all else is the network.
+    /// `InvalidData` is a protocol or certificate error, and permanent. Anything else is a network error.
     fn from(error: io::Error) -> Self {
         Self { why: error.to_string(), is_transient: error.kind() != io::ErrorKind::InvalidData, is_forbidden: false }
     }
 }
 
 impl ApiServer<'_> {
-    /// The StatefulSet of this name, if there is one. Nothing is changed by an error.
+    /// Fetches a StatefulSet; `None` if it does not exist.
     pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, ApiError> {
         let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
         let timed_out = || ApiError {
@@ -201,7 +201,7 @@ impl ApiServer<'_> {
         Ok(http::over(stream, &head).await?)
     }
 
-    /// Host and port, as a URL has them.
+    /// Formats host and port as in a URL.
     fn authority(&self) -> String {
         match self.host.parse::<IpAddr>() {
             Ok(IpAddr::V6(address)) => format!("[{address}]:{}", self.port),

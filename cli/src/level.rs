@@ -1,6 +1,4 @@
-//! The level of one request, on the command line: how many copies a read or a write waits for.
-//!
-//! Must not know what a level promises (docs/consistency.md).
+//! The `--level` flag: how many replicas a read or write waits for (docs/consistency.md).
 
 use clap::{Arg, ArgMatches};
 use memring_client::{Answer, Connection, Error, Level, Pipeline};
@@ -17,13 +15,14 @@ pub(crate) fn argument() -> Arg {
         .help("Copies to wait for: one, quorum, all or a number; memcached ignores it [level of the node]")
 }
 
-/// The level that was given, if one was.
+/// Parses `--level`, if it was given.
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<Option<Level>, Failure> {
     let Some(text) = matches.get_one::<String>(LEVEL) else { return Ok(None) };
     text.parse().map(Some).map_err(|error| Failure::Usage(format!("--level {text}: {error}")))
 }
 
-/// The answers to requests of this level, in their order; the first that was refused or failed is the error.
+/// Sends the requests that `add` builds at `level`, and returns their answers in order. The first refused or failed
+/// request becomes the error.
 pub(crate) async fn request(
     connection: &mut Connection,
     level: Option<Level>,

@@ -1,6 +1,6 @@
-//! The binary `memring`: runs a node or a local cluster, and asks, changes and measures one.
+//! The `memring` binary: runs a node or a local cluster, and queries, administers and benchmarks running nodes.
 //!
-//! It only reads arguments and passes them on. Must not know how a node works (`memring_server`).
+//! This crate parses arguments and formats results. Must not know how a node works (`memring_server`).
 
 mod bench;
 mod certs;
@@ -163,18 +163,19 @@ fn help() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// To standard output. Whoever reads it may stop at any time (`memring status | head -1`): that is no failure of ours.
+/// Writes to standard output. Errors are ignored, because the reader may close the pipe early
+/// (`memring status | head -1`).
 pub(crate) fn print(text: &str) {
     print_bytes(text.as_bytes());
 }
 
-/// The same with bytes that may be no text.
+/// Like `say`, for bytes that may not be UTF-8.
 pub(crate) fn print_bytes(bytes: &[u8]) {
     let mut out = std::io::stdout();
     let _ = out.write_all(bytes).and_then(|()| out.flush());
 }
 
-/// One line of what clap says in several: what is missing, what may have been meant, what a value can be.
+/// Prints clap's multi-line usage error as a single line, and returns the usage exit code.
 fn report_usage_error(error: &clap::Error) -> ExitCode {
     outcome::print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
     ExitCode::from(USAGE)

@@ -1,6 +1,4 @@
-//! `memring manual`: the manual pages, one for memring and one for each command.
-//!
-//! They are made from the description of the commands that also gives their help. Must not know the commands.
+//! `memring manual`: generates manual pages, one for memring and one for each command, from their clap definitions.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
-//! The parts of a node's `/api/cluster` that people see.
+//! The cluster status that a node reports (`/api/cluster`), and its formatting as a table.
 //!
-//! Fields of later releases are ignored, and missing ones are empty. Must not know where the answer came from.
+//! Fields of later releases are ignored, and missing ones are empty.
 
 use std::fmt::Write;
 
@@ -31,7 +31,7 @@ fn split_line(OtherRing { ring_id, node, peer, seconds, mutual, .. }: &OtherRing
     format!("split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {next}\n")
 }
 
-/// One node of it.
+/// One member in the cluster status.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberReport {
@@ -43,12 +43,12 @@ pub(crate) struct MemberReport {
     pub(crate) peer: Option<String>,
     pub(crate) admin: Option<String>,
     pub(crate) synced: Option<f64>,
-    /// Not of members that did not answer, or are asked on an admin port.
+    /// Absent if the member did not answer, or if the status came from an admin port.
     #[serde(flatten)]
     pub(crate) load: Option<MemberLoad>,
 }
 
-/// What the nodes together read, hold and lose of the keys with a prefix.
+/// Cluster-wide statistics for the keys with one prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct NamespaceReport {
@@ -85,7 +85,7 @@ impl NamespaceReport {
     }
 }
 
-/// What a node holds, and what its clients have asked since its start.
+/// A node's memory use, and its request counts since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct MemberLoad {
     items: u64,
@@ -104,7 +104,7 @@ pub(crate) struct MemberLoad {
 }
 
 impl MemberLoad {
-    /// Items, memory, hit rate, operations.
+    /// Formats items, memory, hit rate and operations.
     fn cells(self) -> [String; 4] {
         [
             self.items.to_string(),
@@ -114,7 +114,7 @@ impl MemberLoad {
         ]
     }
 
-    /// The use of its disks, if it has any.
+    /// Formats the disk usage; `None` for a node without disks.
     fn disks(self) -> Option<String> {
         let used = format!("{} of {}", megabytes(self.disk_bytes), megabytes(self.disk_limit_bytes));
         match self.disks_failing {
@@ -139,10 +139,10 @@ fn megabytes(bytes: u64) -> String {
 }
 
 impl MemberReport {
-    /// How much of its share it holds: `-` when it does not run, since what it last said of itself is gone with it.
+    /// Formats how much of its share the member holds. A stopped member shows `-`, because its last report is obsolete.
     fn synced_cell(&self) -> String {
         let runs = !matches!(self.state.as_str(), "failed" | "restarting");
-        // Rounded down: 100 % is said only when nothing is missing.
+        // Rounded down, so that 100 % means that nothing is missing.
         let synced = self.synced.filter(|_| runs).map(|synced| format!("{} %", (synced * 100.0).floor()));
         synced.unwrap_or_else(|| "-".to_owned())
     }
@@ -160,7 +160,7 @@ impl ClusterState {
         !self.members.is_empty() && !has_failed && !self.health.has_lost_quorum() && self.other_rings.is_empty()
     }
 
-    /// A table for people.
+    /// Formats the status as `memring status` prints it.
     pub(crate) fn table(&self) -> String {
         if let Some(waiting) = self.waiting.as_ref().filter(|_| self.members.is_empty()) {
             return format!("cluster {}: {waiting}\n", self.cluster);
@@ -215,7 +215,7 @@ impl ClusterState {
     }
 }
 
-/// Rows of cells below each other.
+/// Formats rows as left-aligned columns.
 fn table(rows: &[Vec<String>]) -> String {
     let widths: Vec<usize> = (0..rows[0].len())
         .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))

@@ -1,29 +1,27 @@
-//! How commands end: an exit code, and one line on standard error for an error.
-//!
-//! Must not know what the commands do.
+//! Exit codes, and the single line that a failed command prints to standard error.
 
 use std::process::ExitCode;
 
-/// Exit code when a key is not there or a server failed.
+/// Exit code for a missing key or a failed request.
 pub(crate) const FAILED: u8 = 1;
 
-/// Exit code of a wrong command line, as clap's own.
+/// Exit code for an invalid command line; the same as clap's.
 pub(crate) const USAGE: u8 = 2;
 
-/// What a shell expects of a command that Ctrl-C has ended.
+/// Exit code after Ctrl-C, by shell convention (128 + SIGINT).
 pub(crate) const INTERRUPTED: u8 = 130;
 
-/// Why a command did not do what it was told, in one line.
+/// The reason that a command failed, as a one-line message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Failure {
-    /// It was told what cannot be: nothing was done.
+    /// The arguments are invalid, and nothing was done.
     Usage(String),
-    /// It could not.
+    /// The arguments are valid, but the operation failed.
     Failed(String),
 }
 
 impl Failure {
-    /// Why.
+    /// Returns the error message.
     pub(crate) fn into_message(self) -> String {
         match self {
             Self::Usage(why) | Self::Failed(why) => why,
@@ -37,13 +35,13 @@ impl From<String> for Failure {
     }
 }
 
-/// Does the work on this thread; says why, if it fails.
+/// Runs a command on a single-threaded runtime and returns its exit code. A failure is printed.
 pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = match runtime {
         Ok(runtime) => {
             let result = runtime.block_on(work);
-            // A name that is being looked up must not hold the process.
+            // Do not wait for a DNS lookup that is still blocking.
             runtime.shutdown_background();
             result
         }
@@ -52,7 +50,7 @@ pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, Failure>>) ->
     exit_code(result)
 }
 
-/// The exit code of what has ended so.
+/// Converts a command's result into an exit code, and prints the message of a failure.
 pub(crate) fn exit_code(result: Result<ExitCode, Failure>) -> ExitCode {
     let (why, code) = match result {
         Ok(code) => return code,
@@ -63,15 +61,15 @@ pub(crate) fn exit_code(result: Result<ExitCode, Failure>) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Says what is wrong, on standard error.
+/// Prints an error or warning to standard error, as one line.
 pub(crate) fn print_error(why: &str) {
     eprintln!("memring: {}", one_line(why));
 }
 
-/// The most letters of each end of a line that is shortened: what was said is at its one end, what is wrong with it at its other.
+/// Characters kept at each end of a long message: one end names the input, the other says what is wrong with it.
 const END_CHARS_MAX: usize = 240;
 
-/// Text as one line that people read: what is unprintable is escaped, and of a value that fills pages the ends do.
+/// Makes text safe to print as one line: escapes control characters, and elides the middle of very long text.
 pub(crate) fn one_line(text: &str) -> String {
     let escaped = |text: &str| -> String {
         let chars = text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() });

@@ -1,6 +1,4 @@
-//! `memring ping`: whether servers answer, and how fast.
-//!
-//! Must not know what they hold.
+//! `memring ping`: checks whether servers answer, and how fast.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -57,7 +55,7 @@ fn as_json(server: &str, answer: Result<(String, f64), String>) -> Value {
     }
 }
 
-/// The version, and how many milliseconds the answer took.
+/// Returns the server's version and its response time in milliseconds.
 async fn ping_server(servers: &servers::Servers, server: &str) -> Result<(String, f64), String> {
     let mut connection = servers.connect(server).await?;
     let start = now();

@@ -1,8 +1,7 @@
 //! What `memring serve` learns from its StatefulSet before it starts in a pod.
 //!
-//! The arguments of a pod cannot contain the number of pods: a change would restart them all, and `kubectl scale` does
-//! not update it. So the node asks the API server. Without an answer it starts as it would anywhere else. Must not know
-//! how a ring is founded.
+//! A pod's arguments cannot contain the number of pods: a change would restart them all, and `kubectl scale` does not
+//! update it. So the node queries the API server. Without an answer it starts as it would outside Kubernetes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,7 +29,7 @@ struct StartupPlan {
 impl StartupPlan {
     fn new(ordinal: u32, set: &StatefulSet) -> Self {
         let nodes_total = set.first_pods(ordinal).map(|pods| pods as usize);
-        // A single pod has nobody to look up.
+        // A single pod has no peers to resolve.
         Self { nodes_total, waits_for_dns: !set.has_ready_pod() && nodes_total != Some(1) }
     }
 }
@@ -78,7 +77,7 @@ fn joins_own_pods(config: &Config, pod: &Pod) -> bool {
     matches!(&config.join[..], [only] if only.host.starts_with(&own))
 }
 
-/// From the variables that `memring prestop` reads too.
+/// Identifies this pod from the environment variables that `memring prestop` also reads.
 fn own_pod() -> Option<Pod> {
     Pod::new(variable("MEMRING_STATEFULSET")?, &variable("POD_NAME")?, variable("POD_NAMESPACE")?).ok()
 }

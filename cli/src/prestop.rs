@@ -1,15 +1,12 @@
-//! `memring prestop`: the command that Kubernetes runs in a pod before it stops the pod.
+//! `memring prestop`: the hook that Kubernetes runs in a pod before it stops the pod.
 //!
-//! Kubernetes stops a pod in the same way for a restart and for good. A node that goes for good must first hand over
-//! its share of the ring. A node that restarts must not, because it is back soon, and SIGTERM does what a restart
-//! needs. The number of replicas in the pod's StatefulSet tells the two apart. If nobody answers, the hook assumes a
-//! restart, which is the safe guess: a node that is gone after all is removed after `--remove-after`, and its copies
-//! are made again.
+//! Kubernetes stops a pod in the same way for a restart and for a scale-in. A node that leaves permanently must first
+//! drain. A node that restarts must not, because it is back soon, and SIGTERM does what a restart needs. The replica
+//! count of the pod's StatefulSet distinguishes the two. If the API server does not answer, the hook assumes a restart,
+//! which is the safe guess: a node that never returns is removed after `--remove-after`, and its copies are rebuilt.
 //!
-//! A pod that restarts during a scale-in first waits for the pods that drain into it.
-//!
-//! Must not know how a share moves (`drain` asks the node), and must not hold the pod: errors are reported, and the
-//! stop continues.
+//! A pod that restarts during a scale-in first waits for the pods that drain into it. Errors are reported, but never
+//! keep the pod from stopping.
 
 use std::num::NonZeroU16;
 use std::path::PathBuf;
@@ -25,16 +22,16 @@ use crate::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
 use crate::tls::{self, NodeFiles, Trust};
 use crate::{drain, outcome, print};
 
-/// How long one answer of the API server may take.
+/// The timeout of one request to the API server.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a busy API server asks for is a second or more (`Retry-After`).
+/// The delay before a retry. A busy API server requests a second or more (`Retry-After`).
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How long the node may take to log a line.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a node's admin HTTP is unless told otherwise.
+/// The default port of a node's admin HTTP server.
 pub(crate) const ADMIN_PORT: u16 = 11_213;
 
 pub(crate) fn command() -> Command {
@@ -127,9 +124,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     )
 }
 
-/// All that the hook is told, checked.
+/// The validated options of the hook.
 struct Hook {
-    /// `None`: nobody is asked, and nothing drained.
+    /// With `None`, the API server is not queried and nothing is drained.
     pod: Option<Pod>,
     wait: Duration,
     linger: Duration,
@@ -141,7 +138,7 @@ struct Hook {
     refusal_means_deleted: bool,
 }
 
-/// Whether a pod is to come back.
+/// Why a pod is being stopped, which decides whether it drains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum StopReason {
     Restart,
@@ -149,12 +146,12 @@ enum StopReason {
     RestartDuringScaleIn,
     Deleted,
     ScaledToZero,
-    /// Of a set of so many pods it is none.
+    /// The set shrinks to this many pods, which excludes this one.
     ScaledIn(u32),
 }
 
 impl StopReason {
-    /// By what the API server says of the pod's set; `None` is a set that is not there.
+    /// Derives the reason from the pod's StatefulSet; `None` means that the set does not exist.
     fn of(ordinal: u32, set: Option<&StatefulSet>) -> Self {
         match set {
             None => Self::Deleted,
@@ -170,7 +167,7 @@ impl StopReason {
 impl Hook {
     fn from_args(matches: &ArgMatches) -> Result<Self, String> {
         let text = |name: &str| {
-            // What comes from the environment may come from a file with other line ends.
+            // An environment variable may come from a file, with its line ending.
             let text = matches.get_one::<String>(name).map(|text| text.trim());
             text.filter(|text| !text.is_empty()).map(str::to_owned)
         };
@@ -191,7 +188,8 @@ impl Hook {
             admin: AdminClient::new(
                 memring_client::with_port_or(&text("admin").unwrap_or_default(), ADMIN_PORT),
                 text("tls-cert").map(|cert| {
-                    // A node without CAs asks for no certificate. Who shows a token needs none, which may be for servers alone.
+                    // A node without CAs requests no client certificate. With a token none is needed either, and the
+                    // node's certificate may be valid for servers only.
                     let sends_cert = token.is_none() && text("tls-ca").is_some();
                     let key = sends_cert.then(|| text("tls-key").unwrap_or_else(|| cert.clone()).into());
                     Trust::OwnNode(NodeFiles { cert: cert.into(), key, ca: text("tls-ca").map(PathBuf::from) })
@@ -206,7 +204,7 @@ impl Hook {
         })
     }
 
-    /// Decides and drains; not sooner done than after the time to linger. Whether it could do its work.
+    /// Drains the node if necessary, and takes at least `--linger`. Returns whether it succeeded.
     async fn run(&self) -> bool {
         tokio::join!(self.drain_if_scaled_in(), tokio::time::sleep(self.linger)).0
     }
@@ -247,7 +245,7 @@ impl Hook {
         Ok(stop_reason)
     }
 
-    /// Asks again while the answer may be another one in some seconds.
+    /// Queries the API server, and retries transient errors until `--api-wait` or the deadline is reached.
     async fn stop_reason(&self, pod: &Pod, deadline: Instant) -> Result<StopReason, String> {
         let host = self.api_host.as_deref().ok_or("KUBERNETES_SERVICE_HOST is not set")?;
         let deadline = deadline.min(Instant::now() + self.api_wait);
@@ -289,12 +287,12 @@ impl Hook {
         false
     }
 
-    /// On standard output, which Kubernetes shows to nobody, and in the node's log.
+    /// Writes a line to the node's log and to standard output, which Kubernetes discards.
     async fn report(&self, line: &str, failed: bool) {
         print(&format!("prestop: {line}\n"));
         let report = serde_json::json!({ "line": line, "failed": failed }).to_string();
         let request = self.admin.post_json("/api/prestop", &report);
-        // A node that hangs cannot log it: the exit code, which is an event of the pod, has to do.
+        // A hung node cannot log it. The exit code then has to suffice: Kubernetes records it as an event of the pod.
         let _ = tokio::time::timeout(REPORT_TIMEOUT, request).await;
     }
 }

@@ -1,6 +1,6 @@
 //! `memring remove`: removes members that are down from the ring, and waits until that is done.
 //!
-//! The ring continues without this command. Must not know how members agree, nor what is lost: the node says that.
+//! The node works out what would be lost, and the removal continues without this command.
 
 use std::io;
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{drain, json, print, tls};
 
-/// How often the node is asked whether the members are gone.
+/// How often the node is polled for whether the members have been removed.
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// A quorum that gets lost during a removal may return: a slow member can count as failed for a moment.
@@ -129,7 +129,7 @@ impl Removal {
         Ok(())
     }
 
-    /// Says what may be lost, and then starts the removal.
+    /// Prints what may be lost, and then starts the removal.
     async fn start(&self, plan: &RemovalPlan, names: &[String]) -> Result<(), String> {
         if !plan.remove.is_empty() {
             consequences(plan).iter().for_each(|line| self.print(line));

@@ -1,6 +1,4 @@
-//! `memring serve`: runs a node, or shows how it would run.
-//!
-//! Must not know how arguments are read (`memring_server::config`), nor how a node works.
+//! `memring serve`: runs a node or, with `--check`, validates and prints its configuration.
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -57,7 +55,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Runs a node in this process; calls `listens` as soon as clients can come.
+/// Runs a node in this process, and calls `on_listening` as soon as it accepts clients.
 pub(crate) fn run_node(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     memring_allocator::enable_background_purge();
     memring_server::serve_and_notify(config, on_listening)

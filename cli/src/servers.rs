@@ -1,6 +1,6 @@
-//! The servers that a command may ask. The first answer is enough.
+//! The flags that select servers (`--server`, login, TLS), and connections to those servers.
 //!
-//! Must not know what is asked.
+//! A command tries the servers in order and uses the first that answers.
 
 use std::fs;
 use std::time::Duration;
@@ -13,29 +13,29 @@ use crate::http::AdminClient;
 use crate::outcome::Failure;
 use crate::tls::{self, Trust};
 
-/// How long one server may take for one request: as long as it may wait for nodes that are silent.
+/// The timeout of one request. It allows for a server that is waiting for unresponsive peers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes of a request, and of an answer: the largest value that a server can be told to take, and its line.
+/// The size limit of requests and responses: the largest value that a server can accept, plus its command line.
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024 * 1024 + 4096;
 
 const LIMITS: Limits =
     Limits { deadline: ANSWER_TIMEOUT, request_bytes_max: MESSAGE_BYTES_MAX, answer_bytes_max: MESSAGE_BYTES_MAX };
 
-/// The largest file of passwords: above the limit of a server's `--auth-file`.
+/// The size limit of a password file; higher than that of a server's `--auth-file`.
 const PASSWORD_FILE_BYTES_MAX: u64 = 256 * 1024;
 
-/// Where a node on this host is.
+/// The default client address of a node on this host.
 const DEFAULT_SERVER: &str = "127.0.0.1:11211";
 
-/// What helps with a server of TLS.
+/// The error message for a plaintext connection to a TLS port.
 pub(crate) const TLS_HINT: &str = "the server speaks TLS: set --tls or --ca, or MEMRING_TLS or MEMRING_CA";
 
-/// What helps with one that wants a login.
+/// The error message for a server that requires a login.
 const LOGIN_HINT: &str =
     "the server requires a login: set --user and --password-file, or MEMRING_USER and MEMRING_PASSWORD_FILE";
 
-/// How the flags for the servers that a command asks begin.
+/// The prefix of the flags that select a command's own servers, as opposed to `--from-` of an import.
 const FLAG_PREFIX: &str = "--";
 
 const SERVER: &str = "server";
@@ -73,10 +73,10 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
     own.into_iter().chain(tls::arguments())
 }
 
-/// Who may be asked, and by whom.
+/// A list of servers, with the login and TLS settings for connecting to them.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Servers {
-    /// How the flags begin that tell of them.
+    /// The prefix of the flags that configured these servers, for error messages.
     flag_prefix: &'static str,
     all: Vec<String>,
     login: Option<Login>,
@@ -84,12 +84,12 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// What flags and environment say.
+    /// Builds the list from flags and environment variables.
     pub(crate) fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
         Self::from_args_with_tls(matches, tls::from_args(matches, None)?)
     }
 
-    /// The same with this TLS.
+    /// Like `from_args`, with the given TLS settings instead of those of the flags.
     pub(crate) fn from_args_with_tls(matches: &ArgMatches, tls: Option<Tls>) -> Result<Self, Failure> {
         let servers = trimmed_arg(matches, SERVER).unwrap_or(DEFAULT_SERVER).split(',').map(str::trim);
         let servers: Vec<&str> = servers.filter(|server| !server.is_empty()).collect();
@@ -104,7 +104,7 @@ impl Servers {
         Ok(Self { flag_prefix: FLAG_PREFIX, all, login, tls })
     }
 
-    /// Others than those that are asked, of which flags tell that begin so.
+    /// Builds a second set of servers from a comma-separated list, such as the source of an import.
     pub(crate) fn from_list(
         flag_prefix: &'static str,
         list: &str,
@@ -119,40 +119,40 @@ impl Servers {
         Ok(Self { flag_prefix, all, login, tls })
     }
 
-    /// To ask other nodes too, of which these tell.
+    /// Extends the TLS settings to the other nodes of the cluster, whose addresses these servers report.
     pub(crate) fn with_cluster(self) -> Result<Self, Failure> {
         let tls = self.tls.as_ref().map(|tls| tls.for_cluster(&self.all)).transpose();
         Ok(Self { tls: tls.map_err(|error| Failure::Usage(error.to_string()))?, ..self })
     }
 
-    /// All of them, with their ports.
+    /// Returns the addresses of the servers, including their ports.
     pub(crate) fn all(&self) -> &[String] {
         &self.all
     }
 
-    /// Who asks.
+    /// Returns the login, if one was given.
     pub(crate) fn login(&self) -> Option<&Login> {
         self.login.as_ref()
     }
 
-    /// How they are spoken to by TLS, if they are.
+    /// Returns the TLS settings; `None` for plaintext.
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
-    /// What they want to know first.
+    /// Returns the client library's connection settings: protocol negotiation, login and TLS.
     pub(crate) fn access(&self) -> Access {
         let access =
             self.login.iter().fold(Access::default().negotiate_protocol(), |access, login| access.login(login.clone()));
         self.tls.iter().fold(access, |access, tls| access.tls(tls.clone()))
     }
 
-    /// An admin port of theirs.
+    /// Returns a client for an admin port, with the TLS settings of these servers.
     pub(crate) fn admin(&self, address: String, token: Option<String>) -> AdminClient {
         AdminClient::new(address, self.tls.clone().map(Trust::Servers), token)
     }
 
-    /// What [`told`] says, with the flags that help with these servers.
+    /// Formats an error for the user. Hints name the flags that configured these servers.
     pub(crate) fn describe_error(&self, error: Error) -> String {
         let (message, flag_prefix) = (describe_error(error), self.flag_prefix);
         match message.as_str() {
@@ -166,7 +166,7 @@ impl Servers {
         }
     }
 
-    /// What the first server says to `ask`; if none does, why each did not.
+    /// Calls `request` for each server until one succeeds. If none does, returns all their errors.
     pub(crate) async fn try_each<T>(&self, request: impl AsyncFn(&str) -> Result<T, String>) -> Result<T, String> {
         let mut failures = Vec::new();
         for server in &self.all {
@@ -178,7 +178,7 @@ impl Servers {
         Err(failures.join("; "))
     }
 
-    /// A connection for people's requests: patient, and with room for the largest value.
+    /// Opens a connection with a generous timeout and size limits that allow the largest value.
     pub(crate) async fn connect(&self, server: &str) -> Result<Connection, String> {
         self.open(server).await.map_err(|error| self.describe_error(error))
     }
@@ -194,8 +194,8 @@ impl Servers {
     }
 }
 
-/// The addresses of servers with `--port`. It overrides the ports of the environment and the default, but not those of
-/// `--server`. It is never ignored, because the command would then change another node than the user meant.
+/// Applies `--port` to the server addresses. It overrides the ports of the environment and the default, but not those
+/// of `--server`. It is never ignored, because the command would then change a different node than the user intended.
 fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, Failure> {
     let address = |server: &&str| {
         let address = with_port_or(server, port);
@@ -211,7 +211,8 @@ fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, 
     Err(Failure::Usage(format!("--port {port}: conflicts with the server {}; leave one of them out", all.join(","))))
 }
 
-/// What the first of the servers that answers says to `ask`. A request that is refused, or that failed, is answered.
+/// Runs `request` on the first server that answers. A refusal or a server error counts as an answer, so the next server
+/// is not tried.
 pub(crate) async fn request_any<T>(
     matches: &ArgMatches,
     request: impl AsyncFn(&mut Connection) -> Result<T, Error>,
@@ -227,7 +228,7 @@ pub(crate) async fn request_any<T>(
     answer.await.flatten().map_err(Failure::Failed)
 }
 
-/// An error with what caused it, and what helps. Callers name the server.
+/// Formats an error for the user, with a hint if a login or TLS is missing. Callers add the server's address.
 pub(crate) fn describe_error(error: Error) -> String {
     if matches!(&error, Error::Refused(message) if message == "unauthenticated") {
         return LOGIN_HINT.to_owned();
@@ -238,14 +239,14 @@ pub(crate) fn describe_error(error: Error) -> String {
     tls::error_message(error)
 }
 
-/// A value without blanks at its ends, as variables may have them; one that is empty in the environment is none.
+/// Returns an argument without surrounding whitespace. An empty environment variable counts as unset.
 pub(crate) fn trimmed_arg<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     let value = matches.get_one::<String>(name)?.trim();
     let is_from_env = matches.value_source(name) == Some(ValueSource::EnvVariable);
     Some(value).filter(|value| !(value.is_empty() && is_from_env))
 }
 
-/// The login that two flags tell, which begin so on the command line.
+/// Builds a login from the values of `--user` and `--password-file`. `flag_prefix` is used in error messages.
 pub(crate) fn login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -> Result<Option<Login>, Failure> {
     let Some(file) = file else {
         return match user {
@@ -268,7 +269,8 @@ pub(crate) fn login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -
     Login::new(user, password).map(Some).map_err(|error| invalid(&error.to_string()))
 }
 
-/// A file is a password on its only line, or a server's `--auth-file`: the user's line counts, or the first if none is named.
+/// Extracts user and password from a file that holds either a single password or `--auth-file` lines. Without a user,
+/// the first line is used.
 fn account<'a>(user: Option<&'a str>, contents: &'a str) -> Result<(&'a str, &'a str), &'static str> {
     let contents = contents.strip_prefix('\u{feff}').unwrap_or(contents);
     let mut lines = contents.lines().filter(|line| !line.trim().is_empty());

@@ -1,6 +1,4 @@
 //! `memring set`: stores one value, from the command line or standard input.
-//!
-//! Must not know how a server keeps it.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -13,10 +11,10 @@ use serde_json::{Map, Value};
 use crate::outcome::{self, Failure};
 use crate::{json, keys, level, print, servers, ttl};
 
-/// What a server answers to a value over its limit.
+/// Part of the server's error message for a value over its size limit.
 const TOO_LARGE: &str = "too large for cache";
 
-/// The largest value: what a server can be told to take (`memring serve -I`).
+/// The highest item size limit that a server can have (`memring serve -I`).
 const VALUE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 pub(crate) fn command() -> Command {
@@ -93,7 +91,7 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The largest item, as memcached tells it too.
+/// Queries the server's item size limit. memcached reports it under the same name.
 async fn item_bytes_max(connection: &mut Connection) -> Option<usize> {
     let settings = connection.stats("settings").await.ok()?;
     settings.iter().find(|(name, _)| name == "item_size_max")?.1.parse().ok()

@@ -1,6 +1,4 @@
-//! `memring stats`: a node's statistics.
-//!
-//! Must not know what the names mean (docs/statistics.md).
+//! `memring stats`: prints a node's statistics (docs/statistics.md).
 
 use std::process::ExitCode;
 
@@ -12,7 +10,7 @@ use crate::outcome::{self, Failure};
 use crate::servers::{self, Servers};
 use crate::{json, keys, print};
 
-/// What can follow `stats`.
+/// The arguments that `stats` accepts.
 const GROUPS: &str = "cluster, settings, namespaces, latency, hotkeys, slow, conns, tls, items, slabs, sizes, extstore, \
                       usage, explain KEY, cachedump CLASS LIMIT, detail on|off|dump, reset";
 
@@ -63,7 +61,7 @@ async fn group(matches: &ArgMatches, name: &str) -> Result<Vec<(String, String)>
     stats.await?.ok_or_else(|| Failure::Failed(format!("the server has no group \"{name}\"; memring has {GROUPS}")))
 }
 
-/// A list whose lines have the form `ITEM key …` or `PREFIX prefix …`.
+/// Fetches and formats a dump, whose lines have the form `ITEM key …` or `PREFIX prefix …`.
 async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result<String, Failure> {
     let servers = Servers::from_args(matches)?;
     let request = async |server: &str| {
@@ -83,7 +81,7 @@ fn as_json(stats: &[(String, String)]) -> String {
     format!("{}\n", Value::Object(object))
 }
 
-/// In the order sent: what belongs together stands together.
+/// Formats statistics in the server's order, which keeps related ones together.
 fn table(stats: &[(String, String)]) -> String {
     let width = stats.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
     stats.iter().map(|(name, value)| format!("{name:width$}  {value}").trim_end().to_owned() + "\n").collect()

@@ -1,6 +1,4 @@
 //! `memring status`: the state of a cluster, as one of its nodes sees it.
-//!
-//! Must not know how nodes find out.
 
 use std::process::ExitCode;
 
@@ -47,11 +45,11 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// How the cluster is, by the clients' port alone: it may be the only one that can be reached.
+/// Fetches the cluster's status as JSON. Prefers the client port, which may be the only reachable one.
 pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<String, String> {
     let mut connection = servers.connect(server).await?;
     match connection.status().await {
-        // A node of an earlier release tells it on its admin port.
+        // Earlier releases serve the status only on the admin port.
         Err(Error::Refused(message)) if message == "ERROR" => {
             fetch_admin_status(&servers.admin(admin_address(&mut connection, server).await?, None)).await
         }
@@ -59,7 +57,7 @@ pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<Stri
     }
 }
 
-/// The JSON of `/api/cluster`.
+/// Fetches the JSON of `/api/cluster`.
 pub(crate) async fn fetch_admin_status(admin: &AdminClient) -> Result<String, String> {
     let body = admin.get("/api/cluster").await;
     let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;

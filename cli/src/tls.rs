@@ -1,6 +1,4 @@
-//! How commands speak TLS: by the flags that all of them share, or with the files of the node beside them.
-//!
-//! Must not know what is asked.
+//! TLS and token settings of commands: from the shared flags, or from the files of the node on the same host.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,10 +20,10 @@ const KEY: &str = "key-file";
 const SERVER_NAME: &str = "server-name";
 const TOKEN_FILE: &str = "token-file";
 
-/// The flags that say how TLS is spoken to some servers, by their names in the program.
+/// The clap ids of one set of TLS flags.
 #[derive(Debug)]
 pub(crate) struct TlsFlags {
-    /// How they begin on the command line.
+    /// The common prefix of the flags on the command line, for error messages.
     pub(crate) flag_prefix: &'static str,
     pub(crate) tls: &'static str,
     pub(crate) ca: &'static str,
@@ -34,7 +32,7 @@ pub(crate) struct TlsFlags {
     pub(crate) server_name: &'static str,
 }
 
-/// Those for the servers that a command asks.
+/// The flags for a command's own servers.
 const FLAGS: TlsFlags =
     TlsFlags { flag_prefix: "--", tls: TLS, ca: CA, cert: CERT, key: KEY, server_name: SERVER_NAME };
 
@@ -74,12 +72,12 @@ pub(crate) fn token_argument() -> Arg {
         .help("File with the token for the admin port (--admin-token-file of the node)")
 }
 
-/// What flags and environment say; `None` without TLS. `ca` counts where they name no CA.
+/// Builds the TLS settings from flags and environment; `None` for plaintext. `ca` is the default for `--ca`.
 pub(crate) fn from_args(matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
     from_flags(&FLAGS, matches, ca)
 }
 
-/// The same of other flags.
+/// Like `from_args`, for another set of flags.
 pub(crate) fn from_flags(flags: &TlsFlags, matches: &ArgMatches, ca: Option<&Path>) -> Result<Option<Tls>, Failure> {
     let given = |name| trimmed_arg(matches, name).map(PathBuf::from);
     let (ca, flag_prefix) = (given(flags.ca).or_else(|| ca.map(Path::to_owned)), flags.flag_prefix);
@@ -112,7 +110,7 @@ pub(crate) fn token(matches: &ArgMatches) -> Result<Option<String>, Failure> {
     trimmed_arg(matches, TOKEN_FILE).map(|file| read_token(Path::new(file)).map_err(Failure::Usage)).transpose()
 }
 
-/// A token in a file of its own.
+/// Reads a file that contains only a bearer token.
 pub(crate) fn read_token(file: &Path) -> Result<String, String> {
     let contents = read_text(file).map_err(|error| error.to_string())?;
     let token = std::str::from_utf8(&contents).unwrap_or_default().trim();
@@ -122,32 +120,32 @@ pub(crate) fn read_token(file: &Path) -> Result<String, String> {
     Ok(token.to_owned())
 }
 
-/// Whom to trust on an admin port, and what to show there.
+/// How to verify an admin port's certificate, and which client certificate to present.
 #[derive(Clone, Debug)]
 pub(crate) enum Trust {
-    /// As on the ports for clients.
+    /// Use the same settings as for the client ports.
     Servers(Tls),
-    /// The node beside this process, by its own files.
+    /// Use the certificate files of the node on this host.
     OwnNode(NodeFiles),
 }
 
-/// What a node is told of its certificate.
+/// The paths of a node's certificate files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeFiles {
     pub(crate) cert: PathBuf,
-    /// The key, if the certificate is to be shown too.
+    /// The private key, if the certificate is also presented as the client's.
     pub(crate) key: Option<PathBuf>,
     pub(crate) ca: Option<PathBuf>,
 }
 
 impl Trust {
-    /// Shakes hands with the server at this address.
+    /// Performs the TLS handshake with the server at `address`.
     pub(crate) async fn handshake(&self, stream: TcpStream, address: &str) -> io::Result<SecureStream<TcpStream>> {
         let session = match self {
             Self::Servers(tls) => tls.session(address).map_err(|error| io::Error::other(error_message(error)))?,
             Self::OwnNode(NodeFiles { cert, key, ca }) => {
                 let config = own_node_config(cert, key.as_deref(), ca.as_deref())?;
-                // Any name will do: the certificate is known.
+                // The name is irrelevant, because the exact certificate is known.
                 Session::client(Arc::clone(&config), server_name("localhost")?)?
             }
         };
@@ -155,7 +153,7 @@ impl Trust {
     }
 }
 
-/// An error without the server, which is told anyway.
+/// Formats a client error without the server's address, which callers add.
 pub(crate) fn error_message(error: Error) -> String {
     match error {
         Error::Tls { why, .. } => why,

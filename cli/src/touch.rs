@@ -1,6 +1,4 @@
 //! `memring touch`: gives keys a new time to live.
-//!
-//! Must not know how a server keeps it.
 
 use std::process::ExitCode;
 

@@ -1,13 +1,11 @@
-//! A key's time to live on the command line.
-//!
-//! Must not know the key.
+//! The `--ttl` flag.
 
 use clap::{Arg, ArgMatches};
 use memring_server::config;
 
 use crate::outcome::Failure;
 
-/// The longest time: memcached takes what is above 30 days for a date.
+/// The longest TTL: memcached interprets more than 30 days as a Unix time.
 const TTL_MAX_S: u64 = 30 * 24 * 60 * 60;
 
 const TTL: &str = "ttl";
@@ -20,7 +18,7 @@ pub(crate) fn argument() -> Arg {
         .help("Time until the key expires, such as 90, 5m or 1d; at most 30d [never]")
 }
 
-/// Seconds as the protocol has them: 0 for ever.
+/// Parses `--ttl` into an exptime in seconds; 0 means that the item never expires.
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<i32, Failure> {
     matches.get_one::<String>(TTL).map_or(Ok(0), |text| ttl(text))
 }

@@ -1,6 +1,5 @@
-//! Wakes a thread when the next request is due. epoll counts milliseconds, but requests are due every few microseconds.
-//!
-//! Must not know what is due.
+//! Wakes a thread when the next request is due. epoll's timeout has millisecond resolution, but requests are due every
+//! few microseconds.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use mio::{Registry, Token};
 
 pub(super) use imp::Alarm;
 
-/// The longest a poll waits, whatever is due: how soon a thread sees that it is to stop, and what has waited too long.
+/// The longest poll timeout. It bounds how late a thread notices a stop request or an expired timeout.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 
 #[cfg(target_os = "linux")]
@@ -24,7 +23,7 @@ mod imp {
 
     use super::{Duration, Registry, TICK, Token, io};
 
-    /// A timer that the poll waits for as for a socket. Setting it anew forgets that it went off, so nothing reads it.
+    /// A timerfd that is registered with the poll. Rearming it clears its readiness, so it is never read.
     #[derive(Debug)]
     pub(in super::super) struct Alarm {
         timer: OwnedFd,
@@ -37,7 +36,7 @@ mod imp {
             Ok(Self { timer })
         }
 
-        /// How long the poll may wait so that something happens after this time.
+        /// Arms the timer to fire after this delay, and returns the timeout to pass to the poll.
         pub(in super::super) fn set(&mut self, after: Duration) -> io::Result<Duration> {
             if after.is_zero() {
                 return Ok(Duration::ZERO);
@@ -57,7 +56,7 @@ mod imp {
 mod imp {
     use super::{Duration, Registry, TICK, Token, io};
 
-    /// Elsewhere the poll itself counts finer than milliseconds.
+    /// On other systems the poll's own timeout is finer than a millisecond.
     #[derive(Debug)]
     pub(in super::super) struct Alarm;
 
@@ -66,7 +65,7 @@ mod imp {
             Ok(Self)
         }
 
-        /// How long the poll may wait so that something happens after this time.
+        /// Returns the poll timeout for waking after this delay.
         pub(in super::super) fn set(&mut self, after: Duration) -> io::Result<Duration> {
             Ok(after.min(TICK))
         }

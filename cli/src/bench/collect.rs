@@ -1,19 +1,18 @@
-//! Joins the figures of all threads: each second once every thread has reported it, and the whole at the end.
-//!
-//! Must not know threads or channels: it gets the reports.
+//! Merges the results of all load threads: each second as soon as every thread has reported it, and the total at the
+//! end.
 
 use std::collections::BTreeMap;
 
 use super::recorder::IntervalStats;
 use super::report::SecondRow;
 
-/// The whole so far.
+/// The merged results so far.
 #[derive(Debug)]
 pub(super) struct Collector {
     threads: usize,
     has_due_times: bool,
     total: IntervalStats,
-    /// By second: how many threads have told it, and what.
+    /// The seconds that not all threads have reported yet: the number that have, and their sum.
     partial: BTreeMap<u32, (usize, IntervalStats)>,
     series: Vec<SecondRow>,
     last_answer: u64,
@@ -25,7 +24,7 @@ impl Collector {
         Self { threads, has_due_times, total, partial: BTreeMap::new(), series: Vec::new(), last_answer: 0 }
     }
 
-    /// A thread has told a second: the second's row, if it was the last to tell it.
+    /// Adds one thread's results for a second. Returns the second's row once all threads have reported it.
     pub(super) fn on_interval(&mut self, second: u32, interval: &IntervalStats) -> Option<&SecondRow> {
         self.total.add(interval);
         let (seen, sum) = self.partial.entry(second).or_insert_with(|| (0, IntervalStats::new(self.has_due_times)));
@@ -39,12 +38,12 @@ impl Collector {
         self.series.last()
     }
 
-    /// A thread has ended.
+    /// Records that a thread has finished, with the time of its last measured response.
     pub(super) fn on_finished(&mut self, last_answer: u64) {
         self.last_answer = self.last_answer.max(last_answer);
     }
 
-    /// All of it, the series in order, and when the last answer came.
+    /// Returns the total, the rows ordered by second, and the time of the last measured response.
     pub(super) fn finish(mut self) -> (IntervalStats, Vec<SecondRow>, u64) {
         let rest = std::mem::take(&mut self.partial);
         self.series.extend(rest.into_iter().map(|(second, (_, sum))| SecondRow::new(second, &sum)));

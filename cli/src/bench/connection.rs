@@ -1,6 +1,4 @@
-//! One connection of a load: it sends requests without waiting, reads replies, and opens a new socket when one breaks.
-//!
-//! Must not know when requests are due. It passes results to the recorder, and must not know what that counts.
+//! One connection of a load: it pipelines requests, parses replies, and reconnects when the socket fails.
 
 use std::io::{self, ErrorKind as IoError};
 use std::net::SocketAddr;
@@ -16,22 +14,22 @@ use super::replies::{ProtocolViolation, ReplyMatcher};
 use super::transport::{LoadTransport, TlsState};
 use super::workload::Workload;
 
-/// Requests that may wait for their replies on one connection: more are held back until some have come, and are late.
+/// The maximum number of requests in flight on one connection. Further requests are delayed until replies arrive.
 pub(super) const IN_FLIGHT_MAX: usize = 10_000;
 
-/// Bytes that may wait for the socket: what is more is held back likewise.
+/// The size of the send buffer at which further requests are delayed too.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes read at once.
+/// The size of the buffer for one read.
 pub(super) const READ_BYTES: usize = 64 * 1024;
 
-/// The most reads of one connection before the others have their turn.
+/// The maximum number of consecutive reads from one connection before the others are served.
 const READS_MAX: usize = 16;
 
-/// How long a broken connection waits before it is made again.
+/// The delay before a failed connection is reopened.
 const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
-/// The answer to a login that is right.
+/// The reply to a successful text protocol login.
 const LOGGED_IN: &[u8] = b"STORED\r\n";
 
 /// The longest response to a SASL login: a header and a few words.
@@ -40,24 +38,24 @@ const LOGIN_RESPONSE_BYTES_MAX: usize = 1024;
 #[derive(Debug)]
 enum ConnectionState {
     Up(LoadTransport),
-    /// Since this time.
+    /// Connecting or handshaking since this time.
     Dialing(LoadTransport, u64),
-    /// Until this time. The next one needs what the last one had.
+    /// Disconnected until this time. The TLS settings are kept for the next socket.
     Down(u64, Option<Box<TlsState>>),
 }
 
-/// A socket that is connected, and logged in where that is wanted.
+/// A connected socket, already logged in if the server requires it.
 #[derive(Debug)]
 pub(super) struct ConnectedSocket {
     pub(super) stream: std::net::TcpStream,
     pub(super) address: SocketAddr,
-    /// What the server there wants to be told first; the answer is `STORED`.
+    /// The login request to send after a reconnect, if the server requires one.
     pub(super) login: Option<Bytes>,
-    /// With TLS, after the handshake.
+    /// The established TLS session, if TLS is used.
     pub(super) security: Option<TlsState>,
 }
 
-/// One connection.
+/// A non-blocking connection that sends the requests of one workload.
 #[derive(Debug)]
 pub(super) struct LoadConnection {
     address: SocketAddr,
@@ -97,18 +95,18 @@ impl LoadConnection {
         self.is_up() && self.replies.len() < IN_FLIGHT_MAX && self.unsent.len() < UNSENT_BYTES_MAX
     }
 
-    /// How many requests wait for their replies.
+    /// Returns the number of requests that await a reply.
     pub(super) fn in_flight(&self) -> usize {
         self.replies.len()
     }
 
-    /// Puts the next request, which was due at a time, behind the others: [`flush`](Self::flush) sends them.
+    /// Buffers the workload's next request, which was scheduled for `due`. [`flush`](Self::flush) sends it.
     pub(super) fn enqueue(&mut self, due: u64, now: u64) {
         let request = self.workload.put_next(&mut self.unsent);
         self.replies.expect(request, due, now);
     }
 
-    /// Sends what the socket takes.
+    /// Writes buffered requests until the socket would block.
     pub(super) fn flush(&mut self, now: u64, recorder: &mut LoadRecorder) {
         while let (ConnectionState::Up(transport), false) = (&mut self.state, self.unsent.is_empty()) {
             match transport.write(&self.unsent) {
@@ -132,7 +130,7 @@ impl LoadConnection {
         }
     }
 
-    /// The socket is ready for something: finishes connecting, or sends and receives. Whether there may be more to receive.
+    /// Handles socket readiness: finishes connecting, sends and receives. Returns whether there may be more to read.
     pub(super) fn on_ready(&mut self, scratch: &mut [u8], now: u64, recorder: &mut LoadRecorder) -> bool {
         if matches!(self.state, ConnectionState::Dialing(..)) {
             self.on_dialed(now, recorder);
@@ -216,7 +214,7 @@ impl LoadConnection {
         }
     }
 
-    /// Ends what has waited too long, and makes a new socket where it is time to.
+    /// Enforces the request and connect timeouts, and reconnects when that is due.
     pub(super) fn tick(&mut self, now: u64, timeout: Duration, registry: &Registry, recorder: &mut LoadRecorder) {
         let has_expired = |since: u64| now.saturating_sub(since) > timeout.as_nanos() as u64;
         match &self.state {
@@ -245,7 +243,7 @@ impl LoadConnection {
         Ok(())
     }
 
-    /// Closes the socket. Nothing that waits will be answered: all of it has failed for this reason.
+    /// Closes the socket, and counts all requests in flight as failed for this reason.
     pub(super) fn disconnect(&mut self, why: FailureKind, now: u64, recorder: &mut LoadRecorder) {
         let until = now + REDIAL_AFTER.as_nanos() as u64;
         let before = match std::mem::replace(&mut self.state, ConnectionState::Down(until, None)) {

@@ -1,8 +1,7 @@
-//! One thread of a load: its connections, and when each of them sends what.
+//! The event loop of one load thread, which decides when each of its connections sends a request.
 //!
-//! In a closed loop a connection always has as many open requests as its pipeline allows, and a reply makes room for
-//! the next one. In an open loop a request goes out when it is due, whether or not earlier ones have answers. Must not
-//! know what is counted.
+//! In a closed loop, a connection keeps its pipeline full and sends a request for each reply. In an open loop, a
+//! request is sent when it is due, whether or not earlier ones have been answered.
 
 use std::io;
 use std::sync::Arc;
@@ -18,50 +17,51 @@ use super::recorder::{FailureKind, IntervalStats, LoadRecorder};
 use super::schedule::{Arrivals, Timeline};
 use super::workload::{RequestMix, Workload};
 
-/// Events taken from the poll at once.
+/// The maximum number of events per poll.
 const EVENTS_MAX: usize = 1024;
 
-/// A load of so many requests ends when no connection could be made for so long; one of some time ends by itself.
+/// A load with a fixed number of requests is aborted after this long without any connection. A timed load ends by
+/// itself.
 const DISCONNECTED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The alarm's token; connections have their numbers.
+/// The alarm's poll token. Connections use their indices.
 const ALARM: Token = Token(usize::MAX);
 
 /// What decides when the next request is sent.
 #[derive(Clone, Debug)]
 pub(super) enum Pacing {
-    /// As soon as fewer than so many wait on a connection.
+    /// Whenever a connection has fewer than `pipeline` requests in flight.
     Closed {
         /// At least 1.
         pipeline: usize,
     },
-    /// At these times.
+    /// On a fixed schedule.
     Open(Arrivals),
 }
 
-/// What a thread is told.
+/// The parameters of one load thread.
 #[derive(Clone, Debug)]
 pub(super) struct DriverConfig {
     pub(super) pace: Pacing,
     pub(super) timeline: Timeline,
-    /// How many requests that count are sent at most.
+    /// The number of measured requests that remain to be sent.
     pub(super) budget: u64,
     /// How long a reply may take.
     pub(super) timeout: Duration,
 }
 
-/// What a thread tells.
+/// A message from a load thread to the main thread.
 #[derive(Debug)]
 pub(super) enum DriverEvent {
-    /// All of one of its seconds, or of the rest of one.
+    /// The results of one second, which may be partial at the end of the load.
     Interval(u32, Box<IntervalStats>),
-    /// It has ended, and when the last answer that counts had come.
+    /// The thread has finished; `last_answer` is the time of its last measured response.
     Finished { last_answer: u64 },
-    /// It cannot go on.
+    /// The thread has stopped because of an I/O error.
     Failed(io::Error),
 }
 
-/// One thread.
+/// The state of one load thread.
 #[derive(Debug)]
 pub(super) struct LoadDriver {
     config: DriverConfig,
@@ -69,18 +69,18 @@ pub(super) struct LoadDriver {
     alarm: Alarm,
     connections: Vec<LoadConnection>,
     recorder: LoadRecorder,
-    /// The connection whose turn it is.
+    /// The connection that is tried first for the next request of an open loop.
     next_connection: usize,
     /// Connections that may have more to read.
     unread: Vec<usize>,
-    /// When a connection was there last.
+    /// The last time at which any connection was up.
     connected_at: u64,
     stop: Arc<AtomicBool>,
     sender: mpsc::Sender<DriverEvent>,
 }
 
 impl LoadDriver {
-    /// With sockets that are connected, each with the number of its connection.
+    /// Creates a driver from connected sockets, each with its global connection number.
     pub(super) fn new(
         config: DriverConfig,
         mix: &Arc<RequestMix>,
@@ -113,7 +113,7 @@ impl LoadDriver {
         })
     }
 
-    /// Until the load is over and everything is answered or given up.
+    /// Runs until the load is over and every request has been answered or has failed.
     pub(super) fn run(mut self, start: Instant) {
         let event = match self.drive(start) {
             Ok(()) => {
@@ -123,7 +123,7 @@ impl LoadDriver {
             }
             Err(error) => DriverEvent::Failed(error),
         };
-        // Whoever listened has gone only if the process is ending.
+        // The receiver is only dropped when the process is exiting.
         let _ = self.sender.blocking_send(event);
     }
 
@@ -164,20 +164,20 @@ impl LoadDriver {
         }
         let due = match &self.config.pace {
             Pacing::Closed { .. } => now,
-            // What was due before the end is sent, however late, or it would be missing among the latencies.
+            // Requests that were due before the end are sent however late, or the latencies would omit them.
             Pacing::Open(arrivals) => arrivals.due(),
         };
         self.config.budget > 0 && !self.config.timeline.is_over(due)
     }
 
-    /// How long nothing is due.
+    /// Returns how long the poll may block, and arms the alarm for the next request.
     fn poll_timeout(&mut self, start: Instant, sends: bool) -> io::Result<Duration> {
         match &self.config.pace {
             Pacing::Open(arrivals) if sends => {
                 let due = arrivals.due();
                 let now = nanos_since(start);
                 if due <= now && !self.connections.iter().any(LoadConnection::has_capacity) {
-                    // It is late already: a reply makes room for it.
+                    // The request is overdue, but has to wait for a reply, which wakes the poll.
                     return Ok(TICK);
                 }
                 self.alarm.set(Duration::from_nanos(due.saturating_sub(now)))
@@ -200,8 +200,8 @@ impl LoadDriver {
         }
     }
 
-    /// Everything that is due and finds room, dealt over the connections. What has found none for longer than a reply may
-    /// take, after the end, is not sent any more.
+    /// Sends all due requests round-robin over the connections that have capacity. Once the load has been over for
+    /// longer than the timeout, the remaining ones are counted as unsent.
     fn send_due(&mut self, mut arrivals: Arrivals, now: u64) -> Arrivals {
         let timeout = self.config.timeout.as_nanos() as u64;
         let is_too_late = self.config.timeline.ends_at.is_some_and(|end| now > end.saturating_add(timeout));

@@ -1,6 +1,4 @@
 //! Sets every key of a load once on every server before the load begins.
-//!
-//! Must not know how the load continues.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -11,16 +9,16 @@ use super::options::BenchPlan;
 use super::workload::RequestMix;
 use crate::servers;
 
-/// Sets on their way at once …
+/// The maximum number of sets in one batch.
 const SETS_MAX: u64 = 1000;
 
-/// … and about the most bytes of them.
+/// The total value size at which a batch is sent.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// How long a server may take for so many.
+/// The timeout of one batch.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The error names the server.
+/// Fills all servers. An error names the server.
 pub(super) async fn fill(plan: &BenchPlan, mix: &RequestMix) -> Result<(), String> {
     for server in plan.servers.all() {
         fill_one(server, plan, mix).await.map_err(|error| format!("{server}: filling: {error}"))?;
@@ -58,7 +56,7 @@ async fn fill_one(server: &str, plan: &BenchPlan, mix: &RequestMix) -> Result<()
     Ok(())
 }
 
-/// A line that changes, where there is a terminal.
+/// A percentage that is redrawn in place, if standard error is a terminal.
 struct FillProgress<'a> {
     server: &'a str,
     on_terminal: bool,

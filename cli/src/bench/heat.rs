@@ -1,41 +1,40 @@
-//! How long answers took, over time: the counts behind a heat map.
+//! Counts latencies by time and magnitude, for the heat map.
 //!
-//! Its size does not depend on the length of a load: when there are too many columns, two become one. Must not know clocks,
-//! or how it is drawn.
+//! Memory does not grow with the length of a load: when there are too many columns, adjacent pairs are merged.
 
 use serde::{Deserialize, Serialize};
 
 use super::schedule::SLICE_MS;
 
-/// Columns of the whole: a picture has room for a few hundred.
+/// The maximum number of columns in a heat map; a plot can show a few hundred.
 pub(super) const COLUMNS_MAX: u32 = 200;
 
 /// Rows: one for each microsecond below 16, then eight for each doubling, up to more than a minute.
 pub(super) const ROWS: usize = 192;
 
-/// Bits of a latency that tell it from others in the same doubling.
+/// The number of latency bits that select a row within one doubling.
 const ROW_BITS: u32 = 3;
 
 /// Counts by row.
 type Buckets = Box<[u64; ROWS]>;
 
-/// Counts that grow.
+/// Accumulates the counts of a heat map.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct HeatRecorder {
     /// Slices of time in a column: a power of two.
     width: u32,
-    /// In order, without those that would be empty, each with its number.
+    /// The non-empty columns in order, each with its number.
     columns: Vec<(u32, Buckets)>,
 }
 
 /// A heat map as it is written and drawn.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct HeatMap {
-    /// How long each column is. The first one begins with the measurement.
+    /// The duration of each column. The first one starts with the measurement.
     pub(super) column_ms: u64,
     /// Where each row begins, and where the last one ends.
     pub(super) rows_us: Vec<u64>,
-    /// Answers by row. Rows that are missing at the end have none.
+    /// The response counts of each column, by row. Trailing empty rows are omitted.
     pub(super) columns: Vec<Vec<u64>>,
 }
 
@@ -46,7 +45,7 @@ impl Default for HeatRecorder {
 }
 
 impl HeatRecorder {
-    /// An answer has come in this slice of time.
+    /// Counts a response that arrived in this time slice with this latency.
     pub(super) fn record(&mut self, slice: u32, nanos: u64) {
         self.column(slice / self.width)[row(nanos / 1000)] += 1;
     }
@@ -65,7 +64,7 @@ impl HeatRecorder {
         }
     }
 
-    /// All of it, from the first slice.
+    /// Builds the heat map, starting at the first time slice.
     pub(super) fn map(&self) -> HeatMap {
         let mut merged = self.clone();
         while merged.columns.last().is_some_and(|(last, _)| *last >= COLUMNS_MAX) {
@@ -84,7 +83,7 @@ impl HeatRecorder {
         HeatMap { column_ms: u64::from(merged.width) * SLICE_MS, rows_us, columns }
     }
 
-    /// The counts of a column: nearly always of the last one.
+    /// Returns a column's counts, inserting the column if necessary. It is nearly always the last one.
     fn column(&mut self, at: u32) -> &mut Buckets {
         let index = match self.columns.last() {
             Some((last, _)) if *last == at => Ok(self.columns.len() - 1),
@@ -97,7 +96,7 @@ impl HeatRecorder {
         &mut self.columns[index].1
     }
 
-    /// Two columns become one.
+    /// Merges adjacent pairs of columns.
     fn halve(&mut self) {
         self.width *= 2;
         for (at, counts) in std::mem::take(&mut self.columns) {
@@ -116,7 +115,7 @@ fn row(us: u64) -> usize {
     (((doublings as usize) << ROW_BITS) + (us >> doublings) as usize).min(ROWS - 1)
 }
 
-/// The least latency of a row.
+/// Returns the lowest latency of a row.
 fn row_begin_us(row: usize) -> u64 {
     let doublings = (row >> ROW_BITS).saturating_sub(1);
     ((row - (doublings << ROW_BITS)) as u64) << doublings

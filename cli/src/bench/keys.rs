@@ -1,21 +1,19 @@
-//! Chooses the key of a request: evenly, or by Zipf's law.
-//!
-//! The n-th most popular key is always the n-th key. Must not know what happens with a key.
+//! Chooses the key of each request, uniformly or by Zipf's law. The n-th key is always the n-th most popular.
 
 use std::fmt;
 
 use super::random::Random;
 
-/// Digits of a key's number: all keys are equally long.
+/// Key numbers are zero-padded to this many digits, so that all keys have the same length.
 const DIGITS: usize = 10;
 
-/// The most keys: what the digits can number.
+/// The number of keys that `DIGITS` digits can represent.
 pub(super) const KEYS_MAX: u64 = 10_000_000_000;
 
-/// How often which key is asked for.
+/// The popularity distribution of the keys.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Distribution {
-    /// Each as often as the other.
+    /// All keys are equally popular.
     Uniform,
     /// The n-th key n^-exponent times as often as the first.
     Zipf {
@@ -33,7 +31,7 @@ impl fmt::Display for Distribution {
     }
 }
 
-/// The keys of a load, all equally long.
+/// Formats keys as a prefix and a zero-padded number.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct KeyFormat {
     prefix: Vec<u8>,
@@ -44,12 +42,12 @@ impl KeyFormat {
         Self { prefix: prefix.as_bytes().to_vec() }
     }
 
-    /// Bytes of each key.
+    /// Returns the length of every key in bytes.
     pub(super) fn len(&self) -> usize {
         self.prefix.len() + DIGITS
     }
 
-    /// Writes the key of a number behind what is there.
+    /// Appends the key with this number to `out`.
     pub(super) fn put(&self, number: u64, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.prefix);
         let mut digits = [b'0'; DIGITS];
@@ -62,7 +60,7 @@ impl KeyFormat {
     }
 }
 
-/// Draws numbers of keys, from 0 to below their count.
+/// Draws key numbers in `0..count`.
 #[derive(Clone, Debug)]
 pub(super) enum KeySampler {
     Uniform { count: u64 },
@@ -85,8 +83,8 @@ impl KeySampler {
     }
 }
 
-/// Zipf's law by rejection-inversion (Hörmann, Derflinger: Rejection-inversion to generate variates from monotone discrete
-/// distributions, 1996): no table, and less than two tries a number whatever the count.
+/// Samples Zipf's law by rejection-inversion (Hörmann, Derflinger: Rejection-inversion to generate variates from
+/// monotone discrete distributions, 1996). It needs no table, and fewer than two attempts per sample for any count.
 #[derive(Clone, Debug)]
 pub(super) struct Zipf {
     count: f64,
@@ -95,7 +93,7 @@ pub(super) struct Zipf {
     area_from: f64,
     /// H(count + 0.5): where it ends.
     area_to: f64,
-    /// So far right of its lower edge a number is taken without a look at the density.
+    /// A candidate at most this far below its rank is accepted without evaluating the density.
     squeeze: f64,
 }
 
@@ -108,7 +106,7 @@ impl Zipf {
         Self { count, exponent, area_from, area_to, squeeze }
     }
 
-    /// From 1 to the count.
+    /// Draws a rank in `1..=count`.
     fn rank(&self, random: &mut Random) -> u64 {
         loop {
             let area = self.area_to + random.unit() * (self.area_from - self.area_to);
@@ -135,7 +133,7 @@ fn hat(x: f64, exponent: f64) -> f64 {
     factor * log
 }
 
-/// The place whose hat that is.
+/// The inverse of `hat`.
 fn hat_inverse(area: f64, exponent: f64) -> f64 {
     // Below -1 only by rounding.
     let power = (area * (1.0 - exponent)).max(-1.0);

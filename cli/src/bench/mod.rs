@@ -1,16 +1,15 @@
-//! `memring bench`: puts load on memring or memcached, and measures the answers.
+//! `memring bench`: puts load on memring or memcached, and measures the responses.
 //!
-//! Values without sockets decide what to ask and when, and what the result is. `driver`, `connection` and `alarm` carry
-//! it out, and this file joins them. Must not know what a server does with a key.
+//! Pure types decide what to send and when, and compute the results. `driver`, `connection` and `alarm` do the I/O.
 //!
 //! ```text
-//! options   flags -> Plan            workload  a connection's requests: keys, values, random
-//! driver    one thread's loop        schedule  when requests are due, and what counts
-//!   connection  one socket             replies   whose answer is this
-//!   wire        the same with TLS
-//!   alarm       wakes on time          tally     counts and histograms, by second
-//! fill      every key once           collect   all threads together         report  JSON, tables, CSV
-//!                                    heat      the same over time           plot    pictures
+//! options   flags -> BenchPlan          workload  a connection's requests: keys, values, random
+//! driver    one thread's event loop     schedule  when requests are due, and which are measured
+//!   connection  one socket              replies   matches replies to requests
+//!   transport   plaintext or TLS        recorder  counts and histograms, by second
+//!   alarm       sub-millisecond timer   collect   merges the threads' results
+//! fill      sets every key once         heat      latencies over time
+//! report    JSON, tables, CSV           plot      SVG and PNG
 //! ```
 
 mod alarm;
@@ -65,7 +64,7 @@ use crate::{print, servers};
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What threads have told and nobody has listened to: some seconds of each.
+/// The capacity of the channel from the load threads: a few seconds of events from each.
 const EVENT_QUEUE_CAPACITY: usize = 256;
 
 pub(crate) fn command() -> Command {
@@ -88,7 +87,7 @@ async fn bench(plan: &BenchPlan) -> Result<ExitCode, Failure> {
         Some(CsvTarget::File(path)) => Some(OutputFile::open(path).map_err(Failure::Usage)?),
         Some(CsvTarget::Stdout) | None => None,
     };
-    // Connections are files.
+    // Each connection needs a file descriptor.
     let _ = memring_server::raise_open_files_max();
     let mix = Arc::new(RequestMix {
         names: KeyFormat::new(&plan.prefix),
@@ -133,7 +132,7 @@ async fn bench(plan: &BenchPlan) -> Result<ExitCode, Failure> {
     Ok(code)
 }
 
-/// The load itself: what it has shown, and whether Ctrl-C ended it.
+/// Runs the load. Returns its report, and whether Ctrl-C interrupted it.
 async fn load(plan: &BenchPlan, mix: &Arc<RequestMix>) -> Result<(BenchReport, bool), Failure> {
     let sockets = connect(plan).await?;
     let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
@@ -177,7 +176,7 @@ async fn load(plan: &BenchPlan, mix: &Arc<RequestMix>) -> Result<(BenchReport, b
     Ok((BenchReport::new(plan, &total, seconds, stopped_at.is_some(), series), stopped_at.is_some()))
 }
 
-/// The time that what was counted took: as long as was planned, or until the last answer where that came later.
+/// Returns the length of the measurement: the planned duration, or the time until the last response if that came later.
 fn measured_time(plan: &BenchPlan, stopped_at: Option<Duration>, last_answer: Duration) -> Duration {
     let answered = last_answer.saturating_sub(plan.warm_up);
     match (stopped_at, plan.length) {
@@ -187,10 +186,10 @@ fn measured_time(plan: &BenchPlan, stopped_at: Option<Duration>, last_answer: Du
     }
 }
 
-/// All connections, dealt over the servers in turn.
+/// Opens all connections, assigning them to the servers round-robin.
 async fn connect(plan: &BenchPlan) -> Result<Vec<ConnectedSocket>, String> {
     if plan.servers.tls().is_some() {
-        // A server that wants another certificate says so at the first request.
+        // A server that rejects the client certificate reports that only on the first request.
         for server in plan.servers.all() {
             let version =
                 async { plan.servers.connect(server).await?.version().await.map_err(servers::describe_error) };
@@ -228,7 +227,7 @@ async fn connect_one(plan: &BenchPlan, server: &str) -> Result<ConnectedSocket, 
     Ok(ConnectedSocket { stream: stream.into_std().map_err(describe)?, address, login, security })
 }
 
-/// What the server wants to be told first, also by later connections.
+/// Logs in, if the server requires it. Returns the login request, which is sent again after a reconnect.
 async fn log_in(plan: &BenchPlan, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Option<Bytes>, String> {
     let Some(login) = plan.servers.login() else { return Ok(None) };
     let log_in = async { if plan.is_binary { login.on_binary(stream).await } else { login.on(stream).await } };
@@ -277,7 +276,7 @@ fn start(
     Ok((threads.collect::<io::Result<_>>()?, start))
 }
 
-/// A line that changes every second, where there is a terminal.
+/// A progress line that is redrawn every second, if standard error is a terminal.
 struct StatusLine {
     on_terminal: bool,
 }

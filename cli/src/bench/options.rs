@@ -1,6 +1,4 @@
-//! The options of `memring bench`, checked: every [`Plan`] can be carried out.
-//!
-//! Must not know how.
+//! The options of `memring bench`, and their validation.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,20 +16,20 @@ use crate::{json, servers};
 /// The longest load.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The most connections of a load, and threads.
+/// The maximum numbers of connections and threads.
 const CONNECTIONS_MAX: u64 = 10_000;
 const THREADS_MAX: u64 = 64;
 
-/// The deepest pipeline: what one connection may have on its way.
+/// The deepest pipeline: the limit of requests in flight on one connection.
 const PIPELINE_MAX: u64 = super::connection::IN_FLIGHT_MAX as u64;
 
 /// The most keys of a get.
 const KEYS_PER_GET_MAX: u64 = 1000;
 
-/// The highest rate: one request a nanosecond would not be told from the next.
+/// The highest rate. Requests are scheduled in nanoseconds, and their times must differ.
 const RATE_MAX: u64 = 100_000_000;
 
-/// The longest prefix of keys: with its number a key has up to 250 bytes.
+/// The longest key prefix, which keeps keys within 250 bytes.
 const PREFIX_BYTES_MAX: usize = 200;
 
 /// Exponents of Zipf's law.
@@ -39,17 +37,17 @@ const EXPONENT_MIN: f64 = 0.01;
 const EXPONENT_MAX: f64 = 10.0;
 const EXPONENT_DEFAULT: f64 = 0.99;
 
-/// How requests follow each other.
+/// Whether requests wait for earlier replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoopMode {
-    /// A reply makes room for the next request.
+    /// Each reply triggers the next request.
     Closed {
-        /// Requests on their way on a connection.
+        /// The number of requests in flight on each connection.
         pipeline: usize,
     },
-    /// Requests a second, whatever the replies.
+    /// Requests are sent at a fixed rate, regardless of replies.
     Open {
-        /// Of all threads together.
+        /// Requests per second, over all threads.
         rate: u64,
     },
 }
@@ -59,20 +57,20 @@ pub(super) enum LoopMode {
 pub(super) enum RunLength {
     /// After this time.
     For(Duration),
-    /// After so many requests.
+    /// After this many requests.
     Operations(u64),
 }
 
-/// Where the figures of each second go as CSV.
+/// Where the per-second results are written as CSV.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum CsvTarget {
-    /// To standard output, in place of the tables.
+    /// To standard output, instead of the tables.
     Stdout,
     /// To this file.
     File(PathBuf),
 }
 
-/// A load.
+/// The validated parameters of a benchmark.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct BenchPlan {
     pub(super) servers: Servers,
@@ -161,7 +159,7 @@ Examples:
   memring bench plot before.json after.json --plot both.svg   two earlier results of --json side by side";
 
 impl BenchPlan {
-    /// What the flags say; an error names the flag and its value.
+    /// Parses and validates the flags. An error names the flag and its value.
     pub(super) fn from_arguments(matches: &ArgMatches) -> Result<Self, String> {
         let flags = FlagParser(matches);
         let (gets, sets) = flags.read("ratio", ratio)?;
@@ -212,7 +210,7 @@ impl BenchPlan {
     }
 }
 
-/// The flags by their names.
+/// Parses flags by name, and adds the flag and its value to errors.
 struct FlagParser<'a>(&'a ArgMatches);
 
 impl FlagParser<'_> {
@@ -265,7 +263,7 @@ fn length(flags: &FlagParser<'_>) -> Result<RunLength, String> {
     if length.is_zero() { Err("--duration 0s: expected more than 0s".to_owned()) } else { Ok(RunLength::For(length)) }
 }
 
-/// A whole number; k, m and g stand for thousands, millions and milliards.
+/// Parses an integer in `min..=max`, with an optional suffix k, m or g for 10^3, 10^6 or 10^9.
 fn count(text: &str, min: u64, max: u64) -> Result<u64, String> {
     let (digits, unit) = match text.as_bytes().last() {
         Some(b'k' | b'K') => (&text[..text.len() - 1], 1000),

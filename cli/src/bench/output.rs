@@ -1,24 +1,22 @@
-//! A file that figures of a load are written to when it is over, and that is opened before.
-//!
-//! What it had stays in it until then. Must not know what is written.
+//! Result files, which are opened before a load so that errors show early.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// See the top of the file.
+/// A result file. Its previous contents are kept until the results are written.
 #[derive(Debug)]
 pub(super) struct OutputFile {
     path: PathBuf,
     file: File,
-    /// Nobody has written to it yet, and it was not there before.
+    /// Whether `open` created the file and nothing has been written yet.
     is_new: bool,
 }
 
 impl OutputFile {
-    /// An error names the file.
+    /// Opens or creates the file without truncating it. An error names the file.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
-        // Opening a pipe would wait for somebody to read it.
+        // Opening a pipe would block until it has a reader.
         if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(format!("{}: not a regular file", path.display()));
         }
@@ -41,7 +39,7 @@ impl OutputFile {
 }
 
 impl Drop for OutputFile {
-    /// A load that shows nothing leaves no file.
+    /// Removes a newly created file if the load produced no results.
     fn drop(&mut self) {
         if self.is_new {
             let _ = fs::remove_file(&self.path);

@@ -1,15 +1,14 @@
-//! The random numbers of a load: SplitMix64. One seed gives the same load on every machine and in every release.
-//!
-//! Not for secrets. Must not know what the numbers are for.
+//! The random numbers of a load (SplitMix64). A seed gives the same load on every machine and in every release. Not for
+//! secrets.
 
-/// A sequence of numbers that its seed alone decides.
+/// A deterministic random number generator.
 #[derive(Clone, Debug)]
 pub(super) struct Random {
     state: u64,
 }
 
 impl Random {
-    /// The sequence of a seed, and of one of its streams: a connection each.
+    /// Creates the generator for one stream of a seed. Each connection has its own stream.
     pub(super) fn new(seed: u64, stream: u64) -> Self {
         Self { state: mixed(seed) ^ mixed(!stream) }
     }
@@ -19,12 +18,12 @@ impl Random {
         mixed(self.state)
     }
 
-    /// From 0 to below `bound`, each as likely as the other but for 2^-64 of it (Lemire's multiplication).
+    /// Returns a number in `0..bound`, uniform up to a bias of 2^-64 (Lemire's multiplication).
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// From 0 to below 1, a multiple of 2^-53.
+    /// Returns a multiple of 2^-53 in `0.0..1.0`.
     pub(super) fn unit(&mut self) -> f64 {
         (self.next() >> 11) as f64 * (1.0 / (1u64 << 53) as f64)
     }

@@ -1,6 +1,4 @@
-//! Counts and times: those of one thread in one second, and their sums.
-//!
-//! Must not know clocks, sockets, or how figures are shown.
+//! Records request counts and latency histograms for each thread and second.
 
 use hdrhistogram::Histogram;
 
@@ -9,23 +7,23 @@ use super::replies::{InFlightRequest, ReplyOutcome};
 use super::schedule::Timeline;
 use super::workload::RequestKind;
 
-/// Latencies are in nanoseconds, told apart from 64 ns on, with three digits …
+/// The lower bound of the histograms, in nanoseconds. It gives a resolution of 64 ns, with three significant digits.
 const LATENCY_MIN_NS: u64 = 100;
 
-/// … up to a minute; what takes longer counts as a minute.
+/// The upper bound of the histograms. Longer latencies count as one minute.
 const LATENCY_MAX_NS: u64 = 60_000_000_000;
 
 const LATENCY_DIGITS: u8 = 3;
 
-/// The longest words of a server that are kept.
+/// Server error messages are truncated to this length.
 const MESSAGE_BYTES_MAX: usize = 200;
 
-/// Why a request was not answered as it should.
+/// Why a request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FailureKind {
-    /// A broken connection could not be made again: one for each try.
+    /// A reconnect failed; counted once per attempt.
     Connect,
-    /// It was due when no connection was there.
+    /// The request was due while no connection was up.
     Unsent,
     /// The connection broke before the answer.
     Lost,
@@ -35,7 +33,7 @@ pub(super) enum FailureKind {
     Refused,
     /// `SERVER_ERROR`.
     Failed,
-    /// Another answer than was due.
+    /// The reply was malformed or did not match the request.
     Protocol,
 }
 
@@ -56,10 +54,10 @@ impl FailureKind {
     }
 }
 
-/// Counts.
+/// The numbers of requests, errors and bytes in an interval.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct RequestCounts {
-    /// Gets and sets that were answered as they should.
+    /// The numbers of successful gets and sets.
     pub(super) gets: u64,
     pub(super) sets: u64,
     /// Keys of these gets that had a value, and that had none.
@@ -68,7 +66,7 @@ pub(super) struct RequestCounts {
     pub(super) errors: [u64; FailureKind::ALL.len()],
     pub(super) bytes_sent: u64,
     pub(super) bytes_received: u64,
-    /// What a server said when it first refused or failed.
+    /// The first error message from a server.
     pub(super) first_error: Option<String>,
 }
 
@@ -126,15 +124,15 @@ impl Latencies {
     }
 }
 
-/// What happened in a stretch of time.
+/// The counts and latencies of an interval.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct IntervalStats {
     pub(super) counts: RequestCounts,
     /// From when a request was sent to its answer.
     pub(super) from_sent: Latencies,
-    /// From when it was due, where that is another time.
+    /// Only in an open loop: latencies from the time when each request was due.
     pub(super) from_due: Option<Latencies>,
-    /// What a client feels, over time.
+    /// The latencies of `felt`, over time.
     pub(super) heat: HeatRecorder,
 }
 
@@ -157,19 +155,19 @@ impl IntervalStats {
         self.heat.add(&other.heat);
     }
 
-    /// What a client feels: from when a request was due, if it was due at a time.
+    /// Returns the latencies as a client observes them: from the due time if there is one, otherwise from sending.
     pub(super) fn observed(&self) -> &Latencies {
         self.from_due.as_ref().unwrap_or(&self.from_sent)
     }
 }
 
-/// One thread's record.
+/// Records the results of one thread, one second at a time.
 #[derive(Debug)]
 pub(super) struct LoadRecorder {
     timeline: Timeline,
     interval: IntervalStats,
     second: u32,
-    /// When the last answer that counts came.
+    /// The time of the last measured response.
     pub(super) last_answer: u64,
 }
 
@@ -178,7 +176,7 @@ impl LoadRecorder {
         Self { timeline, interval: IntervalStats::new(has_due_times), second: 0, last_answer: 0 }
     }
 
-    /// An answer has come.
+    /// Records a reply, unless its request belongs to the warm-up.
     pub(super) fn record_reply(&mut self, sent: InFlightRequest, outcome: ReplyOutcome<'_>, now: u64) {
         if !self.timeline.is_measured(sent.due) {
             return;
@@ -213,7 +211,7 @@ impl LoadRecorder {
         self.interval.counts.first_error.get_or_insert_with(|| message.escape_ascii().to_string());
     }
 
-    /// What was due at this time got no answer.
+    /// Records that the request due at this time has failed.
     pub(super) fn record_failure(&mut self, kind: FailureKind, due: u64) {
         if self.timeline.is_measured(due) {
             self.interval.counts.errors[kind as usize] += 1;
@@ -227,7 +225,7 @@ impl LoadRecorder {
         }
     }
 
-    /// The next second that is complete, oldest first, if one is.
+    /// Takes the oldest second that has ended, if any.
     pub(super) fn next_complete(&mut self, now: u64) -> Option<(u32, IntervalStats)> {
         (self.timeline.second(now) > self.second).then(|| {
             let complete = self.take();
@@ -236,12 +234,12 @@ impl LoadRecorder {
         })
     }
 
-    /// Nothing counts from now on but what is on its way.
+    /// Ends the load now. Requests in flight are still recorded.
     pub(super) fn stop_at(&mut self, now: u64) {
         self.timeline.ends_at = Some(self.timeline.ends_at.map_or(now, |end| end.min(now)));
     }
 
-    /// What is left at the end.
+    /// Takes the results of the current second, even if it has not ended.
     pub(super) fn take(&mut self) -> (u32, IntervalStats) {
         let next = IntervalStats::new(self.interval.from_due.is_some());
         (self.second, std::mem::replace(&mut self.interval, next))

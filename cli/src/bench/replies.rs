@@ -1,6 +1,4 @@
-//! Matches one connection's replies to its requests, in their order.
-//!
-//! It checks values in the receive buffer and does not keep them. Must not know sockets, or what is counted.
+//! Matches one connection's replies to its requests, in order. Values are parsed in the receive buffer, and not kept.
 
 use std::collections::VecDeque;
 
@@ -8,7 +6,7 @@ use memring_client::raw::{BinaryAnswer, ReplyLine, ReplyStep, parse_reply, read_
 
 use super::workload::RequestKind;
 
-/// A request that waits for its reply; times in nanoseconds since the start of the load.
+/// A request that awaits its reply. Times are in nanoseconds since the start of the load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct InFlightRequest {
     pub(super) request: RequestKind,
@@ -18,39 +16,39 @@ pub(super) struct InFlightRequest {
     pub(super) sent: u64,
 }
 
-/// What a reply says.
+/// The result of one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReplyOutcome<'a> {
-    /// So many of the keys had a value.
+    /// A get was answered, and this many of its keys had a value.
     Values { hits: u16 },
     /// The value was stored.
     Stored,
-    /// `ERROR` or `CLIENT_ERROR`, and its words.
+    /// `ERROR` or `CLIENT_ERROR`, with its message.
     Refused(&'a [u8]),
-    /// `SERVER_ERROR`, and its words.
+    /// `SERVER_ERROR`, with its message.
     Failed(&'a [u8]),
 }
 
-/// The server does not speak the protocol, or answers something else: nothing that follows can be understood.
+/// A reply is malformed or does not match its request, so the rest of the stream cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ProtocolViolation;
 
-/// Requests on their way, oldest first.
+/// The requests in flight on one connection, oldest first.
 #[derive(Default, Debug)]
 pub(super) struct ReplyMatcher {
     in_flight: VecDeque<InFlightRequest>,
-    /// Values so far of the get that is being answered.
+    /// The number of values received so far for the oldest request.
     hits: u16,
     is_binary: bool,
 }
 
-/// One answer, of either protocol.
+/// One parsed piece of a reply, in either protocol.
 enum ReplyPart<'a> {
     /// One of the keys has a value; more of the answer follows.
     Value,
-    /// Nothing was said of one of the keys.
+    /// One of the keys has no value; more of the reply follows.
     Miss,
-    /// A get is answered, with so many values more.
+    /// The end of a get's reply, which itself carries this many values.
     End(u16),
     Stored,
     Refused(&'a [u8]),
@@ -62,22 +60,23 @@ impl ReplyMatcher {
         Self { is_binary, ..Self::default() }
     }
 
-    /// How many requests wait.
+    /// Returns the number of requests in flight.
     pub(super) fn len(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// The one that has waited longest.
+    /// Returns the request that has waited longest.
     pub(super) fn oldest(&self) -> Option<&InFlightRequest> {
         self.in_flight.front()
     }
 
-    /// A request has been sent.
+    /// Records that a request has been sent.
     pub(super) fn expect(&mut self, request: RequestKind, due: u64, sent: u64) {
         self.in_flight.push_back(InFlightRequest { request, due, sent });
     }
 
-    /// Takes what can be understood of these bytes, and hands over each request with its outcome; how many bytes that were.
+    /// Parses all complete replies in `bytes`, and calls `on_reply` for each finished request. Returns the number of
+    /// bytes consumed.
     pub(super) fn parse(
         &mut self,
         bytes: &[u8],
@@ -108,14 +107,14 @@ impl ReplyMatcher {
         Ok(taken)
     }
 
-    /// Nothing that waits will be answered.
+    /// Removes and returns all requests in flight, after the connection has failed.
     pub(super) fn abort_all(&mut self) -> impl Iterator<Item = InFlightRequest> + '_ {
         self.hits = 0;
         self.in_flight.drain(..)
     }
 }
 
-/// The answer at the front, and how many bytes it has; `None` if it is not all there.
+/// The length of the first piece of a reply, and that piece; `None` if it is incomplete.
 type ParseResult<'a> = Result<Option<(usize, ReplyPart<'a>)>, ProtocolViolation>;
 
 fn text_answer(bytes: &[u8]) -> ParseResult<'_> {

@@ -1,6 +1,4 @@
-//! The results of a load: an object for programs, tables for people, rows for spreadsheets.
-//!
-//! Must not know clocks or sockets.
+//! The results of a load, and their output as JSON, tables and CSV.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,16 +10,16 @@ use super::heat::HeatMap;
 use super::options::{BenchPlan, LoopMode};
 use super::recorder::{FailureKind, IntervalStats, Latencies};
 
-/// Seconds of the series that people are shown: the first of them.
+/// The maximum number of per-second rows in the tables.
 const SECONDS_SHOWN_MAX: usize = 60;
 
-/// The names of a row's figures, as in the object.
+/// The CSV header, with the same names as the JSON fields.
 const CSV_HEADER: &str = "second,operations,hits,misses,errors,p50_us,p99_us,max_us\n";
 
-/// Points of the curve of percentiles up to 50 %, as many up to 75 %, and so on.
+/// The number of points on the percentile curve between 0 and 50 %, again between 50 and 75 %, and so on.
 const POINTS_PER_HALF: u32 = 5;
 
-/// What was asked and what came of it. Other releases read it, too: fields stay as they are.
+/// The parameters and results of a load. Other releases read this JSON, so its fields must not change.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct BenchReport {
     #[serde(rename = "asked")]
@@ -36,15 +34,16 @@ pub(super) struct BenchReport {
     misses: u64,
     pub(super) errors_total: u64,
     errors: BTreeMap<String, u64>,
-    /// What a server said when it first refused or failed.
+    /// The first error message from a server.
     first_error: Option<String>,
     bytes_sent: u64,
     bytes_received: u64,
     latency_us: LatencyReport,
-    /// Percent, and the latency in microseconds that so many did not exceed: from due, or else from sent.
+    /// Pairs of percentile and latency in microseconds. Latency counts from the due time in an open loop, and otherwise
+    /// from sending.
     #[serde(default)]
     pub(super) percentiles: Vec<(f64, f64)>,
-    /// Of the same latencies.
+    /// The same latencies over time.
     pub(super) heat_map: Option<HeatMap>,
     pub(super) series: Vec<SecondRow>,
 }
@@ -68,7 +67,7 @@ pub(super) struct Parameters {
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct LatencyReport {
-    /// In an open loop: from when a request was due.
+    /// Only in an open loop: latencies from the time when each request was due.
     from_due: Option<LatencyByCommand>,
     from_sent: LatencyByCommand,
 }
@@ -80,7 +79,7 @@ struct LatencyByCommand {
     set: Percentiles,
 }
 
-/// In microseconds.
+/// A latency distribution in microseconds.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Percentiles {
     count: u64,
@@ -93,10 +92,10 @@ pub(super) struct Percentiles {
     pub(super) max: f64,
 }
 
-/// A second of the series.
+/// The results of one second.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct SecondRow {
-    /// From 1; the time at which answers came.
+    /// The second in which the responses arrived, counted from 1.
     pub(super) second: u32,
     operations: u64,
     hits: u64,
@@ -145,12 +144,13 @@ impl BenchReport {
         }
     }
 
-    /// Of all requests: from when they were due, or else from when they were sent.
+    /// Returns the latencies of all requests as a client observes them: from the due time if there is one, otherwise
+    /// from sending.
     pub(super) fn observed(&self) -> &Percentiles {
         &self.latency_us.from_due.as_ref().unwrap_or(&self.latency_us.from_sent).all
     }
 
-    /// Whether anything was answered as it should.
+    /// Whether any request succeeded.
     pub(super) fn has_answers(&self) -> bool {
         self.operations > 0
     }
@@ -165,7 +165,7 @@ impl BenchReport {
         std::iter::once(CSV_HEADER.to_owned()).chain(rows).collect()
     }
 
-    /// For people.
+    /// Formats the report as text tables.
     pub(super) fn tables(&self) -> String {
         let mut out = String::new();
         // Writing to a string does not fail.
@@ -240,7 +240,7 @@ impl Parameters {
         format!("{servers}: {}, {keys} keys {distribution}, values of {value_size} bytes", self.traffic())
     }
 
-    /// What a line of a picture has room for.
+    /// Returns a description short enough for one line of a plot.
     pub(super) fn brief(&self) -> String {
         format!("{}, values of {} bytes", self.traffic(), self.value_size)
     }
@@ -268,7 +268,7 @@ impl LatencyByCommand {
     fn write(&self, from: &str, out: &mut String) -> std::fmt::Result {
         for (kind, times) in [("all", &self.all), ("gets", &self.get), ("sets", &self.set)] {
             let Percentiles { p50, p90, p99, p99_9, max, mean, .. } = times;
-            // One kind alone is all.
+            // If there is only one kind of request, its row would repeat "all".
             if times.count > 0 && (kind == "all" || times.count < self.all.count) {
                 let name = format!("{from}, {kind}");
                 writeln!(out, "{name:<16}{p50:>12.1}{p90:>10.1}{p99:>10.1}{p99_9:>10.1}{max:>10.1}{mean:>10.1}")?;
@@ -308,7 +308,7 @@ impl SecondRow {
         }
     }
 
-    /// For whoever watches.
+    /// Formats the row for the progress line.
     pub(super) fn summary(&self) -> String {
         let Self { second, operations, errors, p50_us, p99_us, .. } = self;
         format!("{second} s: {operations} requests, p50 {p50_us:.0} µs, p99 {p99_us:.0} µs, {errors} errors")
@@ -331,10 +331,10 @@ impl SecondRow {
     }
 }
 
-/// The percentiles, ever closer to 100 %.
+/// Returns the percentile curve, whose points get denser towards 100 %.
 fn curve(nanos: &Histogram<u64>) -> Vec<(f64, f64)> {
     let points = nanos.iter_quantiles(POINTS_PER_HALF);
-    // Half of what is left to 100 % is written exactly, for more requests than there are in a day.
+    // Ten decimal places keep the points distinct for more requests than a day has.
     let percent = |quantile: f64| (quantile * 1e12).round() / 1e10;
     points.map(|point| (percent(point.quantile_iterated_to()), micros(point.value_iterated_to()))).collect()
 }
@@ -344,7 +344,7 @@ fn micros(nanos: u64) -> f64 {
     rounded(nanos as f64 / 1000.0)
 }
 
-/// Three digits after the point: what is measured is not known better.
+/// Rounds to three decimal places; the measurements are no more precise.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

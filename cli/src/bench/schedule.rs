@@ -1,28 +1,26 @@
-//! When requests are due, and which part of a load counts, in nanoseconds since its start.
-//!
-//! Must not know clocks or connections.
+//! When requests are due, and which part of a load is measured. Times are in nanoseconds since its start.
 
 use std::time::Duration;
 
 const NANOS: u64 = 1_000_000_000;
 
-/// How many seconds a series may have; what comes later is added to the last.
+/// The maximum number of seconds in the series. Later responses are added to the last one.
 pub(super) const SERIES_MAX: u32 = 24 * 60 * 60;
 
-/// The finest stretch of time that answers are counted in, beside the second.
+/// The time resolution of the heat map.
 pub(super) const SLICE_MS: u64 = 20;
 
-/// The times at which requests of one thread are due: every thread's together are evenly spaced.
+/// The due times of one thread's requests. Those of all threads together are evenly spaced.
 #[derive(Clone, Debug)]
 pub(super) struct Arrivals {
-    /// Requests a second, of all threads.
+    /// Requests per second, over all threads.
     rate: u64,
     step: u64,
     next: u64,
 }
 
 impl Arrivals {
-    /// Those of a thread, of so many.
+    /// Creates the schedule of thread number `thread` out of `threads`.
     pub(super) fn new(rate: u64, thread: u64, threads: u64) -> Self {
         Self { rate, step: threads, next: thread }
     }
@@ -32,18 +30,18 @@ impl Arrivals {
         (u128::from(self.next) * u128::from(NANOS) / u128::from(self.rate)) as u64
     }
 
-    /// The next one has been dealt with.
+    /// Moves on to the next request.
     pub(super) fn advance(&mut self) {
         self.next += self.step;
     }
 }
 
-/// What part of a load counts.
+/// The measured period of a load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Timeline {
-    /// What is due earlier does not count.
+    /// The end of the warm-up. Requests that are due earlier are not measured.
     pub(super) measured_from: u64,
-    /// Nothing is sent from here on, if that is known.
+    /// The time from which nothing is sent, if it is known.
     pub(super) ends_at: Option<u64>,
 }
 
@@ -62,25 +60,24 @@ impl Timeline {
         self.ends_at.is_some_and(|end| now >= end)
     }
 
-    /// Which second of the series something belongs to that was answered at this time. Answers that come after the end
-    /// belong to its last second.
+    /// Returns the second of the series for a response at this time. Responses after the end belong to the last second.
     pub(super) fn second(&self, now: u64) -> u32 {
         (self.elapsed(now) / NANOS) as u32
     }
 
-    /// The same in slices of [`SLICE_MS`].
+    /// Like `second`, in slices of [`SLICE_MS`].
     pub(super) fn slice(&self, now: u64) -> u32 {
         (self.elapsed(now) / (SLICE_MS * 1_000_000)) as u32
     }
 
-    /// The time since what counts began, up to the end.
+    /// Returns the time since the warm-up ended, clamped to the end of the load.
     fn elapsed(&self, now: u64) -> u64 {
         let now = self.ends_at.map_or(now, |end| now.min(end.saturating_sub(1)));
         now.saturating_sub(self.measured_from).min(u64::from(SERIES_MAX) * NANOS - 1)
     }
 }
 
-/// A share of `whole` for one of several, so that all of it is dealt out.
+/// Returns share number `part` when `total` is divided as evenly as possible into `parts`.
 pub(super) fn share(total: u64, part: u64, parts: u64) -> u64 {
     total / parts + u64::from(part < total % parts)
 }

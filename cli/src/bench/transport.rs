@@ -1,6 +1,4 @@
-//! The socket of a load's connection, with TLS or without.
-//!
-//! Must not know what is said on it.
+//! The non-blocking socket of a load connection, in plaintext or with TLS.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -8,7 +6,7 @@ use memring_client::Tls;
 use memring_tls::Session;
 use mio::net::TcpStream;
 
-/// TLS with a server: the session, and what later ones need.
+/// A TLS session, and the settings needed to start a new one after a reconnect.
 #[derive(Debug)]
 pub(super) struct TlsState {
     pub(super) tls: Tls,
@@ -16,16 +14,16 @@ pub(super) struct TlsState {
     pub(super) session: Session,
 }
 
-/// See the top of the file.
+/// A socket with an optional TLS session.
 #[derive(Debug)]
 pub(super) struct LoadTransport {
     pub(super) stream: TcpStream,
-    /// A session of its own for each socket.
+    /// `None` for plaintext.
     pub(super) security: Option<Box<TlsState>>,
 }
 
 impl TlsState {
-    /// For another socket to the same server.
+    /// Starts a new session with the same server.
     pub(super) fn renew(&mut self) -> io::Result<()> {
         self.session = self.tls.session(&self.server).map_err(io::Error::other)?;
         Ok(())
@@ -33,7 +31,7 @@ impl TlsState {
 }
 
 impl LoadTransport {
-    /// Goes on with the handshake: whether it is over.
+    /// Advances the TLS handshake, and returns whether it is complete.
     pub(super) fn handshake(&mut self) -> io::Result<bool> {
         let Self { stream, security: Some(security) } = self else { return Ok(true) };
         let (stream, session) = (&*stream, &mut security.session);
@@ -51,7 +49,7 @@ impl LoadTransport {
         }
     }
 
-    /// Takes what it can at once.
+    /// Writes as many bytes as possible without blocking.
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.security {
             None => self.stream.write(bytes),
@@ -59,7 +57,7 @@ impl LoadTransport {
         }
     }
 
-    /// Sends what it took and could not send then.
+    /// Sends the TLS records that earlier writes have left buffered.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         match &mut self.security {
             None => Ok(()),
@@ -67,10 +65,10 @@ impl LoadTransport {
         }
     }
 
-    /// Reads what has come, and whether more may be there.
+    /// Reads available bytes. Returns their number, and whether more may be available.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<(usize, bool)> {
         match &mut self.security {
-            // A short read has taken all there was (epoll(7), "Questions and answers", 9).
+            // A short read has drained the socket (epoll(7), "Questions and answers", 9).
             None => self.stream.read(buffer).map(|count| (count, count == buffer.len())),
             Some(security) => {
                 let (receive, send) =

@@ -1,7 +1,6 @@
-//! The sizes and bytes of values.
+//! The sizes and contents of values.
 //!
-//! A key's value always has the same size, at the fill and later, and its bytes do not compress. Must not know more of
-//! a key than its number.
+//! A key's value always has the same size, during the fill and later, and its bytes are incompressible.
 
 use std::fmt;
 
@@ -9,7 +8,7 @@ use memring_server::config;
 
 use super::random::{Random, mixed};
 
-/// The largest value: more is not a load that anybody has.
+/// The largest value size that a load can use.
 pub(super) const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The most sizes in a list.
@@ -18,11 +17,11 @@ const SIZES_MAX: usize = 64;
 /// Sizes of values in bytes.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum ValueSizes {
-    /// All alike.
+    /// One size for all keys.
     Fixed(usize),
-    /// From and to, each size as likely as the other.
+    /// Uniformly distributed over an inclusive range.
     Range(usize, usize),
-    /// Sizes, and the sum of their weights up to each.
+    /// Pairs of a size and the cumulative weight up to it.
     Weighted(Vec<(usize, u64)>),
 }
 
@@ -63,7 +62,7 @@ impl ValueSizes {
         }
     }
 
-    /// The largest there can be.
+    /// Returns the largest possible size.
     pub(super) fn largest(&self) -> usize {
         match self {
             Self::Fixed(size) | Self::Range(_, size) => *size,
@@ -97,7 +96,7 @@ fn size(text: &str) -> Result<usize, String> {
     Ok(size)
 }
 
-/// Bytes that any value is the beginning of.
+/// Generates the random bytes of which every value is a prefix.
 pub(super) fn block(bytes: usize, seed: u64) -> Vec<u8> {
     let mut random = Random::new(seed, u64::MAX);
     let mut block = Vec::with_capacity(bytes.next_multiple_of(8));

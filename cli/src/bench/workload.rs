@@ -1,7 +1,5 @@
-//! The requests of one connection, from random numbers of its own. So a seed gives the same requests, however fast the
-//! replies come.
-//!
-//! Must not know sockets, times or replies.
+//! Generates the requests of one connection. Each has its own random stream, so a seed gives the same requests however
+//! fast the replies arrive.
 
 use std::sync::Arc;
 
@@ -19,28 +17,28 @@ pub(super) struct RequestMix {
     pub(super) names: KeyFormat,
     pub(super) sampler: KeySampler,
     pub(super) sizes: ValueSizes,
-    /// Any value is its beginning.
+    /// Random bytes of which every value is a prefix.
     pub(super) block: Vec<u8>,
-    /// So many gets come with so many sets.
+    /// The ratio of gets to sets is `gets : sets`.
     pub(super) gets: u32,
     pub(super) sets: u32,
     pub(super) keys_per_get: u16,
-    /// Exptime of what is set.
+    /// The exptime of stored values.
     pub(super) ttl_s: u32,
     /// Whether requests are those of the binary protocol.
     pub(super) is_binary: bool,
     pub(super) seed: u64,
 }
 
-/// What was asked.
+/// The kind of a request, which determines the reply to expect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RequestKind {
-    /// The values of so many keys.
+    /// A get or multi-get.
     Get {
-        /// Some may be the same.
+        /// The number of keys, which may include duplicates.
         keys: u16,
     },
-    /// To store a value.
+    /// A set.
     Set,
 }
 
@@ -49,7 +47,7 @@ pub(super) enum RequestKind {
 pub(super) struct Workload {
     mix: Arc<RequestMix>,
     random: Random,
-    /// Kept for its memory.
+    /// A scratch buffer for the keys of one request.
     keys: Vec<u8>,
 }
 
@@ -94,7 +92,7 @@ impl Workload {
 }
 
 impl RequestMix {
-    /// What is stored under the key of a number.
+    /// Returns the value of the key with this number.
     pub(super) fn value(&self, number: u64) -> &[u8] {
         &self.block[..self.sizes.size_for(number, self.seed)]
     }

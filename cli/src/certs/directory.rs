@@ -1,6 +1,6 @@
-//! The files of `memring certs`: a CA and what it has signed, as nodes and clients read them.
+//! The directory that `memring certs` manages: a CA and the certificates that it has signed.
 //!
-//! A file is there as a whole or not at all. Private ones are for their owner alone. Must not know why they change.
+//! Files are replaced atomically. New private keys are readable only by their owner.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,21 +10,21 @@ use std::time::{Duration, SystemTime};
 
 use memring_tls::{Authority, CertificateInfo, CertifiedKeyPem, Validity};
 
-/// How long a CA lasts.
+/// The validity period of a new CA.
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
-/// The mode of private keys, and of what everybody may read.
+/// The file modes of private keys and of certificates.
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 pub(super) const CA: &str = "ca";
 
-/// See the top of the file.
+/// A directory with a CA (`ca.crt`, `ca.key`) and certificates (`NAME.crt`, `NAME.key`).
 pub(super) struct CertDir(PathBuf);
 
-/// A certificate with its key, which `certs` made.
+/// A certificate in the directory that has its private key beside it.
 pub(super) struct IssuedCert {
-    /// Of the file, without `.crt`.
+    /// The file name without `.crt`.
     pub(super) name: String,
     pub(super) info: CertificateInfo,
 }
@@ -34,7 +34,7 @@ impl CertDir {
         Self(path.to_owned())
     }
 
-    /// The same, which is there already.
+    /// Opens a directory that must already contain a CA certificate.
     pub(super) fn existing(path: &Path) -> Result<Self, String> {
         let own = Self::new(path);
         match own.path("ca.crt").is_file() {
@@ -47,7 +47,7 @@ impl CertDir {
         self.0.join(name)
     }
 
-    /// The CA, and whether it is new.
+    /// Loads the CA, or creates one. Also returns whether it was created.
     pub(super) fn authority(&self) -> Result<(Authority, bool), String> {
         let (cert, key) = (self.path("ca.crt"), self.path("ca.key"));
         match (cert.exists(), key.exists()) {
@@ -72,7 +72,8 @@ impl CertDir {
         }
     }
 
-    /// Signs a certificate of this name for these names and addresses, instead of the one that is there: when it ends.
+    /// Issues the certificate `name` for the given host names and addresses, replacing any existing one. Returns its
+    /// expiry as a Unix time.
     pub(super) fn sign(&self, authority: &Authority, name: &str, names: &[String], days: u32) -> Result<i64, String> {
         let lifetime = Duration::from_secs(u64::from(days) * 24 * 60 * 60);
         let signed = authority.sign(names, validity(lifetime)).map_err(|error| format!("{name}: {error}"))?;
@@ -80,7 +81,7 @@ impl CertDir {
         self.cert_info(name).map(|info| info.expires)
     }
 
-    /// What a certificate says.
+    /// Parses the certificate `name`.
     pub(super) fn cert_info(&self, name: &str) -> Result<CertificateInfo, String> {
         CertificateInfo::read(&self.path(&format!("{name}.crt"))).map_err(|error| error.to_string())
     }
@@ -90,7 +91,7 @@ impl CertDir {
         ["crt", "key"].iter().any(|end| self.path(&format!("{name}.{end}")).exists())
     }
 
-    /// All that the CA has signed, by name.
+    /// Returns all certificates except the CA's, sorted by name.
     pub(super) fn signed(&self) -> Result<Vec<IssuedCert>, String> {
         let unreadable = |error: io::Error| format!("{}: {error}", self.0.display());
         let mut found = Vec::new();
@@ -106,24 +107,24 @@ impl CertDir {
     }
 
     fn write(&self, name: &str, signed: &CertifiedKeyPem) -> Result<(), String> {
-        // The key first: a certificate is never there without it.
+        // Write the key first, so that a certificate never exists without it.
         self.replace(&format!("{name}.key"), &signed.key, PRIVATE)?;
         self.replace(&format!("{name}.crt"), &signed.cert, PUBLIC)
     }
 
-    /// Writes a private file, instead of the one that is there.
+    /// Creates or replaces a file that holds a secret.
     pub(super) fn replace_private(&self, name: &str, text: &str) -> Result<(), String> {
         self.replace(name, text, PRIVATE)
     }
 
-    /// By a new file that is then called so: who reads meanwhile sees the old one. Whoever could read that one can go on.
+    /// Replaces a file atomically, by renaming a temporary one. An existing file's owner and mode are kept.
     fn replace(&self, name: &str, text: &str, mode: u32) -> Result<(), String> {
         let named = self.path(name);
-        // The file that a link leads to, not the link.
+        // Replace the target of a symbolic link, not the link.
         let path = fs::canonicalize(&named).unwrap_or(named);
         let new = path.with_file_name(format!(".{name}.new"));
         let write = || {
-            // One that a stopped command has left.
+            // An interrupted command may have left one behind.
             let _ = fs::remove_file(&new);
             let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
             if let Ok(before) = fs::metadata(&path) {
@@ -154,9 +155,9 @@ fn validity(lifetime: Duration) -> Validity {
     Validity { now, duration: lifetime }
 }
 
-/// The day of a time in Unix seconds, as people write it.
+/// Formats a Unix time as `YYYY-MM-DD`.
 pub(super) fn format_date(seconds: i64) -> String {
-    // Years begin in March, so that the odd day is the last of one; 400 of them have 146,097 days.
+    // Years begin in March here, so that the leap day comes last. 400 years have 146,097 days.
     let days = seconds.div_euclid(24 * 60 * 60) + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;

@@ -1,6 +1,6 @@
-//! The file of keys that seal gossip: the first one sends, all of them open. A change of keys takes three steps.
+//! The file of gossip keys. The first key seals outgoing packets, and any key can open incoming ones.
 //!
-//! Comments stay where they are. Must not know who reads the file.
+//! So a rotation has three steps: add, use, remove. Edits preserve comment lines.
 
 use memring_tls::{Keyring, random_bytes};
 
@@ -11,7 +11,7 @@ pub(super) const FILE: &str = "gossip.keys";
 
 const HEADER: &str = "# Keys that seal gossip between memring nodes: the first one sends, all of them open.\n";
 
-/// See the top of the file.
+/// The lines of a `gossip.keys` file.
 pub(super) struct GossipKeyFile {
     lines: Vec<String>,
 }
@@ -43,7 +43,7 @@ impl GossipKeyFile {
         self.lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
-    /// What the keys are called, the sending one first.
+    /// Returns the names of the keys, starting with the one that sends.
     pub(super) fn names(&self) -> Vec<String> {
         self.key_lines().into_iter().map(|(_, name)| name).collect()
     }
@@ -53,7 +53,7 @@ impl GossipKeyFile {
         self.lines.iter().enumerate().filter_map(|(at, line)| Some((at, name(line)?))).collect()
     }
 
-    /// Adds a new key, which opens and does not send: its name.
+    /// Appends a new key, which only opens packets, and returns its name.
     pub(super) fn add(&mut self) -> Result<String, String> {
         let key = random_bytes::<32>().map_err(|error| error.to_string())?;
         self.lines.push(base64(&key));
@@ -61,7 +61,7 @@ impl GossipKeyFile {
         Ok(self.names().pop().unwrap_or_default())
     }
 
-    /// Makes a key the one that sends, by default the last one: its name.
+    /// Makes a key the one that sends, by default the last, and returns its name.
     pub(super) fn use_key(&mut self, selected: Option<&str>) -> Result<String, String> {
         let key_lines = self.key_lines();
         let first = key_lines.first().map_or(0, |(at, _)| *at);
@@ -72,7 +72,7 @@ impl GossipKeyFile {
         Ok(name.clone())
     }
 
-    /// Removes a key, by default all that do not send: their names.
+    /// Removes a key, by default all except the one that sends, and returns the removed names.
     pub(super) fn remove(&mut self, selected: Option<&str>) -> Result<Vec<String>, String> {
         let key_lines = self.key_lines();
         let removed: Vec<(usize, String)> = match selected {

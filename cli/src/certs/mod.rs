@@ -1,10 +1,4 @@
-//! `memring certs`: a CA, certificates and gossip keys for those who have none, and their renewal.
-//!
-//! Must not know how nodes use them.
-//!
-//! ```text
-//! folder  the files: CA, certificates, keys      keys  those that seal gossip      rotate  new ones while a cluster runs
-//! ```
+//! `memring certs`: creates and renews a CA, certificates and gossip keys, for users without a PKI of their own.
 
 mod directory;
 mod keys;
@@ -22,14 +16,14 @@ use self::keys::GossipKeyFile;
 use crate::outcome::{self, Failure};
 use crate::{json, print};
 
-/// How all nodes are called that share a certificate, and the name of its files.
+/// The `--node` value for one certificate that all nodes share, and the base name of its files.
 const EVERY_NODE: &str = "*";
 const EVERY_NODE_FILE: &str = "nodes";
 
-/// Where clients on the same machine find a node.
+/// The names by which clients on the same host reach a node.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Twenty years: more is a slip of the keyboard.
+/// Twenty years; anything longer is probably a typo.
 const DAYS_MAX: i64 = 7300;
 
 const DIR: &str = "dir";
@@ -142,7 +136,7 @@ fn days_of(matches: &ArgMatches) -> u32 {
     matches.get_one(DAYS).copied().unwrap_or(365)
 }
 
-/// All that were given, without blanks.
+/// Returns all values of an argument, without surrounding whitespace.
 fn trimmed_args(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().map(|word| word.trim().to_owned()).collect()
 }
@@ -168,7 +162,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     if nodes.is_empty() {
         nodes.push(EVERY_NODE.to_owned());
     }
-    // All are checked before anything is written.
+    // Validate all names before writing anything.
     let mut planned = Vec::new();
     for node in nodes {
         let file = if node == EVERY_NODE { EVERY_NODE_FILE.to_owned() } else { node.clone() };
@@ -216,11 +210,11 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The cluster of the certificates that are there.
+/// Infers the cluster name from the existing certificates.
 fn cluster_of(dir: &CertDir) -> Option<String> {
     let issued = dir.signed().ok()?;
     let names = issued.iter().flat_map(|issued| &issued.info.names);
-    // Of `NODE.CLUSTER.memring` and `CLUSTER.memring`, the second.
+    // The shortest match is `CLUSTER.memring` rather than `NODE.CLUSTER.memring`.
     names.filter_map(|name| name.strip_suffix(".memring")).min_by_key(|name| name.len()).map(str::to_owned)
 }
 
@@ -240,7 +234,7 @@ fn client(matches: &ArgMatches) -> Result<(), Failure> {
     let dir = CertDir::existing(&dir_of(matches))?;
     let name = trimmed_args(matches, NAME).pop().unwrap_or_default();
     server_name(&name).map_err(|error| Failure::Usage(error.to_string()))?;
-    // Others would take it for a node.
+    // Peers would mistake such a client for a node.
     if name.ends_with(".memring") || [directory::CA, EVERY_NODE_FILE].contains(&name.as_str()) {
         return Err(Failure::Usage(format!("{name}: not possible as the name of a client")));
     }
@@ -259,7 +253,7 @@ fn renew(matches: &ArgMatches) -> Result<(), Failure> {
     renew_all(&dir, &names, &hosts, days_of(matches)).map_err(Failure::Failed)
 }
 
-/// Those that are wanted, or all if none is named; they are for these hosts too.
+/// Renews the selected certificates, or all if none is selected, and adds `hosts` to their names.
 fn renew_all(dir: &CertDir, selected: &[String], hosts: &[String], days: u32) -> Result<(), String> {
     let issued = dir.signed()?;
     if let Some(name) = selected.iter().find(|name| !issued.iter().any(|issued| issued.name == **name)) {
@@ -276,7 +270,7 @@ fn renew_all(dir: &CertDir, selected: &[String], hosts: &[String], days: u32) ->
 
 fn change_keys(matches: &ArgMatches) -> Result<(), String> {
     let mut dir = CertDir::new(&dir_of(matches));
-    // Where cert-manager makes the certificates, the keys are there alone.
+    // If cert-manager issues the certificates, the directory contains only the gossip keys.
     if !dir.path(keys::FILE).exists() {
         dir = CertDir::existing(&dir_of(matches))?;
     }

@@ -1,7 +1,8 @@
-//! `memring certs rotate`: new certificates and another gossip key while a cluster runs.
+//! `memring certs rotate`: replaces the certificates and the gossip key of a running cluster.
 //!
-//! A key is added, used and removed, and each step begins when all nodes have read the files of the last one: so no node
-//! ever gets what it cannot open. A command that was stopped is taken up by the next one. Must not know how files reach nodes.
+//! The new key is added, then used, and then the old one is removed. Each step waits until all nodes have loaded the
+//! files of the previous one, so no node receives a packet that it cannot open. An interrupted rotation is completed by
+//! the next run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::{self, Servers};
 use crate::{print, tls};
 
-/// How often nodes are asked what they have read: they look every few seconds.
+/// How often the nodes are polled. They check their files every few seconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const NO_TLS: &str = "no-tls";
@@ -64,11 +65,11 @@ struct Rotation {
     hook: Option<String>,
     wait: Duration,
     servers: Servers,
-    /// Nodes that had a certificate of the folder at first. Others may have theirs from elsewhere.
+    /// The nodes whose certificate came from this directory at the start. Others may get theirs elsewhere.
     managed_nodes: BTreeSet<String>,
 }
 
-/// What a node has read, by `stats tls`.
+/// The gossip keys and the certificate expiry that a node reports in `stats tls`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct LoadedKeys {
     keys: Vec<String>,
@@ -111,7 +112,7 @@ impl Rotation {
         self.finish_step(keys).await
     }
 
-    /// Brings the files to the nodes, and waits until all have read them.
+    /// Runs the deploy hook, and waits until all nodes have loaded the files.
     async fn finish_step(&self, keys: &GossipKeyFile) -> Result<(), String> {
         if let Some(hook) = &self.hook {
             run_hook(hook, &self.path).await?;
@@ -142,7 +143,7 @@ impl Rotation {
         }
     }
 
-    /// Nodes that have read something else, or do not answer.
+    /// Lists the nodes that have not loaded the current files, or do not answer.
     fn missing(&self, nodes: &BTreeMap<String, Result<LoadedKeys, String>>, keys: &[String]) -> String {
         let missing = nodes.iter().filter_map(|(name, loaded)| match loaded {
             Ok(loaded)
@@ -157,15 +158,15 @@ impl Rotation {
         missing.collect::<Vec<_>>().join(", ")
     }
 
-    /// Whether a node has its certificate of the folder.
+    /// Whether a node uses the certificate that the directory has for it.
     fn has_current_cert(&self, node: &str, loaded: &LoadedKeys) -> bool {
         let files = [node, super::EVERY_NODE_FILE].into_iter().filter(|name| *name != directory::CA);
         let info = files.filter_map(|name| self.dir.cert_info(name).ok()).next();
         info.is_some_and(|info| loaded.expires == Some(info.expires))
     }
 
-    /// Nodes that can open nothing of what the folder's keys seal would be lost to the others. Returns those that have their
-    /// certificates of the folder.
+    /// Checks that every node's gossip keys are compatible with the directory's; otherwise the rotation would cut the
+    /// node off. Returns the nodes whose certificates come from the directory.
     async fn check(&self, keys: &[String]) -> Result<BTreeSet<String>, String> {
         let mut managed_nodes = BTreeSet::new();
         for (name, loaded) in self.poll_nodes().await? {
@@ -183,7 +184,7 @@ impl Rotation {
         Ok(managed_nodes)
     }
 
-    /// What each node of the cluster has read.
+    /// Queries what each member of the cluster has loaded.
     async fn poll_nodes(&self) -> Result<BTreeMap<String, Result<LoadedKeys, String>>, String> {
         let fetch_ring =
             async |server: &str| self.servers.connect(server).await?.ring().await.map_err(servers::describe_error);

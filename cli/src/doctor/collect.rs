@@ -1,6 +1,4 @@
-//! Asks each node for its report, and tries which peer ports can be reached from here.
-//!
-//! Must not know what is right.
+//! Fetches each node's report, and checks which peer ports are reachable from this host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,10 +13,10 @@ use crate::status;
 /// How long a peer port may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Nodes that are asked beside those of `--server`.
+/// The maximum number of nodes queried in addition to those of `--server`.
 const NODES_MAX: usize = 1000;
 
-/// Asks the servers that were named, then all nodes that those know.
+/// Queries the servers on the command line, then all other members that they report.
 pub(super) async fn all(servers: &Servers) -> Vec<NodeResult> {
     let mut visits = Vec::new();
     for server in servers.all() {

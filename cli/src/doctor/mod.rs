@@ -1,6 +1,7 @@
-//! `memring doctor`: looks for the mistakes that a colleague would ask about, and names the remedy of each.
+//! `memring doctor`: looks for common mistakes in the setup of a cluster, and names the remedy for each.
 //!
-//! It asks the nodes and prints. The rules are `memring_server::doctor`, which the admin port uses too.
+//! This module collects the nodes' reports and prints the findings. The rules are in `memring_server::doctor`, which
+//! the admin port uses too.
 
 mod collect;
 

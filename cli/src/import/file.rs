@@ -1,7 +1,7 @@
-//! Importing a file that `memring export` wrote.
+//! Imports a file that `memring export` wrote.
 //!
-//! A regular file is checked as a whole first, so that a damaged one changes nothing unless that is wanted. A pipe can be read
-//! only once: its items are stored as they arrive, each after its checksum. Must not know the format.
+//! A regular file is validated first, so that a damaged one changes nothing unless `--partial` is given. A pipe can be
+//! read only once: its items are stored as they arrive, each after its checksum is verified.
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal, Seek, SeekFrom};
@@ -23,19 +23,19 @@ use crate::json;
 use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
 
-/// Bytes that are read at a time.
+/// The size of the input buffer.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Items of one batch, and the bytes of values after which it is full.
+/// A batch is full at this many items, or at `BATCH_BYTES` of values.
 const BATCH_ITEMS: usize = 20;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// What is known of the items before they are stored.
+/// The result of validating a file before the import.
 #[derive(Default)]
 struct Validation {
-    /// How many are whole; `None` for a pipe.
+    /// The number of intact items; `None` for a pipe.
     count: Option<u64>,
-    /// What follows them, if not the end.
+    /// The error that follows the intact items, if any.
     damage: Option<ItemFileError>,
 }
 
@@ -81,7 +81,7 @@ fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, ItemFileError> {
     ItemReader::new(BufReader::with_capacity(BUFFER_BYTES, file))
 }
 
-/// Reads a regular file to its end, and returns to where it was.
+/// Validates a regular file by reading it to its end, and then restores the file position.
 fn check(mut file: &File) -> Result<Validation, ItemFileError> {
     if !file.metadata()?.is_file() {
         return Ok(Validation::default());
@@ -98,7 +98,7 @@ fn check(mut file: &File) -> Result<Validation, ItemFileError> {
     Ok(Validation { count: Some(items.count), damage })
 }
 
-/// Stores `count` items, or all if that is not known. Returns the fault that ended them early, if any.
+/// Stores `count` items, or all if the count is unknown. Returns the file error that stopped the copy early, if any.
 async fn copy(
     matches: &ArgMatches,
     items: &mut ItemReader<BufReader<&File>>,

@@ -1,7 +1,7 @@
-//! Importing from a cache that runs.
+//! Imports from a running cache.
 //!
-//! All keys are listed first, and then copied in small batches, so that the clients of the other cache hardly notice. A second, short
-//! list has what was stored there meanwhile. Must not know how items are read and stored.
+//! All keys are listed first, and then copied in small batches, so that the source's clients hardly notice. A second,
+//! short pass copies what was stored during the first.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -24,13 +24,13 @@ use crate::outcome::{self, Failure, INTERRUPTED};
 use crate::servers::Servers;
 use crate::{json, print};
 
-/// How often it is written down how far the copy has come.
+/// How often the checkpoint is saved.
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 
-/// The list of all keys, and that of what was stored while they were copied.
+/// The first pass copies all keys, and the second those that were stored during the first.
 const PASSES: u32 = 2;
 
-/// A second of a server, with what its clock may be late.
+/// Long enough for a server's clock to advance by a second, even if it is updated late.
 const CLOCK_TICK: Duration = Duration::from_millis(1100);
 
 pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCode, Failure> {
@@ -73,7 +73,7 @@ pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCo
     }
 }
 
-/// Copies all that is not copied yet.
+/// Runs the passes that remain, starting from the checkpoint.
 async fn copy(
     from: &Cache,
     to: &Cache,
@@ -98,10 +98,10 @@ async fn copy(
     Ok(())
 }
 
-/// Writes the list of the keys that are to be copied.
+/// Lists the keys of the current pass into the checkpoint's key file.
 async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut CopyProgress) -> Result<(), CopyError> {
     let (prefix, before) = (checkpoint.state.prefix().to_owned(), checkpoint.state.marks.clone());
-    // What was stored until now is then from an earlier second.
+    // After this wait, everything stored so far has a timestamp before the watermarks taken below.
     tokio::time::sleep(CLOCK_TICK).await;
     let mut marks = Vec::new();
     for origin in 0..from.origin_count() {

@@ -1,6 +1,4 @@
 //! `memring import`: copies the items of a running cache, or of a file, into this one.
-//!
-//! Must not know how.
 
 mod file;
 mod live;
@@ -16,7 +14,7 @@ use crate::items::counts::CopyCounts;
 use crate::outcome::{self, FAILED};
 use crate::{json, print, servers};
 
-/// Items a second, unless told otherwise.
+/// The default of `--rate`, in items per second.
 const DEFAULT_RATE: &str = "5000";
 
 pub(crate) fn command() -> Command {
@@ -63,7 +61,7 @@ pub(crate) fn prefix_argument(help: &'static str) -> Arg {
     Arg::new("prefix").long("prefix").value_name("TEXT").default_value("").hide_default_value(true).help(help)
 }
 
-/// What it says.
+/// Returns the value of `--prefix`.
 pub(crate) fn prefix_of(matches: &ArgMatches) -> &str {
     matches.get_one::<String>("prefix").map(String::as_str).unwrap_or_default()
 }
@@ -78,7 +76,7 @@ pub(crate) fn rate_argument() -> Arg {
         .help("Items to copy per second; large values count more; 0 means no limit")
 }
 
-/// What it says.
+/// Returns the value of `--rate`.
 pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
     matches.get_one("rate").copied().unwrap_or_default()
 }
@@ -92,7 +90,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// What became of all items.
+/// Prints the result of an import, and returns its exit code.
 fn report(counts: &CopyCounts, as_json: bool, is_complete: bool) -> ExitCode {
     if as_json {
         let CopyCounts { copied, already_there, gone, conflicting, refused } = counts;

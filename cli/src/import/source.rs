@@ -1,6 +1,6 @@
-//! The flags for the servers that an import copies from: those of all commands, with `--from-` before their names.
+//! The flags that select the source servers of an import: the usual server flags, prefixed with `--from-`.
 //!
-//! They have no variables: those of the environment are for the cache that is copied to. Must not know what is copied.
+//! They have no environment variables, because those apply to the target.
 
 use clap::{Arg, ArgAction, ArgMatches};
 
@@ -12,7 +12,7 @@ const FROM: &str = "from";
 const USER: &str = "from-user";
 const PASSWORD_FILE: &str = "from-password-file";
 
-/// How the flags begin.
+/// The common prefix of the flags.
 const FLAG_PREFIX: &str = "--from-";
 
 const TLS: tls::TlsFlags = tls::TlsFlags {
@@ -24,7 +24,7 @@ const TLS: tls::TlsFlags = tls::TlsFlags {
     server_name: "from-server-name",
 };
 
-/// The flag `--from`, and those that begin like it.
+/// The flag `--from`, and all `--from-*` flags.
 pub(super) fn arguments() -> [Arg; 8] {
     let option = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).conflicts_with("file").help(help)
@@ -52,7 +52,7 @@ pub(super) fn arguments() -> [Arg; 8] {
     ]
 }
 
-/// The servers that are copied from, if any are named.
+/// Returns the source servers, if `--from` was given.
 pub(super) fn from_args(matches: &ArgMatches) -> Result<Option<Servers>, Failure> {
     let Some(list) = matches.get_one::<String>(FROM) else { return Ok(None) };
     let login = servers::login(FLAG_PREFIX, trimmed_arg(matches, USER), trimmed_arg(matches, PASSWORD_FILE))?;

@@ -1,6 +1,5 @@
-//! A cache as a whole. It consists of places with keys of their own: memring rings, and single memcached servers.
-//!
-//! Must not know what its items are wanted for.
+//! The source or target of a copy. It consists of origins, each with its own keys: a memring ring, or one memcached
+//! server.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +16,7 @@ use crate::servers::Servers;
 /// Why a server cannot be the source of a copy.
 const BINARY_ONLY: &str = "it allows only the binary protocol (-S or -B binary), which has no command to list keys";
 
-/// See the top of the file.
+/// The servers that together form a cache, grouped into origins.
 pub(crate) struct Cache {
     servers: Servers,
     origins: Vec<Origin>,
@@ -33,8 +32,9 @@ pub(super) enum WireProtocol {
     Binary,
 }
 
+/// A part of a cache that has its own keys: a memring ring, or one memcached server.
 struct Origin {
-    /// Servers that answer for all its keys.
+    /// Servers that can each serve all keys of this origin.
     addresses: Vec<String>,
     /// `None` for a memcached.
     ring: Option<RingLayout>,
@@ -44,12 +44,13 @@ struct Origin {
 struct RingLayout {
     id: String,
     replicas: usize,
-    /// By name, with the address of each that may answer.
+    /// The name of each member, and its client address unless it has failed or is unknown.
     nodes: Vec<(String, Option<String>)>,
 }
 
 impl Cache {
-    /// The cache to read: all of these servers. One node of a ring stands for the ring.
+    /// Discovers the cache to read from, which includes all of these servers. One node of a ring stands for the whole
+    /// ring.
     pub(crate) async fn source(servers: Servers) -> Result<Self, Failure> {
         let (mut origins, mut failures) = (Vec::<Origin>::new(), Vec::new());
         for server in servers.all() {
@@ -78,7 +79,8 @@ impl Cache {
         Ok(Self { servers: if has_ring { servers.with_cluster()? } else { servers }, origins, is_complete })
     }
 
-    /// The cache to write: the first of these servers that answers. The others can stand in for a node of a ring.
+    /// Discovers the cache to write to: the first of these servers that answers. If it is part of a cluster, the others
+    /// are fallbacks.
     pub(crate) async fn target(servers: Servers) -> Result<Self, Failure> {
         let mut failures = Vec::new();
         for server in servers.all() {
@@ -95,27 +97,27 @@ impl Cache {
         Err(failures.join("; ").into())
     }
 
-    /// A name by which it is known again.
+    /// Returns a name that identifies this cache across runs.
     pub(crate) fn name(&self) -> String {
         self.origins.iter().map(Origin::name).collect::<Vec<_>>().join(",")
     }
 
-    /// How many places a listed key may be from.
+    /// Returns the number of origins.
     pub(crate) fn origin_count(&self) -> usize {
         self.origins.len()
     }
 
-    /// A place's name in error messages.
+    /// Returns an origin's name for error messages.
     pub(super) fn origin_name(&self, origin: usize) -> String {
         self.origins[origin].addresses.join(",")
     }
 
-    /// An error of a place.
+    /// Adds the origin's name to an error, and classifies it as temporary or permanent.
     pub(super) fn classify_error(&self, origin: usize, error: Error) -> CopyError {
         CopyError::classify(&self.servers, &self.origin_name(origin), error)
     }
 
-    /// A connection that reads and stores the keys of a place: of a ring, any node does.
+    /// Connects to the first server of an origin that answers.
     pub(super) async fn connect(&self, origin: usize, protocol: WireProtocol) -> Result<Connection, CopyError> {
         let mut first_error = None;
         for server in &self.origins[origin].addresses {
@@ -131,7 +133,7 @@ impl Cache {
         Err(first_error.expect("a place has an address"))
     }
 
-    /// A group of statistics of a place.
+    /// Fetches a group of statistics from an origin, retrying temporary errors.
     pub(super) async fn stats(&self, origin: usize, group: &str) -> Result<BTreeMap<String, String>, String> {
         let mut retry = Retry::default();
         loop {
@@ -147,13 +149,13 @@ impl Cache {
         Ok(stats.map_err(|error| self.classify_error(origin, error))?.into_iter().collect())
     }
 
-    /// The time of a place, as a unix time.
+    /// Returns an origin's clock as a Unix time.
     pub(crate) async fn time(&self, origin: usize) -> Result<u64, String> {
         let time = self.stats(origin, "").await?.get("time").and_then(|time| time.parse().ok());
         time.ok_or_else(|| "the server does not tell its time".to_owned())
     }
 
-    /// The evictions of all nodes of a place; `None` if some do not answer now.
+    /// Returns the total evictions of an origin's nodes; `None` if some do not answer.
     pub(super) async fn evictions(&self, origin: usize) -> Option<u64> {
         // memcached has no statistics of a cluster.
         let stats = match self.stats_once(origin, "cluster").await {
@@ -163,7 +165,7 @@ impl Cache {
         stats.get("evictions").filter(|_| stats.get("nodes") == stats.get("nodes_answered"))?.parse().ok()
     }
 
-    /// All its keys. Says on standard error if some may be missing.
+    /// Starts listing all keys. Warns on standard error if some may be missing.
     pub(crate) async fn list(&self) -> Listing {
         let (mut groups, mut is_complete) = (Vec::new(), self.is_complete);
         for (origin, Origin { addresses, ring, .. }) in self.origins.iter().enumerate() {
@@ -174,7 +176,7 @@ impl Cache {
             let (servers, missing) = self.reachable(ring).await;
             let replicas = ring.replicas.min(ring.nodes.len());
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
-            // In a full cluster, a node that runs but is out of our reach may hold the only copy of any item.
+            // In a full cluster, a running node that we cannot reach may hold the only copy of any item.
             if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
                 is_complete = false;
                 let names = missing.join(", ");
@@ -208,7 +210,7 @@ fn is_overloaded(error: &Error) -> bool {
 }
 
 impl Origin {
-    /// Asks a server what it is. Waits for one that is overloaded, but not for one that is down.
+    /// Identifies a server. Retries if it is overloaded, but not if it is down.
     async fn find(servers: &Servers, server: &str) -> Result<Self, String> {
         let mut retry = Retry::default();
         loop {
@@ -231,7 +233,7 @@ impl Origin {
                 Some(ring) => Some(ring),
                 None => return Ok(Err("the node is in no ring yet")),
             },
-            // memcached does not know the question. Any other request shows whether it wants a login.
+            // memcached does not support the ring query. Any other request shows whether it requires a login.
             Err(Error::Refused(_)) if is_binary_only => connection.stats("").await.map(|_| None)?,
             Err(Error::Refused(why)) if why != "unauthenticated" => {
                 match supports_meta_commands(&mut connection).await? {

@@ -1,8 +1,7 @@
-//! How far an import has come, on disk: a run that was interrupted goes on there.
+//! The checkpoint of an import, from which an interrupted run continues.
 //!
-//! There are two files. FILE says in JSON what is copied and how far. FILE.keys has the keys that were listed: memcached holds up work
-//! of its own while it waits for a slow reader, so its list is read at once. What is copied twice does no harm, so FILE is written now and
-//! then. Must not know how items are copied.
+//! There are two files. FILE describes the job and its progress in JSON. FILE.keys has the listed keys (see
+//! `key_file`). Copying an item twice is harmless, so FILE is only saved periodically.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
@@ -19,7 +18,7 @@ use super::key_file::{KeyReader, KeyRecord, KeyWriter};
 const FORMAT: u32 = 1;
 const FORMAT_WITH_METADATA: u32 = 2;
 
-/// What is copied, and where to.
+/// Identifies an import: its source, target and key prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ImportJob {
     pub(crate) from: String,
@@ -27,43 +26,44 @@ pub(crate) struct ImportJob {
     pub(crate) prefix: String,
 }
 
-/// What a server had stored when its list began.
+/// Separates the items that a server had when its listing began from those stored later.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Watermark {
-    /// When that was, as a unix time of the server.
+    /// When the listing began, as a Unix time of the server.
     pub(crate) second: u64,
-    /// The greatest cas token from before.
+    /// The greatest cas token among the items last accessed before that time.
     pub(crate) cas: u64,
 }
 
 impl Watermark {
-    /// Counts an item of the list.
+    /// Advances the watermark past a listed item, if it was last accessed before the listing began.
     pub(crate) fn observe(&mut self, listed: &Listed) {
         if listed.accessed < self.second {
             self.cas = self.cas.max(listed.cas);
         }
     }
 
-    /// Whether an item may have been stored since. Servers without cas tokens tell only when it was last used.
+    /// Whether an item may have been stored after the watermark. For servers without cas tokens, the last access
+    /// decides.
     pub(crate) fn is_before(&self, listed: &Listed) -> bool {
         listed.cas > self.cas || (listed.cas == 0 && listed.accessed >= self.second)
     }
 }
 
-/// See the top of the file.
+/// The progress of an import, as saved in the JSON file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ImportState {
     format: u32,
     #[serde(flatten)]
     job: ImportJob,
-    /// How many lists were copied before the present one.
+    /// The number of completed passes.
     pub(crate) lists_done: u32,
-    /// One for each place.
+    /// One watermark for each origin.
     pub(crate) marks: Vec<Watermark>,
-    /// Keys of the present list; none while it is not whole.
+    /// The number of keys in the current pass; `None` until they are all listed.
     pub(crate) listed: Option<u64>,
     list_bytes: u64,
-    /// Those that were copied, and the bytes that they take in the list.
+    /// The number of keys copied in this pass; `done_bytes` is the corresponding offset in the key file.
     pub(crate) done: u64,
     done_bytes: u64,
     #[serde(rename = "tally")]
@@ -73,7 +73,7 @@ pub(crate) struct ImportState {
     pub(crate) is_complete: bool,
 }
 
-/// Both files, held by this process alone.
+/// The two checkpoint files, locked against other processes.
 pub(crate) struct Checkpoint {
     path: PathBuf,
     keys_path: PathBuf,
@@ -82,7 +82,7 @@ pub(crate) struct Checkpoint {
     pub(crate) state: ImportState,
 }
 
-/// Adds an ending, and keeps the one that there is.
+/// Appends a suffix to a path, after any existing extension.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
@@ -90,7 +90,7 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 impl Checkpoint {
-    /// Where this job was interrupted, or its beginning. The errors are for people.
+    /// Opens the checkpoint of an interrupted job, or starts a new one. Errors are messages for the user.
     pub(crate) fn open(path: &Path, job: ImportJob) -> Result<Self, String> {
         let keys_path = with_suffix(path, ".keys");
         let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
@@ -104,25 +104,26 @@ impl Checkpoint {
         let bytes = keys.metadata().map_err(|error| at(&keys_path, &error))?.len();
         let mut state = ImportState::read(path, job).map_err(|why| {
             if bytes == 0 {
-                // It is there since a moment ago.
+                // This call has just created the file.
                 let _ = fs::remove_file(&keys_path);
             }
             at(path, &why)
         })?;
         if state.listed.is_some() && state.list_bytes != bytes {
-            // The machine stopped before the list was on disk. Its marks would hide the keys from the next list.
+            // The machine stopped before the list was on disk. Its watermarks would hide the keys from the next
+            // listing.
             (state.lists_done, state.marks) = (0, Vec::new());
             state.begin_list();
         }
         Ok(Self { path: path.to_owned(), keys_path, keys, state })
     }
 
-    /// Whether an earlier run has come somewhere.
+    /// Whether an earlier run has made any progress.
     pub(crate) fn is_resumed(&self) -> bool {
         self.state.listed.is_some() || self.state.lists_done > 0
     }
 
-    /// Writes down how far the copy has come.
+    /// Saves the progress atomically.
     pub(crate) fn save(&self) -> Result<(), String> {
         let written = || {
             let new = with_suffix(&self.path, ".new");
@@ -133,15 +134,16 @@ impl Checkpoint {
         written().map_err(|error| format!("{}: {error}", self.path.display()))
     }
 
-    /// An empty list in place of the present one.
+    /// Discards the current key list, and returns a writer for a new one.
     pub(crate) fn write_list(&mut self) -> Result<KeyWriter, String> {
         self.state.begin_list();
-        // A run that is killed from here on must not take the new list for the old one.
+        // Save first: if the process is killed from here on, the next run must not mistake the new list for the old
+        // one.
         self.save()?;
         KeyWriter::new(&self.keys, &self.keys_path)
     }
 
-    /// Takes a list that is whole, with what the servers had stored when it began.
+    /// Records a complete key list, with the watermarks taken when the listing began.
     pub(crate) fn finish_list(&mut self, list: KeyWriter, marks: Vec<Watermark>) -> Result<(), String> {
         self.state.format = if list.has_metadata { FORMAT_WITH_METADATA } else { FORMAT };
         let listed = list.finish()?;
@@ -160,9 +162,9 @@ impl Checkpoint {
         KeyReader::new(&self.keys, &self.keys_path, 0)
     }
 
-    /// Removes both: all is done.
+    /// Removes both files after a finished import, and returns the final state.
     pub(crate) fn remove(self) -> ImportState {
-        // Without the first one, the second one says nothing.
+        // Remove the JSON file first: without it, the key file is ignored.
         let _ = fs::remove_file(&self.path);
         let _ = fs::remove_file(&self.keys_path);
         self.state
@@ -170,7 +172,7 @@ impl Checkpoint {
 }
 
 impl ImportState {
-    /// What the file says, or the beginning of the job if there is none.
+    /// Loads and validates the state file, or returns the initial state if it does not exist.
     fn read(path: &Path, job: ImportJob) -> Result<Self, String> {
         let text = match fs::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::new(job)),
@@ -204,7 +206,7 @@ impl ImportState {
         }
     }
 
-    /// What the keys begin with.
+    /// Returns the key prefix of the job.
     pub(crate) fn prefix(&self) -> &str {
         &self.job.prefix
     }
@@ -213,7 +215,7 @@ impl ImportState {
         (self.listed, self.done, self.done_bytes) = (None, 0, 0);
     }
 
-    /// These keys are copied.
+    /// Records that these keys have been copied.
     pub(crate) fn add(&mut self, keys: &[KeyRecord]) {
         self.done += keys.len() as u64;
         self.done_bytes += keys.iter().map(KeyRecord::bytes_in_file).sum::<u64>();

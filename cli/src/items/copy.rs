@@ -1,7 +1,7 @@
-//! Items from a cache, and into one: in batches, each as one piece of requests.
+//! Reads and stores items in pipelined batches.
 //!
-//! Reading is no use of an item, and storing never replaces a value: what clients wrote meanwhile is newer. Must not know which
-//! items are copied.
+//! A read does not count as a use of the item. A store never replaces a value, because whatever a client wrote in the
+//! meantime is newer.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,28 +13,28 @@ use super::counts::CopyCounts;
 use super::key_file::KeyRecord;
 use super::retry::{CopyError, Retry, is_temporary_refusal};
 
-/// The longest time to live that the protocol does not take for a date: 30 days.
+/// The longest exptime that the protocol treats as relative: 30 days.
 const RELATIVE_MAX_S: u64 = 30 * 24 * 60 * 60;
 
 /// Why keys that only the binary protocol can carry are refused.
 const TEXT_ONLY: &str =
     "a key above 186 bytes with a space, line feed or NUL needs the binary protocol, which the server disallows";
 
-/// What servers say to an item that they will never take.
+/// Server errors for an item that will never be accepted, and is therefore not retried.
 const PERMANENT_ERRORS: [&str; 2] = ["too large for cache", "out of memory storing object"];
 
-/// An item on its way.
+/// An item that is being copied, with its key and absolute expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ItemRecord {
     pub(crate) key: Bytes,
-    /// Its time to live is that of when it was read.
+    /// Its TTL is the remainder at the time that it was read.
     pub(crate) item: Item,
     /// When it expires, as a unix time in milliseconds of this machine.
     pub(crate) expires_ms: Option<u64>,
 }
 
 impl ItemRecord {
-    /// An exptime for it now; `None` if it has expired.
+    /// Returns the exptime with which to store the item now; `None` if it has expired.
     fn exptime(&self, now_ms: u64) -> Option<i64> {
         let Some(expires_ms) = self.expires_ms else { return Some(0) };
         let left_s = expires_ms.checked_sub(now_ms).filter(|left| *left > 0)?.div_ceil(1000);
@@ -42,21 +42,21 @@ impl ItemRecord {
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
     #[expect(clippy::disallowed_methods, reason = "what expires at a date does so by the real time")]
     let now = SystemTime::now();
     now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-/// What a server has for a key.
+/// The result of reading one key from a server.
 pub(super) enum Lookup {
     Item(ItemRecord),
     Nothing,
     Refused(String),
 }
 
-/// One place of a cache, connected again when that is needed.
+/// Sends batches to one origin of a cache, and reconnects when necessary.
 pub(crate) struct BatchClient<'a> {
     cache: &'a Cache,
     origin: usize,
@@ -73,7 +73,7 @@ impl<'a> BatchClient<'a> {
         Self { cache, origin, text: None, binary: None, allows_binary: None, clock_ahead_s: None }
     }
 
-    /// The items of these keys, in their order.
+    /// Reads the items of these keys, in the same order.
     pub(super) async fn read(&mut self, keys: &[&KeyRecord]) -> Result<Vec<Lookup>, String> {
         let (long, short): (Vec<&KeyRecord>, Vec<&KeyRecord>) =
             keys.iter().partition(|key| needs_binary_protocol(&key.key));
@@ -133,10 +133,10 @@ impl<'a> BatchClient<'a> {
         Ok(answers.iter().map(|answer| *answer != Answer::NotFound).collect())
     }
 
-    /// Stores items whose keys have none, and counts what became of them.
+    /// Stores the items whose keys have no value yet, and counts the results.
     pub(crate) async fn add(&mut self, items: Vec<ItemRecord>, counts: &mut CopyCounts) -> Result<(), String> {
         let (long, short): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| needs_binary_protocol(&item.key));
-        // What has expired is stored as such, and so keeps its place among the answers.
+        // An expired item is still sent, with a negative exptime, so that answers and items stay aligned.
         let exptime = |record: &ItemRecord| record.exptime(now_ms()).unwrap_or(-1);
         let add = async |connection: &mut Connection, items: &[&ItemRecord]| {
             let mut requests = Pipeline::new();
@@ -162,7 +162,7 @@ impl<'a> BatchClient<'a> {
         Ok(())
     }
 
-    /// One answer for each request. Requests that fail for a temporary reason are sent again.
+    /// Returns one answer for each request. Requests that fail for a temporary reason are retried.
     async fn run_batch<T>(
         &mut self,
         protocol: WireProtocol,
@@ -205,7 +205,8 @@ impl<'a> BatchClient<'a> {
         Ok(answers)
     }
 
-    /// A text-only memcached would wait for the end of a line instead of refusing a binary request.
+    /// Checks the server's settings for the binary protocol. A text-only memcached would wait for the end of a line
+    /// instead of refusing a binary request.
     async fn allows_binary(&mut self) -> Result<bool, String> {
         if self.allows_binary.is_none() {
             let settings = self.cache.stats(self.origin, "settings").await?;

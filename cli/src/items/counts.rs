@@ -1,18 +1,16 @@
-//! What became of the items of a copy.
-//!
-//! Must not know how they are copied.
+//! Counts the results of a copy.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Reasons that are told apart. Servers have a handful.
+/// The maximum number of distinct refusal reasons; servers have only a handful.
 const REASONS_MAX: usize = 10;
 
-/// See the top of the file.
+/// The number of items of a copy by result.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CopyCounts {
-    /// Stored.
+    /// Stored in the target.
     pub(crate) copied: u64,
     /// The key had a value, which was kept.
     pub(crate) already_there: u64,
@@ -21,7 +19,7 @@ pub(crate) struct CopyCounts {
     /// Left out because several servers hold different values for the key.
     #[serde(default)]
     pub(crate) conflicting: u64,
-    /// Not taken, by reason.
+    /// Refused by a server, by reason.
     pub(crate) refused: BTreeMap<String, u64>,
 }
 
@@ -38,7 +36,7 @@ impl CopyCounts {
         self.refused.values().sum()
     }
 
-    /// One line for people.
+    /// Formats the counts as one line.
     pub(crate) fn line(&self) -> String {
         let Self { copied, already_there, gone, .. } = self;
         format!("{copied} copied, {already_there} already there, {gone} gone meanwhile, {} refused", self.refusals())

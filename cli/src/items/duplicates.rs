@@ -1,13 +1,13 @@
-//! Finds the keys that more than one server of a list holds, as after a failover or a changed server list.
+//! Finds the keys that several servers of a list hold, as after a failover or a change of the server list.
 //!
-//! A counting Bloom filter keeps the memory small. A false positive costs only a read on each other server. Must not know values.
+//! A counting Bloom filter keeps the memory small. A false positive costs only one read on each other server.
 
 use std::hash::{DefaultHasher, Hasher};
 
 use super::cache::Cache;
 use super::key_file::KeyReader;
 
-/// With these two, 0.5 % of the other keys are false positives.
+/// Together with `HASHES`, this gives a false positive rate of 0.5 %.
 const COUNTERS_PER_KEY: u64 = 16;
 const HASHES: u64 = 3;
 
@@ -22,7 +22,7 @@ pub(crate) enum Duplicates {
 }
 
 impl Duplicates {
-    /// Reads a list of `count` keys.
+    /// Scans a key file with `count` keys for duplicates.
     pub(crate) fn find(cache: &Cache, mut list: KeyReader, count: u64) -> Result<Self, String> {
         if cache.origin_count() == 1 {
             return Ok(Self::None);
@@ -43,7 +43,7 @@ impl Duplicates {
     }
 }
 
-/// Counters that stop at two, as two bit sets.
+/// A Bloom filter whose counters saturate at two, stored as two bit sets.
 pub(crate) struct CountingFilter {
     once: Vec<u64>,
     twice: Vec<u64>,

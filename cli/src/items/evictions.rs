@@ -1,6 +1,6 @@
 //! Warns if the target of an import evicts items, because "copied" then does not mean that they are still there.
 //!
-//! Sizes in the source predict little: overheads, copies, shares and disks differ. Must not know what is copied.
+//! This cannot be predicted from sizes in the source: overheads, replica counts, shares and disks differ.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::outcome;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// The evictions of a cache since an import began.
+/// Watches the evictions of the target cache during an import.
 pub(crate) struct EvictionMonitor<'a> {
     cache: &'a Cache,
     /// `None` if the cache does not report them.

@@ -1,21 +1,22 @@
-//! A file of items. It is written and read one item at a time.
+//! The file format of `memring export`, written and read one item at a time.
 //!
-//! The file begins with `memring items 1` and a line end (16 bytes). For each item follow:
+//! The file begins with `memring items 1` and a newline (16 bytes). Each item is a record:
 //!
-//! | bytes | what |
+//! | bytes | content |
 //! |---|---|
-//! | 1 | 1 |
+//! | 1 | record kind: 1 |
 //! | 1 | 1 if the client sent the key as base64, otherwise 0 |
 //! | 2 | length of the key |
 //! | 4 | length of the value |
 //! | 4 | client flags |
-//! | 8 | when it expires: milliseconds since 1970, or 0 for never |
+//! | 8 | expiry as a Unix time in milliseconds, or 0 for never |
 //! | 4 | CRC-32 of the 20 bytes before |
 //! | | key, value |
 //! | 4 | CRC-32 of key and value |
 //!
-//! The end looks like an item: 2, then 0 up to the flags, and the number of items in place of the expiry. Numbers are little-endian.
-//! The first checksum holds the lengths, so that a damaged one cannot ask for memory. Must not know where items are from.
+//! The file ends with a header of kind 2, with zeros up to the flags and the number of items instead of the expiry.
+//! Numbers are little-endian. The first checksum covers the lengths, so that a damaged length cannot cause a large
+//! allocation.
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -25,16 +26,16 @@ use memring_client::Item;
 
 use super::copy::ItemRecord;
 
-/// Without the number of the format, which is raised whenever the rest would be read otherwise.
+/// The magic line without its format number, which is raised on every incompatible change.
 const MAGIC_PREFIX: &[u8] = b"memring items ";
 
 const MAGIC: &[u8; 16] = b"memring items 1\n";
 
-/// What an item and the end begin with.
+/// The record kinds.
 const ITEM: u8 = 1;
 const END: u8 = 2;
 
-/// Bytes before a key, with their checksum.
+/// The size of a record's header, including its checksum.
 const HEADER_BYTES: usize = 24;
 
 const CHECKSUM_BYTES: usize = 4;
@@ -45,14 +46,14 @@ const KEY_BYTES_MAX: usize = 250;
 /// The largest value that a server can store.
 const VALUE_BYTES_MAX: u32 = 1 << 30;
 
-/// The head of an item or of the end.
+/// The fixed-size header of an item record or of the end record.
 struct RecordHeader {
     kind: u8,
     is_binary: bool,
     key_bytes: u16,
     value_bytes: u32,
     flags: u32,
-    /// When an item expires, or how many there are.
+    /// An item's expiry or, in the end record, the number of items.
     number: u64,
 }
 
@@ -69,7 +70,7 @@ impl RecordHeader {
         bytes
     }
 
-    /// None if it is damaged.
+    /// Returns `None` if the header is damaged.
     fn decode(bytes: &[u8; HEADER_BYTES]) -> Option<Self> {
         let word = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         let head = Self {
@@ -89,15 +90,15 @@ impl RecordHeader {
     }
 }
 
-/// Writes a file.
+/// Writes an export file.
 pub(crate) struct ItemWriter<W> {
     out: W,
-    /// How many items there are so far.
+    /// The number of items written so far.
     pub(crate) count: u64,
 }
 
 impl<W: Write> ItemWriter<W> {
-    /// Begins it.
+    /// Writes the magic line.
     pub(crate) fn new(mut out: W) -> io::Result<Self> {
         out.write_all(MAGIC)?;
         Ok(Self { out, count: 0 })
@@ -125,7 +126,7 @@ impl<W: Write> ItemWriter<W> {
         Ok(())
     }
 
-    /// Ends it.
+    /// Writes the end record, and flushes the output.
     pub(crate) fn finish(mut self) -> io::Result<W> {
         let end =
             RecordHeader { kind: END, is_binary: false, key_bytes: 0, value_bytes: 0, flags: 0, number: self.count };
@@ -135,10 +136,10 @@ impl<W: Write> ItemWriter<W> {
     }
 }
 
-/// Why there is no more to read. What was read before is whole.
+/// Why a file cannot be read any further. The items read before the error are intact.
 #[derive(Debug)]
 pub(crate) enum ItemFileError {
-    /// It is no file of items, for this reason.
+    /// It is not an export file that this release can read; the text says why.
     WrongFormat(&'static str),
     /// It ends too early.
     Truncated,
@@ -164,7 +165,7 @@ impl fmt::Display for ItemFileError {
     }
 }
 
-/// Reads a file.
+/// Reads an export file.
 pub(crate) struct ItemReader<R> {
     input: R,
     /// How many items were read.

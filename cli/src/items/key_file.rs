@@ -1,9 +1,9 @@
 //! A file of the keys that are to be copied, with what is needed to read them in batches.
 //!
-//! memcached holds up work of its own while it waits for a slow reader of its list, so the list is read at once and kept here. For each
-//! key the file has its place (2 bytes), the size of its item (4), the length of the key (1), and the key. For a key that needs the
-//! binary protocol the length is 0, and the cas token (8), the expiry (8) and the real length (1) follow before the key. Must not
-//! know what is done with them.
+//! memcached delays its own background work while it waits for a slow reader of its key dump, so the dump is read at
+//! once and stored here. A record has the index of the key's origin (2 bytes), the size of its item (4), the length of
+//! the key (1), and the key. For a key that needs the binary protocol the length is 0, and the cas token (8), the
+//! expiry (8) and the real length (1) precede the key.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -16,33 +16,33 @@ use memring_client::needs_binary_protocol;
 use super::copy::now_ms;
 use super::listing::ListedKey;
 
-/// Bytes before a key.
+/// The size of a record's header.
 const HEADER_BYTES: usize = 7;
 
-/// Further bytes before a key that needs the binary protocol.
+/// The additional header bytes of a key that needs the binary protocol.
 const METADATA_BYTES: usize = 17;
 
-/// Bytes that are read or written at a time.
+/// The size of the read and write buffers.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// Keys of one batch. memcached answers 20 requests of a connection before it turns to the next one.
+/// The maximum number of keys in a batch. memcached answers 20 requests of a connection before it serves the next one.
 const BATCH_KEYS: usize = 20;
 
-/// Bytes of items after which a batch is full.
+/// The total item size at which a batch is full.
 const BATCH_BYTES: u64 = 256 * 1024;
 
-/// One of the keys.
+/// One record of a key file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KeyRecord {
-    /// Where its cache keeps it.
+    /// The index of the origin that listed the key.
     pub(crate) origin: usize,
     pub(crate) key: Bytes,
-    /// Bytes that its item takes.
+    /// The size of the key's item.
     bytes: u64,
     pub(crate) metadata: Option<ListedMetadata>,
 }
 
-/// What the list says about an item. A binary get does not return the expiry.
+/// What the key dump reported about an item. It is kept because a binary get does not return the expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ListedMetadata {
     pub(crate) cas: u64,
@@ -51,26 +51,26 @@ pub(crate) struct ListedMetadata {
 }
 
 impl KeyRecord {
-    /// Bytes that it takes here.
+    /// Returns the size of this record in the file.
     pub(crate) fn bytes_in_file(&self) -> u64 {
         (HEADER_BYTES + self.metadata.map_or(0, |_| METADATA_BYTES) + self.key.len()) as u64
     }
 }
 
-/// Writes the file.
+/// Writes a key file.
 pub(crate) struct KeyWriter {
     path: PathBuf,
     file: BufWriter<File>,
     /// Keys that go to the end of the file.
     deferred: Option<BufWriter<File>>,
-    /// How many keys there are so far.
+    /// The number of keys added so far.
     pub(crate) count: u64,
-    /// Whether some key has [`Metadata`], which the first format lacks.
+    /// Whether some key has [`ListedMetadata`], which the first format lacks.
     pub(crate) has_metadata: bool,
 }
 
 impl KeyWriter {
-    /// Empties the file. The path is for error messages, and its folder for a temporary file.
+    /// Truncates the file. `path` appears in error messages, and its directory is used for a temporary file.
     pub(crate) fn new(file: &File, path: &Path) -> Result<Self, String> {
         let file = file.set_len(0).and_then(|()| positioned(file, 0));
         let file =
@@ -100,7 +100,7 @@ impl KeyWriter {
         file.write_all(&record).map_err(|error| self.with_path(&error))
     }
 
-    /// How many keys there are, now that all are in the file.
+    /// Appends the deferred keys, flushes the file, and returns the number of keys.
     pub(crate) fn finish(mut self) -> Result<u64, String> {
         if let Some(mut deferred) = self.deferred.take() {
             let appended = deferred.rewind().and_then(|()| io::copy(deferred.get_mut(), &mut self.file));
@@ -115,7 +115,7 @@ impl KeyWriter {
     }
 }
 
-/// A new file in the folder of `path`. It has no name, so it disappears however the process ends.
+/// Creates a file in the directory of `path` and unlinks it, so that it disappears however the process exits.
 pub(crate) fn temporary_file(path: &Path) -> Result<File, String> {
     let path = path.with_file_name(format!("memring-keys-{}-{}", std::process::id(), now_ms()));
     let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path);
@@ -129,7 +129,7 @@ fn positioned(file: &File, position: u64) -> io::Result<File> {
     Ok(file)
 }
 
-/// Reads the file.
+/// Reads a key file in batches.
 pub(crate) struct KeyReader {
     path: PathBuf,
     file: BufReader<File>,
@@ -138,13 +138,13 @@ pub(crate) struct KeyReader {
 }
 
 impl KeyReader {
-    /// Begins behind so many bytes. The path is only for error messages.
+    /// Starts reading at a byte offset. `path` is only for error messages.
     pub(crate) fn new(file: &File, path: &Path, offset: u64) -> Result<Self, String> {
         let file = positioned(file, offset).map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(Self { path: path.to_owned(), file: BufReader::with_capacity(BUFFER_BYTES, file), next: None })
     }
 
-    /// Keys that are read together, and the bytes of their items: of one place, and not too many. None at the end.
+    /// Returns the next batch, whose keys share one origin, and the total size of its items; `None` at the end.
     pub(crate) fn batch(&mut self) -> Result<Option<(Vec<KeyRecord>, u64)>, String> {
         let (mut keys, mut bytes) = (Vec::<KeyRecord>::new(), 0);
         while let Some(key) = self.next.take().map_or_else(|| self.key(), |key| Ok(Some(key)))? {

@@ -1,7 +1,7 @@
-//! All keys of a cache, each once.
+//! Lists all keys of a cache, each once.
 //!
-//! Every node of a ring lists its own copies, partition by partition in the same order. So the lists are read side by side, and
-//! only one partition of each is in memory. Must not know values.
+//! Every node of a ring dumps its own copies, partition by partition in the same order. So the dumps are merged as
+//! streams, and only one partition is in memory at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,47 +11,47 @@ use memring_client::{Dump, Error, Listed, Partition, Token};
 use super::retry::{CopyError, Retry};
 use crate::servers::Servers;
 
-/// Servers whose lists are read side by side.
+/// The servers of one origin, whose dumps are merged.
 pub(super) struct DumpGroup {
-    /// What their keys are said to be from.
+    /// The index of the origin.
     pub(super) origin: usize,
     pub(super) servers: Vec<String>,
-    /// How many of them must hold a value so that it is certain.
+    /// How many of the servers must hold a value for it to be certain.
     pub(super) copies: usize,
 }
 
-/// A key of the list.
+/// One key of a listing, with its origin.
 pub(crate) struct ListedKey {
     pub(crate) origin: usize,
     pub(crate) listed: Listed,
-    /// A majority of the replicas hold this value, or all that answer. Otherwise only a read can tell whether it is valid, and
-    /// that read may copy it to a full node, which then evicts other items.
+    /// Whether a majority of the replicas, or all that answer, hold this value. Otherwise only a read can determine
+    /// whether it is valid, and that read may copy it to a full node, which then evicts other items.
     pub(crate) is_certain: bool,
 }
 
-/// See the top of the file.
+/// A stream of all keys of a cache, without the duplicates that replication causes.
 pub(crate) struct Listing {
     servers: Servers,
-    /// Those that come next.
+    /// The origins that have not been started yet.
     groups: VecDeque<DumpGroup>,
     origin: usize,
     copies: usize,
     dumps: Vec<ServerDump>,
-    /// What is known of the present partition.
+    /// The remaining keys of the current partition, each with its number of copies.
     ready: std::vec::IntoIter<(Listed, usize)>,
     is_complete: bool,
 }
 
-/// The rest of one server's list.
+/// The unread part of one server's key dump.
 struct ServerDump {
     server: String,
     dump: Dump,
-    /// Its first item, and the partition of that.
+    /// The next item, and its partition.
     first: (Partition, Listed),
 }
 
 impl ServerDump {
-    /// Waits for a server that cannot list its keys now. `None` if it has none.
+    /// Starts a dump, retrying while the server is busy. Returns `None` if the server has no keys.
     async fn open(servers: &Servers, server: &str) -> Result<Option<Self>, String> {
         let mut retry = Retry::default();
         loop {
@@ -70,7 +70,7 @@ impl ServerDump {
         }
     }
 
-    /// Takes the first item and fetches the next one, if there is another.
+    /// Returns the next item, and whether another one follows.
     async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), CopyError> {
         let next = self.dump.next().await.map_err(|error| CopyError::classify(servers, &self.server, error))?;
         let has_next = next.is_some();
@@ -78,7 +78,7 @@ impl ServerDump {
     }
 }
 
-/// Why a server does not list its keys, and what helps.
+/// Explains a server's refusal to dump its keys, if the cause is its configuration.
 fn remedy(error: &Error) -> Option<&'static str> {
     match error {
         Error::Refused(message) if message == "lru crawler disabled" => {
@@ -105,7 +105,7 @@ impl Listing {
         self.is_complete
     }
 
-    /// The next key; `None` at the end. After temporary trouble a new listing may succeed.
+    /// Returns the next key; `None` at the end. After a temporary error, a new listing may succeed.
     pub(crate) async fn next(&mut self) -> Result<Option<ListedKey>, CopyError> {
         loop {
             if let Some((listed, copies)) = self.ready.next() {
@@ -122,7 +122,7 @@ impl Listing {
         }
     }
 
-    /// What the servers list of the first partition that any of them comes to.
+    /// Reads the lowest partition that any dump has reached from all dumps, and merges their keys.
     async fn partition(&mut self) -> Result<Vec<(Listed, usize)>, CopyError> {
         let Some(partition) = self.dumps.iter().map(|list| list.first.0).min() else { return Ok(Vec::new()) };
         let mut found = BTreeMap::new();

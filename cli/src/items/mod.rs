@@ -1,12 +1,12 @@
-//! Items as a whole, for the commands that list and copy them.
+//! Listing and copying all items of a cache, for `keys`, `export` and `import`.
 //!
 //! ```text
-//! cache ── listing ── key_file   whose items, and all their keys, each once
-//! source ── duplicates           items from a cache, also if several servers hold a key
-//! copy ── pace, retry            items from one place, and into one
-//! evictions                      whether the target is too small
-//! item_file                      a file of items
-//! place, progress, tally         how far a copy has come: for the next run, for people, and in the end
+//! cache, listing, key_file       the servers of a cache, and all their keys, each once
+//! source, duplicates             reading items, also if several servers hold a key
+//! copy, rate_limit, retry        batched reads and writes on one ring or memcached server
+//! evictions                      warns if the target is too small
+//! item_file                      the file format of an export
+//! checkpoint, progress, counts   the progress of a copy: for resuming, for display, and as its result
 //! ```
 //!
 //! Must not know the command line.

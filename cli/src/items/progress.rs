@@ -1,6 +1,4 @@
-//! How far a copy has come, for people: a bar on a terminal, a line now and then elsewhere.
-//!
-//! Must not know what is copied.
+//! Displays the progress of a copy.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -9,35 +7,35 @@ use tokio::time::Instant;
 
 use crate::print;
 
-/// How often the bar changes.
+/// How often the progress bar is redrawn.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How often there is a line elsewhere.
+/// How often a line is printed if the output is not a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Letters of the bar.
+/// The width of the bar in characters.
 const BAR_WIDTH: usize = 24;
 
-/// See the top of the file.
+/// Shows a progress bar on a terminal, and an occasional line otherwise.
 pub(crate) struct CopyProgress {
     is_quiet: bool,
     /// Standard output carries items, so this goes to standard error.
     uses_stderr: bool,
     on_terminal: bool,
-    /// What was done when this began, and when that was.
+    /// The count and the time from which the rate is calculated.
     begin: (u64, Instant),
     shown: Instant,
     has_bar: bool,
 }
 
 impl CopyProgress {
-    /// A quiet one shows nothing.
+    /// Shows progress on standard output, or nowhere if `is_quiet`.
     pub(crate) fn new(is_quiet: bool) -> Self {
         let (on_terminal, now) = (std::io::stdout().is_terminal(), Instant::now());
         Self { is_quiet, uses_stderr: false, on_terminal, begin: (0, now), shown: now, has_bar: false }
     }
 
-    /// The same on standard error.
+    /// Like `new`, on standard error.
     pub(crate) fn on_stderr(is_quiet: bool) -> Self {
         Self { uses_stderr: true, on_terminal: std::io::stderr().is_terminal(), ..Self::new(is_quiet) }
     }
@@ -51,12 +49,12 @@ impl CopyProgress {
         }
     }
 
-    /// Counts from here: so many were done before.
+    /// Restarts the rate calculation, with `done` items already copied.
     pub(crate) fn begin(&mut self, done: u64) {
         self.begin = (done, Instant::now());
     }
 
-    /// So many of `all` items are done, if it is known how many there are.
+    /// Shows that `done` items are copied, out of `all` if the total is known.
     pub(crate) fn show(&mut self, done: u64, all: Option<u64>) {
         let now = Instant::now();
         if self.is_quiet || now - self.shown < if self.on_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL } {
@@ -73,7 +71,7 @@ impl CopyProgress {
         }
     }
 
-    /// Ends the line of the bar, before anything else is said.
+    /// Ends the line of the progress bar. Call it before printing anything else.
     pub(crate) fn end(&mut self) {
         if std::mem::take(&mut self.has_bar) {
             self.print("\n");
@@ -94,7 +92,7 @@ fn line(done: u64, all: Option<u64>, done_since: u64, elapsed: Duration) -> Stri
     format!("{percent} %, {done} of {all} items, {rate}/s{}", left.unwrap_or_default())
 }
 
-/// Seconds as people say them.
+/// Formats seconds with the two most significant units.
 pub(crate) fn format_duration(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {

@@ -1,26 +1,24 @@
-//! How fast a cache is read, so that its clients hardly notice.
-//!
-//! Must not know what is read.
+//! Limits the rate of a copy, so that the clients of the cache hardly notice it.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// A large item counts as one for each of so many bytes.
+/// Large items count as one item for each of this many bytes.
 const ITEM_BYTES: u64 = 8 * 1024;
 
-/// Time that may be made up for: timers are late by a millisecond or two.
+/// The most lost time that is made up for; timers fire a millisecond or two late.
 const CATCH_UP_MAX: Duration = Duration::from_millis(50);
 
-/// See the top of the file.
+/// Delays batches so that a copy does not exceed a number of items per second.
 pub(crate) struct RateLimiter {
-    /// Items a second; none for as fast as possible.
+    /// Items per second; `None` for no limit.
     rate: Option<f64>,
     next: Instant,
 }
 
 impl RateLimiter {
-    /// So many items a second from now on; 0 for as fast as possible.
+    /// Creates a limiter for `rate` items per second; 0 means no limit.
     pub(crate) fn new(rate: u32) -> Self {
         Self { rate: (rate > 0).then_some(f64::from(rate)), next: Instant::now() }
     }

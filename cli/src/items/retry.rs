@@ -1,6 +1,4 @@
-//! Which failures of a server are temporary, and how long a copy waits for them to pass.
-//!
-//! Must not know what is retried.
+//! Decides which server errors are temporary, and how long a copy retries them.
 
 use std::time::Duration;
 
@@ -15,7 +13,7 @@ const FAILING_MAX: Duration = Duration::from_secs(30);
 /// How long memcached's crawler may be busy. Its own work takes seconds, and then rests for a minute.
 const BUSY_MAX: Duration = Duration::from_secs(120);
 
-/// Retries in any case, because a single attempt to list a large cache can outlast the limits above.
+/// The minimum number of retries, because a single attempt to list a large cache can outlast the limits above.
 const RETRIES_MIN: u32 = 3;
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -33,7 +31,7 @@ impl CopyError {
         Self { why, retry_for: Some(FAILING_MAX) }
     }
 
-    /// An error of this server.
+    /// Adds the server's address to a client error, and decides how long it is worth retrying.
     pub(super) fn classify(servers: &Servers, server: &str, error: Error) -> Self {
         let retry_for = match &error {
             Error::Refused(why) | Error::Failed(why) if is_crawler_busy(why) => Some(BUSY_MAX),

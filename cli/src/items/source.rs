@@ -1,7 +1,7 @@
 //! Reads the items of listed keys, and leaves out those on which the servers of a list disagree.
 //!
-//! memcached does not tell when a value was stored: its last access also counts reads, and cas tokens of different servers are
-//! unrelated. So neither of two different values can be trusted to be the newer one. Must not know where the items go.
+//! memcached does not report when a value was stored: its last access also counts reads, and the cas tokens of
+//! different servers are unrelated. So neither of two different values can be trusted to be the newer one.
 
 use super::cache::Cache;
 use super::copy::{BatchClient, ItemRecord, Lookup};
@@ -9,17 +9,17 @@ use super::counts::CopyCounts;
 use super::duplicates::Duplicates;
 use super::key_file::KeyRecord;
 
-/// All places of a cache, for reading.
+/// Reads items from all origins of a cache.
 pub(crate) struct SourceReader<'a> {
     clients: Vec<BatchClient<'a>>,
     duplicates: Duplicates,
 }
 
-/// What becomes of a listed key.
+/// What to do with a listed key.
 enum KeyDecision {
     Copy(ItemRecord),
     Conflict,
-    /// An earlier server holds the key too, and decides for all.
+    /// An earlier origin holds the key too, and its copy is the one that is handled.
     Duplicate,
     Missing,
     Refused(String),
@@ -30,7 +30,7 @@ impl<'a> SourceReader<'a> {
         Self { clients: (0..cache.origin_count()).map(|origin| BatchClient::new(cache, origin)).collect(), duplicates }
     }
 
-    /// The items of keys that one place has listed. The others are counted.
+    /// Reads the items of keys that one origin has listed. Keys that yield no item are counted in `counts`.
     pub(crate) async fn read(
         &mut self,
         keys: &[KeyRecord],

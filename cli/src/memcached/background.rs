@@ -1,8 +1,8 @@
-//! `-d`: the node runs in a session of its own, and the command ends as soon as the node listens.
+//! `-d`: the node runs in its own session, and the command exits as soon as the node listens.
 //!
-//! The command starts itself again, because a fork is unsafe if there may be threads. It waits until the node reports.
-//! So its exit code says whether a server runs, and the file of `-P` exists when it ends, as systemd's `Type=forking`
-//! needs it. Until then both belong to the same terminal, and Ctrl-C ends both. Must not know the node's options.
+//! The command executes itself again, because a fork is unsafe if there may be threads, and waits for the child to
+//! report on a pipe. So the exit code says whether a server runs, and the file of `-P` exists by then, as systemd's
+//! `Type=forking` requires. Until then both processes belong to the same terminal, and Ctrl-C stops both.
 
 use std::env;
 use std::fs::File;
@@ -11,23 +11,23 @@ use std::os::unix::process::{CommandExt, parent_id};
 use std::path::Path;
 use std::process::{self, Command, ExitCode, Stdio};
 
-/// Names the process that waits for this one's word.
+/// The environment variable that holds the id of the waiting parent process.
 const PARENT_VARIABLE: &str = "MEMRING_BACKGROUND_OF";
 
-/// What the node says when it listens.
+/// What the child writes to its standard output once it listens.
 const READY_SIGNAL: &[u8] = b"\n";
 
-/// Whether this process is to be the one in the background.
+/// Whether this process is the child that `start` spawned.
 pub(super) fn is_daemon_child() -> bool {
     env::var_os(PARENT_VARIABLE).is_some_and(|process| process == *parent_id().to_string())
 }
 
-/// Whether a container would end with this command.
+/// Whether this is the first process of a container, which would stop when the command exits.
 pub(super) fn is_pid_1() -> bool {
     process::id() == 1
 }
 
-/// Starts the node, and ends as it does if it never listens.
+/// Spawns the node and waits until it listens. If it exits first, returns its exit code.
 pub(super) fn start() -> io::Result<ExitCode> {
     let mut arguments = env::args_os();
     let program = arguments.next().unwrap_or_default();
@@ -45,16 +45,16 @@ pub(super) fn start() -> io::Result<ExitCode> {
     if output == READY_SIGNAL {
         return Ok(ExitCode::SUCCESS);
     }
-    // It has said why.
+    // The child has already printed the reason.
     let code = node.wait()?.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.filter(|&code| code != 0).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Lets go of the terminal, but for stderr if something is to be read there, and tells the one who waits.
+/// Detaches from the terminal, optionally keeping stderr, and notifies the waiting parent.
 pub(super) fn detach(keeps_stderr: bool) {
     let redirect = || {
         let null = File::options().read(true).write(true).open("/dev/null")?;
-        // Fails only for who leads a group already, and so has no terminal to lose.
+        // Fails only for a process group leader.
         let _ = rustix::process::setsid();
         if !keeps_stderr {
             rustix::stdio::dup2_stderr(&null)?;
@@ -69,7 +69,8 @@ pub(super) fn detach(keeps_stderr: bool) {
     }
 }
 
-/// Keeps the name by which the command was called, for `killall` and `ps`: the system takes that of the file.
+/// Sets the process name to the one that it was invoked by, for `killall` and `ps`. The kernel would use the
+/// executable's.
 pub(super) fn keep_name() {
     let name = env::args_os().next().and_then(|program| Some(Path::new(&program).file_name()?.to_owned()));
     if let Some(name) = name {

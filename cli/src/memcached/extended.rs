@@ -1,7 +1,7 @@
 //! `-o`: memcached's sub-options, `NAME[=VALUE],…`.
 //!
-//! All are known, and their values are checked as memcached checks them, so that errors show here too. Few have an
-//! effect. Must not know the other options: `limits` checks what goes together.
+//! All are recognized, and their values are validated as memcached does, so that mistakes show here too. Few have an
+//! effect. `limits` checks their combinations.
 
 use memring_server::config::DISK_BYTES;
 
@@ -15,36 +15,37 @@ struct Suboption {
     check: ValueRule,
 }
 
-/// What its value must be.
+/// How a sub-option's value is validated.
 #[derive(Clone, Copy)]
 enum ValueRule {
-    /// It may have one, which means nothing.
+    /// A value is optional, and ignored.
     Nothing,
-    /// The number at its beginning, 0 if there is none.
+    /// An integer in this range, parsed from the start of the value; 0 if there is none.
     Integer {
         min: i64,
         max: i64,
     },
-    /// The same, or no value at all.
+    /// Like `Integer`, but the value is optional.
     MaybeInteger {
         min: i64,
         max: i64,
     },
-    /// The decimal at its beginning, above 0.
+    /// A decimal above 0, parsed from the start of the value.
     Factor {
         max: f64,
     },
-    /// A number and nothing else.
+    /// An unsigned integer without trailing text.
     Unsigned,
-    /// The index of one of these meanings, and nothing else. A word must not pass for 0, which is the least secure.
+    /// An index into these labels, without trailing text. A word must not be parsed as 0, which is the least secure
+    /// level.
     Level(&'static [&'static str]),
     /// OpenSSL's number of the PEM format.
     Pem,
-    /// A number above 0 and nothing else.
+    /// A positive integer without trailing text.
     Kilobytes {
         max: i64,
     },
-    /// A decimal and nothing else.
+    /// A decimal without trailing text.
     Decimal,
     OneOf(&'static [&'static str]),
     /// Anything.
@@ -110,7 +111,7 @@ const fn suboption(name: &'static str, check: ValueRule) -> Suboption {
     Suboption { name, check }
 }
 
-/// Names of the help: those that are taken without a meaning, and those that are refused.
+/// Returns the names of the ignored and of the refused sub-options, for the help.
 pub(super) fn names() -> (Vec<&'static str>, Vec<&'static str>) {
     let names = SUBOPTIONS.iter().filter(|suboption| !SUPPORTED.contains(&suboption.name));
     let (refused, ignored): (Vec<_>, Vec<_>) = names.partition(|suboption| matches!(suboption.check, Refused(_)));
@@ -118,7 +119,8 @@ pub(super) fn names() -> (Vec<&'static str>, Vec<&'static str>) {
     (ignored.into_iter().map(name).collect(), refused.into_iter().map(name).collect())
 }
 
-/// `maxconns_fast`, `ssl_keyformat` and `ssl_session_cache` because memring does so anyway.
+/// Sub-options that have an effect. `maxconns_fast`, `ssl_keyformat` and `ssl_session_cache` describe what memring does
+/// anyway.
 const SUPPORTED: [&str; 13] = [
     "ext_path",
     "ext_item_size",
@@ -135,11 +137,11 @@ const SUPPORTED: [&str; 13] = [
     "ssl_session_cache",
 ];
 
-/// What all sub-options together say.
+/// The combined values of all `-o` options.
 #[derive(Debug)]
 pub(super) struct ExtendedOptions {
     pub(super) idle_timeout_s: Option<i64>,
-    /// Those without a meaning, in the order given.
+    /// The sub-options without effect, in the order given.
     pub(super) ignored: Vec<&'static str>,
     /// Bytes of a slab's largest chunk, and whether it was given as such.
     pub(super) chunk_bytes_max: i64,
@@ -186,7 +188,7 @@ impl Default for ExtendedOptions {
 pub(super) const SLAB_PAGE_BYTES: i64 = 1024 * 1024;
 
 impl ExtendedOptions {
-    /// Reads one `-o`. A comma ends a sub-option whatever stands before it: there is no way to escape one.
+    /// Parses one `-o`. A comma always ends a sub-option; it cannot be escaped.
     pub(super) fn parse(&mut self, flag: &str, value: &str) -> Result<(), UsageError> {
         let mut rest = value;
         while !rest.is_empty() {
@@ -226,7 +228,7 @@ impl ExtendedOptions {
             "ext_path" => {
                 let bytes = storage_bytes(value).unwrap_or_default();
                 self.storage_bytes.push(bytes);
-                // What memcached takes must start here, too.
+                // Any size that memcached accepts must work here too, so clamp it to memring's range.
                 let megabytes = bytes.min((*DISK_BYTES.end()).into()) >> 20;
                 match value.split(':').find(|part| !part.is_empty()) {
                     Some(path) if bytes >= (*DISK_BYTES.start()).into() => {
@@ -246,7 +248,8 @@ impl ExtendedOptions {
         }
     }
 
-    /// The largest chunk, once the largest item is known: above a megabyte items are in chunks whatever was said.
+    /// Returns the largest chunk for an item size limit. Above a megabyte, items are chunked unless `slab_chunk_max`
+    /// was given.
     pub(super) fn chunk_bytes_for(&self, item_bytes_max: i64) -> i64 {
         let in_chunks = item_bytes_max > SLAB_PAGE_BYTES && !self.chunk_was_given;
         if in_chunks { SLAB_PAGE_BYTES / 2 } else { self.chunk_bytes_max }

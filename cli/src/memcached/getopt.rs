@@ -1,14 +1,14 @@
 //! Splits arguments into options as memcached does (getopt_long of the GNU C library).
 //!
-//! That means joined flags (`-vM`), values in the same or the next word, unique beginnings of long options, other words
-//! between options, and `--`, after which there are no options. Must not know what an option means.
+//! That includes joined flags (`-vM`), values in the same or the next word, unique prefixes of long options, other
+//! words between options, and `--`, which ends the options.
 
 use std::collections::VecDeque;
 
 use super::UsageError;
 use super::table::{Arity, OptionRow, ROWS};
 
-/// One option as it was found.
+/// One option from the command line, with its value.
 #[derive(Debug)]
 pub(super) struct ParsedOption<'a> {
     pub(super) row: &'static OptionRow,
@@ -19,7 +19,7 @@ pub(super) struct ParsedOption<'a> {
 }
 
 impl ParsedOption<'_> {
-    /// Flag and value as in a command line, to name them in an error.
+    /// Formats flag and value as on a command line, for error messages.
     pub(super) fn as_written(&self) -> String {
         match self.row.arity {
             Arity::Value(_) => format!("{} {}", self.flag, self.value),
@@ -28,7 +28,7 @@ impl ParsedOption<'_> {
     }
 }
 
-/// Goes through the arguments, one option at a time, so that `-h` shows the help whatever stands behind it.
+/// Iterates over the options lazily, so that `-h` shows the help even if an invalid option follows it.
 pub(super) struct OptionParser<'a> {
     words: VecDeque<&'a str>,
     /// What is left of a word of short flags.
@@ -78,7 +78,7 @@ impl<'a> Iterator for OptionParser<'a> {
             match self.words.pop_front()? {
                 "--" => return None,
                 word if word.starts_with("--") => return Some(self.long(&word[2..])),
-                // "-" alone, like any word without a dash, is no option, and memcached has no use for it.
+                // A lone "-", like any word without a dash, is not an option, and memcached ignores it.
                 word => self.cluster = word.strip_prefix('-').unwrap_or_default(),
             }
         }

@@ -1,6 +1,4 @@
 //! The output of `-h`, `-V` and `-i`.
-//!
-//! Must not know more of an option than its row in the table.
 
 use std::fmt::Write as _;
 
@@ -9,7 +7,7 @@ use memring_server::MEMCACHED_VERSION;
 use super::extended;
 use super::table::{Arity, OptionRow, ROWS, Support};
 
-/// Scripts look for memcached's name and a number: the same that the server tells its clients.
+/// Scripts look for memcached's name and a version number, which is the one that the server reports to clients.
 pub(super) fn version() -> String {
     format!("memcached {MEMCACHED_VERSION} (memring {})\n", env!("CARGO_PKG_VERSION"))
 }
@@ -46,7 +44,7 @@ Examples:
   MEMRING_JOIN=memring-headless memring memcached -m 4096
 ";
 
-/// The whole help.
+/// Returns the text of `-h`.
 pub(super) fn help() -> String {
     let (ignored, refused) = extended::names();
     let mut text = INTRODUCTION.to_owned();
@@ -82,7 +80,7 @@ fn section(text: &mut String, title: &str, support: Option<Support>, suboptions:
 
 const WIDTH: usize = 118;
 
-/// Both ways to write an option, with its value.
+/// Formats the short and long form of an option, with its value.
 fn flags(row: &OptionRow) -> String {
     let (letter, long) = (row.letter, row.long);
     match row.arity {

@@ -1,12 +1,12 @@
-//! The combinations of options with which memcached does not start.
+//! Rejects the combinations of options with which memcached does not start.
 //!
-//! Some concern its slabs, which memring does not have. They are refused all the same, because a command line that
-//! works here should work with memcached. Must not know how options are written, except their flags.
+//! Some concern its slabs, which memring does not have. They are rejected all the same, because a command line that
+//! works here should work with memcached.
 
 use super::UsageError;
 use super::extended::{ExtendedOptions, SLAB_PAGE_BYTES};
 
-/// What is compared.
+/// The option values that are checked against each other.
 #[derive(Debug)]
 pub(super) struct LimitInputs<'a> {
     pub(super) memory_mb: i64,
@@ -22,10 +22,10 @@ pub(super) struct LimitInputs<'a> {
     pub(super) extended: &'a ExtendedOptions,
 }
 
-/// The least and the most of `-I`.
+/// The valid range of `-I`.
 const ITEM_BYTES: std::ops::RangeInclusive<i64> = 1024..=1024 * 1024 * 1024;
 
-/// The most shares of the two lists together that `hot_lru_pct` and `warm_lru_pct` name.
+/// The maximum sum of `hot_lru_pct` and `warm_lru_pct`.
 const LRU_PERCENT_MAX: i64 = 80;
 
 pub(super) fn check(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
@@ -80,7 +80,7 @@ fn check_slabs(sizes: &LimitInputs<'_>) -> Result<(), UsageError> {
     }
 }
 
-/// Sizes of slabs, rising, with dashes between them.
+/// Validates a dash-separated list of increasing slab sizes.
 fn check_slab_sizes(list: &str, min: i64, max: i64) -> Result<(), String> {
     const STEP_BYTES_MIN: i64 = 8;
     const SIZES_MAX: usize = 62;

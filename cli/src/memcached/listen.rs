@@ -1,21 +1,21 @@
-//! The addresses of `-l`: `proto[NAME]:tag[NAME]:ADDRESS:PORT` and shorter forms, as `--listen` takes them.
+//! Converts the addresses of `-l` (`proto[NAME]:tag[NAME]:ADDRESS:PORT` and shorter forms) to the syntax of `--listen`.
 //!
-//! Must not look names up: the node does when it listens.
+//! Host names are not resolved here; the node does that when it binds.
 
 use super::numbers::signed;
 
 /// The most bytes of a tag.
 const TAG_BYTES_MAX: usize = 8;
 
-/// What stands before a listener that has another TLS than the others: none, without clients' certificates, with them.
+/// Prefixes that override a listener's TLS mode: plaintext, TLS without client certificates, TLS with them.
 pub(super) const TLS_PREFIXES: [&str; 3] = ["notls:", "btls:", "mtls:"];
 
-/// What stands before a listener that has another protocol than the others.
+/// Prefixes that override a listener's protocol.
 const ASCII: &str = "proto[ascii]:";
 const BINARY: &str = "proto[binary]:";
 const NEGOTIATING: &str = "proto[negotiating]:";
 
-/// Adds a value's listeners to those of earlier ones; those that are there already stand once.
+/// Adds the listeners of one `-l` value, skipping duplicates.
 pub(super) fn add(listeners: &mut Vec<String>, value: &str) -> Result<(), String> {
     for part in value.split([',', ';']).filter(|part| !part.is_empty()) {
         for listener in listener(part)? {
@@ -41,7 +41,7 @@ pub(super) fn restrict_to_ascii(listeners: &mut [String]) -> Result<Option<&'sta
     Ok(warning)
 }
 
-/// One part, as the addresses it stands for: a star is every address of both families.
+/// Parses one listener. `*` expands to the IPv4 and IPv6 wildcard addresses.
 fn listener(part: &str) -> Result<Vec<String>, String> {
     let found = TLS_PREFIXES.into_iter().find_map(|word| Some((word, part.strip_prefix(word)?)));
     let (tls, part) = found.unwrap_or(("", part));
@@ -49,7 +49,7 @@ fn listener(part: &str) -> Result<Vec<String>, String> {
     let (host, port) = host_and_port(without_tag(part)?)?;
     let port = match port {
         None => None,
-        // memcached's port for "any free one" is -1 beside 0.
+        // In memcached both -1 and 0 mean "any free port".
         Some(text) => Some(match signed(text) {
             Some(-1) => 0,
             number => number.and_then(|number| u16::try_from(number).ok()).ok_or_else(|| no_port(text))?,
@@ -71,11 +71,11 @@ fn no_port(text: &str) -> String {
     format!("{text:?} is not a port")
 }
 
-/// The word for the listener's protocol, empty if it has none of its own, and what follows it.
+/// Splits off the protocol prefix, which is empty if the listener has none.
 fn split_protocol(part: &str) -> Result<(&'static str, &str), String> {
     let Some(named) = part.strip_prefix("proto[") else { return Ok(("", part)) };
     let (name, rest) = named.split_once(']').ok_or_else(|| format!("{part:?}: a ] is missing"))?;
-    // memcached takes the beginning of a name for the name, and any other name for its default.
+    // memcached accepts any prefix of a protocol name, and treats an unknown name as its default.
     let word = [ASCII, BINARY, NEGOTIATING].into_iter().find(|word| word["proto[".len()..].starts_with(name));
     if word.is_none() && "proxy".starts_with(name) {
         return Err("memring has no proxy".to_owned());
@@ -83,7 +83,7 @@ fn split_protocol(part: &str) -> Result<(&'static str, &str), String> {
     Ok((word.unwrap_or_default(), rest.strip_prefix(':').unwrap_or(rest)))
 }
 
-/// A tag names a listener in memcached's proxy and log; nothing here asks for it.
+/// Validates and removes a tag. Tags name listeners in memcached's proxy and log, and have no use here.
 fn without_tag(part: &str) -> Result<&str, String> {
     let (tagged, close) = match (part.strip_prefix("tag["), part.strip_prefix("tag_")) {
         (Some(tagged), _) => (tagged, ']'),

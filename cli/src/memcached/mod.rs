@@ -1,13 +1,13 @@
-//! `memring memcached`, and the binary when it is called memcached: memcached's own options and defaults.
+//! `memring memcached`, also run if the binary is named memcached: accepts memcached's options and defaults.
 //!
-//! So a memring node can replace memcached in a chart, a unit file or a script. This file has the effects: output, the
-//! process's user, its end. Must not know what an option means.
+//! So a memring node can replace memcached in a chart, a unit file or a script. This file performs the side effects:
+//! output, switching the user, starting the node.
 //!
 //! ```text
-//! table, extended   the options and those of -o      getopt    how they are split
-//! translate         what they mean                   limits    what they mean together
-//! numbers, listen   how values are written           help      what -h prints
-//! background        -d
+//! table, extended   the options, and those of -o     getopt    splits the arguments
+//! translate         maps them to memring's options   limits    checks combinations
+//! numbers, listen   parse the values                 help      the output of -h
+//! background        -d                               tls       -Z
 //! ```
 
 mod background;
@@ -34,7 +34,7 @@ use crate::serve;
 /// The name under which the binary behaves as memcached.
 pub(crate) const NAME: &str = "memcached";
 
-/// Why arguments make no sense: one line.
+/// An invalid command line: a one-line message and the exit code.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct UsageError {
     line: String,
@@ -42,25 +42,25 @@ struct UsageError {
 }
 
 impl UsageError {
-    /// An option that memcached does not have, or without its value: memcached's exit code for it.
+    /// An unknown option or a missing value, with memcached's exit code.
     fn unknown(line: String) -> Self {
         Self { line, code: 1 }
     }
 
-    /// A value that cannot be, or what memring refuses.
+    /// An invalid value, or an option that memring refuses.
     fn value(line: String) -> Self {
         Self { line, code: crate::USAGE }
     }
 }
 
-/// For the list of subcommands and `memring help memcached`: the arguments never get to clap.
+/// Only for the list of subcommands and `memring help memcached`: clap never parses these arguments.
 pub(crate) fn command() -> Command {
     Command::new(NAME)
         .about("Run a node with the options and defaults of memcached")
         .override_help(help::help().trim_end().to_owned())
 }
 
-/// Runs a node, or says why not, in the name of `program`.
+/// Runs a node. Error messages are prefixed with `program`.
 pub(crate) fn run(program: &str, arguments: Vec<OsString>) -> ExitCode {
     match start(program, arguments) {
         Ok(code) => code,
@@ -120,7 +120,7 @@ fn utf8_arguments(arguments: Vec<OsString>) -> Result<Vec<String>, UsageError> {
     arguments.into_iter().map(text).collect()
 }
 
-/// Every address of this host, of both families where there are both.
+/// Returns the wildcard addresses to listen on, including IPv6 if the host supports it.
 fn all_addresses() -> &'static str {
     if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() { "0.0.0.0,::" } else { "0.0.0.0" }
 }

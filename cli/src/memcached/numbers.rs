@@ -1,17 +1,15 @@
-//! Numbers as memcached reads them, by the rules of C: spaces and text around a number matter less than elsewhere.
-//!
-//! Must not know which option a number is for.
+//! Parses numbers as memcached does, by the lenient rules of C: leading spaces, and often trailing text, are ignored.
 
 /// C's isspace.
 pub(super) fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }
 
-/// A number and how much of the text it was.
+/// A number parsed from the start of a text.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct ParsedNumber<T> {
     pub(super) number: T,
-    /// Whether there was nothing beside it but spaces.
+    /// Whether the text contained only the number and spaces.
     pub(super) is_exact: bool,
 }
 
@@ -29,14 +27,14 @@ pub(super) fn leading_integer(text: &str, radix: u32) -> ParsedNumber<i64> {
 /// The decimal at the beginning of a text, 0 if there is none; what follows is ignored.
 pub(super) fn leading_decimal(text: &str) -> ParsedNumber<f64> {
     let text = text.trim_start_matches(is_space);
-    // "1e5" is longer than "1", and "1e" between them is none.
+    // Try the longest prefix first: "1e5" and "1" are numbers, but "1e" is not.
     let mut lengths = (1..=text.len().min(DECIMAL_BYTES_MAX)).rev().filter(|&end| text.is_char_boundary(end));
     let longest = lengths.find_map(|end| Some((end, decimal(&text[..end])?)));
     let Some((end, number)) = longest else { return ParsedNumber { number: 0.0, is_exact: false } };
     ParsedNumber { number, is_exact: text[end..].chars().all(is_space) }
 }
 
-/// A number not below 0 that is followed by the end or a space; none if there is anything else.
+/// Parses a non-negative integer that is followed by the end of the text or a space.
 pub(super) fn unsigned(text: &str) -> Option<u64> {
     let (negative, digits, rest) = split_integer(text, 10);
     let is_terminated = rest.chars().next().is_none_or(is_space);
@@ -44,23 +42,23 @@ pub(super) fn unsigned(text: &str) -> Option<u64> {
     (is_terminated && (!negative || number == 0)).then_some(number)
 }
 
-/// A number that is followed by the end or a space; none if there is anything else.
+/// Parses an integer that is followed by the end of the text or a space.
 pub(super) fn signed(text: &str) -> Option<i64> {
     let (_, digits, rest) = split_integer(text, 10);
     let is_terminated = rest.chars().next().is_none_or(is_space);
     (is_terminated && !digits.is_empty()).then(|| leading_integer(text, 10).number)
 }
 
-/// Longer ones are no numbers that anyone means.
+/// The longest decimal that is parsed.
 const DECIMAL_BYTES_MAX: usize = 64;
 
 fn decimal(text: &str) -> Option<f64> {
-    // Rust also knows "inf" and "nan", and C does: as an option's value neither makes sense.
+    // Rust, like C, also parses "inf" and "nan", which make no sense as option values.
     let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     if is_numeric { text.parse().ok() } else { None }
 }
 
-/// Whether there is a minus, the digits, and what follows them.
+/// Splits a text into whether it is negative, its digits, and the rest.
 fn split_integer(text: &str, radix: u32) -> (bool, &str, &str) {
     let text = text.trim_start_matches(is_space);
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);

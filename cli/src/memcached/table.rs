@@ -1,11 +1,10 @@
-//! memcached's options, one row each: how they are written, and what memring does with them.
-//!
-//! Must not know what their values mean (`translate`).
+//! The table of memcached's options: their syntax, and whether memring supports them. `translate` interprets their
+//! values.
 
 /// One of memcached's options.
 #[derive(Debug)]
 pub(super) struct OptionRow {
-    /// Its short flag, which is also what the code knows it by: every option of memcached's has one.
+    /// The short flag, which every memcached option has. The code identifies options by it.
     pub(super) letter: char,
     /// Its long flag without the dashes; empty if it has none.
     pub(super) long: &'static str,
@@ -15,17 +14,17 @@ pub(super) struct OptionRow {
     pub(super) help: &'static str,
 }
 
-/// What follows a flag.
+/// Whether a flag takes a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arity {
     Nothing,
-    /// Nothing after the short flag; the long one may have a value behind `=`, which means nothing.
+    /// No value after the short flag. The long flag may have one after `=`, which is ignored.
     Optional,
-    /// A value of this name.
+    /// A required value, with its placeholder for the help.
     Value(&'static str),
 }
 
-/// What memring does with it.
+/// Whether an option has an effect in memring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Support {
     Supported,
@@ -35,7 +34,7 @@ pub(super) enum Support {
 use Arity::{Nothing, Optional, Value};
 use Support::{Ignored, Supported};
 
-/// All of them, in the order of the help.
+/// All options, in the order of the help.
 #[rustfmt::skip]
 pub(super) const ROWS: &[OptionRow] = &[
     row('p', "port", Value("NUMBER"), Supported, "TCP port; -1 for any free port [11211]"),

@@ -1,13 +1,13 @@
-//! `-Z` with its sub-options: memcached's TLS as options of `memring serve`.
+//! Translates `-Z` and its sub-options into the TLS options of `memring serve`.
 //!
-//! Without `-Z` memcached reads them and speaks plain text; so does memring, and says so. Must not read the files.
+//! Without `-Z`, memcached accepts the sub-options and uses plaintext. So does memring, with a warning.
 
 use memring_server::config::TranslatedOption;
 
 use super::UsageError;
 use super::numbers::leading_integer;
 
-/// Sub-options that have an effect here, with the option that they are.
+/// The supported sub-options, each with the corresponding option of `memring serve`.
 const TRANSLATIONS: [(&str, &str); 6] = [
     ("ssl_chain_cert", "tls-cert"),
     ("ssl_key", "tls-key"),
@@ -17,7 +17,7 @@ const TRANSLATIONS: [(&str, &str); 6] = [
     ("ssl_ciphers", "tls-ciphers"),
 ];
 
-/// What was said about TLS.
+/// The TLS options on a memcached command line.
 #[derive(Debug, Default)]
 pub(super) struct TlsOptions {
     /// `-Z`, as it was written.
@@ -26,10 +26,10 @@ pub(super) struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// Whether a sub-option is one of these; then it is noted.
+    /// Records a sub-option if it is a supported TLS one, and returns whether it is.
     pub(super) fn record(&mut self, name: &'static str, value: &str) -> bool {
         if !TRANSLATIONS.iter().any(|(known, _)| *known == name) {
-            // Sessions are resumed without being asked.
+            // Session resumption is always on.
             return name == "ssl_session_cache";
         }
         self.given.retain(|(earlier, _)| *earlier != name);
@@ -37,7 +37,7 @@ impl TlsOptions {
         true
     }
 
-    /// What it means, and what the user should know.
+    /// Returns the equivalent options of `memring serve`, and any warnings.
     pub(super) fn options(&self) -> Result<(Vec<TranslatedOption>, Vec<String>), UsageError> {
         let written = |name: &str, value: &str| format!("-o {name}={value}");
         let Some(enabled) = &self.enabled else {
@@ -54,7 +54,7 @@ impl TlsOptions {
             let translated = match (*name, number) {
                 ("ssl_verify_mode", 0) => "none",
                 ("ssl_verify_mode", 1) => "request",
-                // The fourth, once, is about connections that negotiate again; TLS 1.3 has none.
+                // Mode 3, "once", concerns renegotiation, which TLS 1.3 does not have.
                 ("ssl_verify_mode", _) => "require",
                 ("ssl_min_version", 3) => "1.3",
                 ("ssl_min_version", _) => {

@@ -1,7 +1,7 @@
-//! Turns memcached's arguments into options of `memring serve`.
+//! Translates memcached's arguments into options of `memring serve`.
 //!
-//! It accepts and refuses the same values as memcached. Must not touch a file, the environment or a process, so that
-//! tables can test everything here.
+//! It accepts and rejects the same values as memcached. It does not touch files, the environment or the process, so
+//! table-driven tests cover all of it.
 
 use memring_server::config::{self, MemcachedCompatSettings, TranslatedOption};
 
@@ -13,7 +13,7 @@ use super::listen;
 use super::numbers::{ParsedNumber, leading_decimal, leading_integer};
 use super::table::Support;
 
-/// What the arguments ask for.
+/// What a command line requests.
 #[derive(Debug)]
 pub(super) enum Invocation {
     Help,
@@ -22,12 +22,12 @@ pub(super) enum Invocation {
     Serve(Translation),
 }
 
-/// A server, as it was asked for.
+/// The settings of a server, translated from memcached's options.
 #[derive(Debug, Default)]
 pub(super) struct Translation {
     /// Options of `memring serve`, each once.
     pub(super) options: Vec<TranslatedOption>,
-    /// What the user should know, one line each.
+    /// Warnings for the user, one line each.
     pub(super) warnings: Vec<String>,
     /// `-u`
     pub(super) user: Option<String>,
@@ -61,7 +61,7 @@ pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> 
     translator.finish().map(Invocation::Serve)
 }
 
-/// What was read so far.
+/// The state accumulated from the options parsed so far.
 #[derive(Debug)]
 struct Translator {
     translation: Translation,
@@ -163,7 +163,7 @@ impl Translator {
             'F' => self.set_from(parsed, "disable-flush-all", "true".to_owned()),
             'X' => self.set_from(parsed, "disable-dumping", "true".to_owned()),
             'W' => self.set_from(parsed, "disable-watch", "true".to_owned()),
-            // The table and this match are one list; the rest ends the reading before it comes here.
+            // Every supported option has an arm above, except -h, -i and -V, on which `translate` returns early.
             letter => unreachable!("-{letter} is honoured"),
         }
         Ok(())
@@ -171,7 +171,7 @@ impl Translator {
 
     fn apply_memory(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
         self.memory_mb = self.integer(parsed);
-        // What memcached makes of a negative number is no limit at all.
+        // memcached treats a negative number as no limit at all.
         if !(0..=MEMORY_MB_MAX).contains(&self.memory_mb) {
             return Err(refused(parsed, &format!("expected megabytes up to {MEMORY_MB_MAX}")));
         }
@@ -198,7 +198,7 @@ impl Translator {
         Ok(())
     }
 
-    /// Options without an effect are checked all the same: a wrong value is a mistake that the user wants to know of.
+    /// Validates an option that has no effect, because an invalid value is still a mistake that the user should see.
     fn check_ignored(&mut self, parsed: &ParsedOption<'_>) -> Result<(), UsageError> {
         match parsed.row.letter {
             'U' => {
@@ -256,7 +256,7 @@ impl Translator {
         Ok(self.translation)
     }
 
-    /// Which protocols clients may speak: with logins one only, as in memcached.
+    /// Decides which protocols clients may use. With logins there is only one, as in memcached.
     fn choose_protocol(&mut self, udp: Option<&NumericOption>) -> Result<(), UsageError> {
         let auth = self.translation.options.iter().find(|known| known.option == "auth-file");
         let protocol = match (self.protocol, auth, self.translation.sasl) {
@@ -280,7 +280,7 @@ impl Translator {
         Ok(())
     }
 
-    /// Where to listen. A Unix socket takes the place of everything else.
+    /// Decides where to listen. A Unix socket replaces all TCP listeners.
     fn choose_listeners(&mut self, udp: Option<&NumericOption>) -> Result<(), UsageError> {
         // Without -p memcached gives its UDP port to TCP too.
         let port = self.port.take().or_else(|| udp.cloned());
@@ -294,7 +294,7 @@ impl Translator {
         }
         if let Some(NumericOption { number, written }) = port {
             match number {
-                // memcached would run and wait for nobody.
+                // memcached would run without any listener.
                 0 => {
                     return Err(UsageError::value(format!(
                         "{written}: nothing to listen on without TCP; use another port or -s"
@@ -385,7 +385,7 @@ impl Translator {
     }
 }
 
-/// Megabytes as memcached counts them, in 32 bits.
+/// memcached stores the megabytes in a signed 32-bit integer.
 const MEMORY_MB_MAX: i64 = i32::MAX as i64;
 
 fn refused(parsed: &ParsedOption<'_>, why: &str) -> UsageError {

@@ -1,6 +1,6 @@
-//! Each member's share of a ring, beside its fair share.
+//! Compares each member's share of a ring with its fair share by weight.
 //!
-//! It counts the partitions of which a member has a copy, or is the first home. Must not know where the ring came from.
+//! A share is the number of partitions of which the member is a replica, or the first replica.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,16 @@ use serde::Serialize;
 
 use super::Painter;
 
-/// So far from fair a share is shown as odd.
+/// A share that deviates from the fair one by more than this fraction is highlighted.
 const UNEVEN_THRESHOLD: f64 = 0.1;
 
-/// How a ring is dealt out.
+/// The distribution of a ring's partitions over its members.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(super) struct Evenness {
     cluster: String,
     epoch: u64,
     partitions: usize,
-    /// Of each partition.
+    /// The number of replicas of each partition.
     copies: usize,
     is_moving: bool,
     members: Vec<MemberShare>,
@@ -26,7 +26,7 @@ pub(super) struct Evenness {
     of_fair_first: ShareStats,
 }
 
-/// What one member has.
+/// One member's share of the partitions.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 struct MemberShare {
     name: String,
@@ -39,15 +39,15 @@ struct MemberShare {
     member_state: MemberState,
     synced: f64,
     client: Option<String>,
-    /// Partitions of which it has a copy, and of which it is the first home.
+    /// The number of partitions of which it is a replica; `first` counts those of which it is the first.
     copies: usize,
     first: usize,
-    /// The same over what is fair by weight.
+    /// `copies` divided by the fair share by weight; `of_fair_first` is the same for `first`.
     of_fair_copies: f64,
     of_fair_first: f64,
 }
 
-/// How far shares lie apart, over what is fair: 1 is fair.
+/// The range and standard deviation of the shares, relative to the fair share (1.0).
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 struct ShareStats {
     min: f64,
@@ -194,7 +194,7 @@ fn ratio(count: usize, fair: f64) -> f64 {
     if fair > 0.0 { rounded(count as f64 / fair) } else { 0.0 }
 }
 
-/// Four digits after the point: a partition of 16,384 can be told.
+/// Rounds to four decimal places, enough to resolve one partition in 16,384.
 fn rounded(number: f64) -> f64 {
     (number * 10_000.0).round() / 10_000.0
 }

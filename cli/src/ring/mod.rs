@@ -1,11 +1,6 @@
 //! `memring ring`: how evenly a ring is divided, and which members a key belongs on and why.
 //!
-//! It places keys with the servers' own code (`memring_client::Ring`). Must not know how members find each other.
-//!
-//! ```text
-//! evenness  the share of each member, and how far shares are from fair
-//! owners    the homes of a key, in their order
-//! ```
+//! It places keys with the same code as the servers (`memring_client::Ring`).
 
 mod evenness;
 mod owners;
@@ -65,14 +60,14 @@ async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Colours, where they are wanted.
+/// Colours text with ANSI escapes, if enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Painter {
     on: bool,
 }
 
 impl Painter {
-    /// On a terminal, unless its user wants none (no-color.org).
+    /// Enables colours on a terminal, unless `NO_COLOR` is set (no-color.org).
     fn for_stdout() -> Self {
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|text| !text.is_empty());
         Self { on: std::io::stdout().is_terminal() && !no_color }

@@ -1,6 +1,4 @@
-//! Which members a key belongs on, in the ring's order, and why.
-//!
-//! Must not know where the ring came from.
+//! Shows which members a key belongs on, in ring order, and why.
 
 use std::fmt::Write as _;
 
@@ -11,17 +9,17 @@ use serde_json::{Map, Value};
 use super::Painter;
 use crate::{json, keys};
 
-/// The homes of a key.
+/// The replicas of a key.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Owners {
     key: Vec<u8>,
     token: Token,
     replicas: Vec<OwnerRow>,
-    /// Who they will be, while a member is coming, going or changing.
+    /// The names of the replicas after the ring change that is in progress, if any.
     next: Option<Vec<String>>,
 }
 
-/// One of them.
+/// One replica of the key, with the reason that it was chosen.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 struct OwnerRow {
     name: String,
@@ -77,7 +75,7 @@ impl Owners {
         writeln!(out, "   {:name$}  {:zone$}  {:10}  {:>6}  WHY", "NAME", "ZONE", "STATE", "SYNCED")?;
         for (rank, replica) in self.replicas.iter().enumerate() {
             let state = paint.state(replica.member_state, &format!("{:10}", replica.state));
-            // Rounded down: 100 % is said only when nothing is missing.
+            // Rounded down, so that 100 % means that nothing is missing.
             let synced = format!("{:>4.0} %", (replica.synced * 100.0).floor());
             let synced = if replica.synced < 1.0 { paint.yellow(&synced) } else { synced };
             let shown_zone = if replica.zone.is_empty() { "-" } else { &replica.zone };
@@ -114,7 +112,8 @@ impl OwnerRow {
     }
 }
 
-/// Why the ring's walk took this member after those: clockwise from the key's partition, distinct zones first.
+/// Explains why placement chose `member` after those in `before`: it walks clockwise from the key's partition, and
+/// prefers distinct zones.
 fn why(member: &RingMember, before: &[OwnerRow]) -> String {
     let zone = &member.share.zone;
     match before.iter().find(|replica| replica.zone == *zone && !zone.is_empty()) {

@@ -1,6 +1,6 @@
-//! All that `top` knows of a cluster: when to ask whom, and what the answers add up to.
+//! What `top` knows about a cluster: which queries are due, and the totals of their responses.
 //!
-//! It takes the time and answers, and returns questions. Must not know connections, keys pressed, nor how anything is drawn.
+//! This is a pure state machine: it receives the time and responses, and returns queries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,17 +11,17 @@ use super::query::{PollError, PollQuery, PollResponse, StatsGroup, Subject};
 use super::sources::StatusSources;
 use super::view::{MemberView, StatusView};
 
-/// Totals that are remembered: more than a terminal has columns.
+/// The number of rounds kept for the sparklines: more than a terminal has columns.
 const HISTORY_MAX: usize = 512;
 
-/// What is asked of each node.
+/// The groups that are polled from every node.
 const ALWAYS: [StatsGroup; 2] = [StatsGroup::Counts, StatsGroup::Latency];
-/// What besides of the one that is looked into.
+/// The additional groups for the node whose page is open.
 const DETAILS: [StatsGroup; 2] = [StatsGroup::HotKeys, StatsGroup::Slow];
-/// What besides at an address where another node may answer: it has the name.
+/// The additional group for an address at which a different node may answer; it includes the node's name.
 const IDENTITY: [StatsGroup; 1] = [StatsGroup::Settings];
 
-/// All nodes together.
+/// Statistics summed over all nodes.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Totals {
     pub(super) alive: usize,
@@ -31,11 +31,11 @@ pub(super) struct Totals {
     pub(super) limit_bytes: u64,
     pub(super) disk_bytes: u64,
     pub(super) disk_limit_bytes: u64,
-    /// `None` while no node's is known, as of the others.
+    /// `None` until the rate of some node is known, like the other rates.
     pub(super) operations_per_s: Option<f64>,
     pub(super) hit_rate: Option<f64>,
     pub(super) evictions_per_s: Option<f64>,
-    /// That of the slowest node.
+    /// The p99 latency of the slowest node.
     pub(super) p99_us: Option<u64>,
 }
 
@@ -61,29 +61,29 @@ impl Totals {
     }
 }
 
-/// See the top of the file.
+/// Schedules the polling of a cluster in rounds, and holds the latest state of each node.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct ClusterMonitor {
     interval: Duration,
     sources: StatusSources,
-    /// The last view, and when it came. Without one, servers that know no cluster are nodes of their own.
+    /// The latest cluster status, received at `seen_at`. Without one, each standalone server is shown as a node.
     view: Option<StatusView>,
     seen_at: Duration,
     nodes: BTreeMap<String, NodeMonitor>,
     is_due: bool,
     is_pending: bool,
     next_round: Duration,
-    /// Totals of this round are not remembered yet.
+    /// Whether the totals of this round have yet to be added to the history.
     is_round_open: bool,
     history: VecDeque<Totals>,
-    /// The node that is looked into.
+    /// The node whose page is open.
     inspected: Option<String>,
-    /// Whether all nodes are asked who uses them.
+    /// Whether `stats usage` is polled from all nodes.
     polls_usage: bool,
 }
 
 impl ClusterMonitor {
-    /// Of the servers that the user named, asked so often.
+    /// Creates a monitor that polls every `interval`, starting with the servers that the user named.
     pub(super) fn new(servers: &[String], interval: Duration) -> Self {
         Self {
             interval,
@@ -106,19 +106,19 @@ impl ClusterMonitor {
         self.next_round
     }
 
-    /// Begins a round of questions, if it is time.
+    /// Starts a round of queries, if one is due.
     pub(super) fn on_time(&mut self, now: Duration) {
         if now < self.next_round {
             return;
         }
-        // Rounds that were missed, as the process was stopped, are not made up for.
+        // Rounds that were missed while the process was stopped are skipped.
         self.next_round = (self.next_round + self.interval).max(now + self.interval / 2);
         self.close_round();
         (self.is_due, self.is_round_open) = (true, true);
         self.nodes.values_mut().for_each(|node| node.is_due = true);
     }
 
-    /// Asks this node for all that it has, from now on; or none.
+    /// Selects the node from which hot keys and slow requests are polled, or none.
     pub(super) fn inspect(&mut self, name: Option<&str>) {
         self.inspected = name.map(str::to_owned);
         if let Some(node) = name.and_then(|name| self.nodes.get_mut(name)) {
@@ -126,19 +126,19 @@ impl ClusterMonitor {
         }
     }
 
-    /// Asks all nodes who uses them from now on, or no longer.
+    /// Starts or stops polling `stats usage` from all nodes.
     pub(super) fn set_polls_usage(&mut self, enabled: bool) {
         let begins = enabled && !self.polls_usage;
         self.polls_usage = enabled;
         self.nodes.values_mut().for_each(|node| node.is_due |= begins);
     }
 
-    /// Whether the nodes are asked who uses them.
+    /// Whether `stats usage` is polled.
     pub(super) fn polls_usage(&self) -> bool {
         self.polls_usage
     }
 
-    /// What to ask now: of each server one question at a time.
+    /// Returns the queries to send now. Each node has at most one in flight, and so does the cluster status.
     pub(super) fn next_queries(&mut self) -> Vec<PollQuery> {
         let mut queries = Vec::new();
         if self.is_due && !self.is_pending {
@@ -158,7 +158,7 @@ impl ClusterMonitor {
         queries
     }
 
-    /// Takes what came of a question.
+    /// Applies the result of a query.
     pub(super) fn on_answer(&mut self, now: Duration, query: &PollQuery, answer: Result<PollResponse, PollError>) {
         match (&query.subject, answer) {
             (Subject::Cluster, answer) => {
@@ -166,7 +166,7 @@ impl ClusterMonitor {
                 self.on_cluster(now, &query.address, answer);
             }
             (Subject::Node(name, _), answer) => {
-                // A member that has left meanwhile is gone.
+                // The member may have left in the meantime.
                 let Some(node) = self.nodes.get_mut(name) else { return };
                 node.is_pending = false;
                 match answer {
@@ -207,7 +207,7 @@ impl ClusterMonitor {
         self.view = Some(view);
     }
 
-    /// Servers of which none knows a cluster: memcached, or an earlier release.
+    /// Shows the named servers as separate nodes, because they report no cluster: memcached, or an earlier release.
     fn on_standalone_servers(&mut self, now: Duration) {
         self.sources.on_answer(std::iter::empty());
         let given = self.sources.given().to_vec();
@@ -237,13 +237,13 @@ impl ClusterMonitor {
         }
     }
 
-    /// All nodes, in no order that means anything.
+    /// Returns a row for each node; callers sort them.
     pub(super) fn rows(&self) -> Vec<NodeRow> {
         let seen_at = Some(self.seen_at).filter(|_| self.sources.error().is_none());
         self.nodes.values().map(|node| node.row(seen_at)).collect()
     }
 
-    /// All nodes together.
+    /// Returns the totals over all nodes.
     pub(super) fn totals(&self) -> Totals {
         Totals::of(&self.rows())
     }
@@ -263,23 +263,23 @@ impl ClusterMonitor {
         self.nodes.get(name)
     }
 
-    /// The cluster's name; `None` of servers without one.
+    /// Returns the cluster's name; `None` for standalone servers.
     pub(super) fn name(&self) -> Option<&str> {
         self.view.as_ref().map(|view| view.cluster.as_str())
     }
 
-    /// What keeps the table from being whole.
+    /// Returns why the table is incomplete or empty, if it is.
     pub(super) fn error(&self) -> Option<String> {
         let waiting = || self.view.as_ref().filter(|view| view.members.is_empty())?.waiting.clone();
         self.sources.error().map(|why| sanitize(why.as_bytes())).or_else(waiting)
     }
 
-    /// Whether nobody has told anything, and all were asked.
+    /// Whether every server has been tried, and none has answered.
     pub(super) fn is_unreachable(&self) -> bool {
         self.nodes.is_empty() && self.sources.are_exhausted()
     }
 
-    /// Whether the table has all that it can have.
+    /// Whether further polling would not fill any more cells of the table.
     pub(super) fn is_measured(&self) -> bool {
         let has_data = self.view.is_some() || !self.nodes.is_empty();
         has_data && (self.nodes.values().all(NodeMonitor::is_measured) || self.sources.are_exhausted())

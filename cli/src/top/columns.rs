@@ -1,6 +1,4 @@
-//! The columns of the table: what is in them, how they are sorted, and which of them fit.
-//!
-//! Must not know nodes beyond their rows, nor terminals.
+//! The columns of the node table: their cells, sort order and layout.
 
 use std::cmp::Ordering;
 
@@ -9,7 +7,7 @@ use ratatui::text::Span;
 use super::format::{bytes, count, micros, natural_cmp, percent};
 use super::node::NodeRow;
 
-/// See the top of the file.
+/// A column of the node table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Column {
     Name,
@@ -40,7 +38,7 @@ pub(super) const ALL: [Column; 11] = [
     Column::Evictions,
 ];
 
-/// Which columns leave first where there is no room for all.
+/// The order in which columns are dropped when the terminal is too narrow.
 const DROP_ORDER: [Column; 9] = [
     Column::Zone,
     Column::Hits,
@@ -53,11 +51,11 @@ const DROP_ORDER: [Column; 9] = [
     Column::Operations,
 ];
 
-/// A name longer than this is cut before a column leaves for it.
+/// Names are truncated to this width before any column is dropped.
 const NAME_CHARS: usize = 16;
 
 impl Column {
-    /// Its head.
+    /// Returns the column's header.
     pub(super) fn header(self) -> &'static str {
         match self {
             Self::Name => "NAME",
@@ -74,12 +72,12 @@ impl Column {
         }
     }
 
-    /// Words begin at the left, and figures end at the right.
+    /// Whether the column is left-aligned text rather than right-aligned numbers.
     pub(super) fn is_text(self) -> bool {
         matches!(self, Self::Name | Self::State | Self::Zone)
     }
 
-    /// What its figures take at most, as a rule, where that is more than its head.
+    /// Returns the width that the column's values usually need at most, if that exceeds its header's.
     fn typical_width(self) -> usize {
         match self {
             // 1023K/1.5G
@@ -90,7 +88,7 @@ impl Column {
         }
     }
 
-    /// What it shows of a node; a dash where nobody knows.
+    /// Formats the column's cell for a node; a dash if the value is unknown.
     pub(super) fn cell(self, row: &NodeRow) -> String {
         let cell = match self {
             Self::Name => Some(row.name.clone()),
@@ -114,7 +112,7 @@ impl Column {
         cell.filter(|cell| !cell.is_empty()).unwrap_or_else(|| "-".to_owned())
     }
 
-    /// The order of two nodes: words from A on, figures from the highest, and what is unknown last in any case.
+    /// Orders two nodes: text ascending, numbers descending, and unknown values last even when reversed.
     pub(super) fn compare(self, left: &NodeRow, right: &NodeRow, is_reversed: bool) -> Ordering {
         let text = |field: fn(&NodeRow) -> &str| natural_cmp(field(left), field(right));
         let numeric = |field: fn(&NodeRow) -> Option<f64>| match (field(left), field(right)) {
@@ -126,7 +124,7 @@ impl Column {
             Self::State => Ok(text(|row| &row.state)),
             Self::Zone => Ok(text(|row| &row.zone)),
             Self::Items => numeric(|row| row.items.map(|items| items as f64)),
-            // By what is used of the limit: that is what runs out.
+            // Sort by the used fraction of the limit, because that is what runs out.
             Self::Memory => numeric(|row| Some(row.bytes? as f64 / row.limit_bytes?.max(1) as f64)),
             Self::Disk => numeric(|row| Some(row.disk_bytes? as f64 / row.disk_limit_bytes?.max(1) as f64)),
             Self::Operations => numeric(|row| row.operations_per_s),
@@ -142,7 +140,7 @@ impl Column {
         order.then_with(|| natural_cmp(&left.name, &right.name))
     }
 
-    /// Whether it says nothing of any node: many clusters have no zones, or no disks.
+    /// Whether the column is empty for all nodes: many clusters have no zones, or no disks.
     pub(super) fn is_unused(self, rows: &[NodeRow]) -> bool {
         match self {
             Self::Zone => rows.iter().all(|row| row.zone.is_empty()),
@@ -151,14 +149,14 @@ impl Column {
         }
     }
 
-    /// The next one to sort by, in this direction.
+    /// Returns the column `steps` to the right, wrapping around.
     pub(super) fn cycle(self, steps: usize) -> Self {
         let at = ALL.iter().position(|column| *column == self).unwrap_or_default();
         ALL[(at + steps) % ALL.len()]
     }
 }
 
-/// Columns with their widths, and the blanks between them.
+/// The visible columns with their widths, and the gap between them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct TableLayout {
     pub(super) columns: Vec<(Column, usize)>,
@@ -166,13 +164,13 @@ pub(super) struct TableLayout {
 }
 
 impl TableLayout {
-    /// What fits into so many letters. The column that sorts is always among it. Where there is room, a column keeps its width
-    /// while its figures change.
+    /// Fits the columns into the available width. The sort column is always kept. If there is enough space, columns
+    /// keep their widths while their values change.
     pub(super) fn new(rows: &[NodeRow], sorted_by: Option<Column>, available: usize) -> Self {
         let used = ALL.into_iter().filter(|column| Some(*column) == sorted_by || !column.is_unused(rows));
         let width = |column: Column| {
             let cells = rows.iter().map(|row| Span::raw(column.cell(row)).width()).max().unwrap_or_default();
-            // With room for the arrow of the sorted one.
+            // The sort column needs one more character for its arrow.
             cells.max(column.header().len() + usize::from(Some(column) == sorted_by))
         };
         let mut columns: Vec<(Column, usize)> = used.map(|column| (column, width(column))).collect();
@@ -200,7 +198,7 @@ impl TableLayout {
         Self { columns, gap: 1 }
     }
 
-    /// One line: a cell of each column, at its side.
+    /// Formats one line, aligning each cell in its column.
     pub(super) fn line(&self, cell: impl Fn(Column) -> String) -> String {
         let cells = self.columns.iter().map(|&(column, width)| {
             let cell = truncate(cell(column), width);
@@ -211,7 +209,7 @@ impl TableLayout {
     }
 }
 
-/// At most so many letters wide, with a mark if something is missing.
+/// Truncates text to a display width, marking the cut with an ellipsis.
 pub(super) fn truncate(text: String, width: usize) -> String {
     if Span::raw(&text).width() <= width {
         return text;

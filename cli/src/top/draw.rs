@@ -1,6 +1,4 @@
-//! Draws the model: as much of it as there is room for, down to a terminal of no size at all.
-//!
-//! Must not know the keyboard, nor how a cluster is asked.
+//! Draws the model, omitting whatever does not fit, down to a terminal of size zero.
 
 use ratatui::Frame;
 use ratatui::buffer::Buffer;
@@ -17,10 +15,10 @@ use super::node::{NodeMonitor, NodeRow};
 use super::page::summary;
 use super::usage::ClusterUsage;
 
-/// Rows of the table that matter more than what stands above it.
+/// This many table rows take priority over the sparklines and totals above them.
 const ROWS_MIN: usize = 6;
 
-/// No line is wider than 40 letters.
+/// The help screen. No line is wider than 40 characters.
 const HELP: &str = "\
 Up, Down     choose a node
 Enter        look into it
@@ -43,23 +41,24 @@ DISK     values on disk, of its size
 silent       no answer for two seconds
 unreachable  alive, but not reached here";
 
-/// What a line of keys has room for, the most important first.
+/// The key hints of each footer, the most important first.
 pub(super) const TABLE_KEYS: &str = "q quit  ? help  Enter look inside  u usage  ←→ sort  r reverse";
 pub(super) const PAGE_KEYS: &str = "q quit  ? help  Esc back  ←→ part  ↑↓ scroll";
 pub(super) const USAGE_KEYS: &str = "q quit  ? help  Esc back";
 pub(super) const HELP_KEYS: &str = "q quit  any other key: back";
 
-/// Fewer lines than this have more to say than the keys.
+/// The minimum terminal height at which the footer is shown.
 const FOOTER_HEIGHT_MIN: u16 = 4;
 
-/// A page has its node, its parts and the head of their columns, whatever its size; then lines; then what stands above them.
+/// A node's page always shows its title, tabs and column header. Next in priority are `PAGE_LINES_MIN` lines of
+/// content, and then the summary.
 const PAGE_HEADER_LINES: usize = 3;
 const PAGE_LINES_MIN: usize = 4;
 
-/// Of why nobody answers.
+/// The maximum number of lines for error messages.
 const ERROR_LINES_MAX: usize = 4;
 
-/// Lines from the top of an area down.
+/// Writes lines into an area from the top down.
 struct LineWriter<'a> {
     buffer: &'a mut Buffer,
     area: Rect,
@@ -71,7 +70,7 @@ impl LineWriter<'_> {
         usize::from(self.area.width)
     }
 
-    /// Lines that are left.
+    /// Returns the number of lines not yet written.
     fn lines_left(&self) -> usize {
         usize::from(self.area.height)
     }
@@ -91,14 +90,14 @@ impl LineWriter<'_> {
         }
     }
 
-    /// The whole width has the style, with text or without.
+    /// Writes a line whose style covers the full width.
     fn bar(&mut self, text: &str, style: Style) {
         let line = Rect { height: self.area.height.min(1), ..self.area };
         self.line(text, style);
         self.buffer.set_style(line, style);
     }
 
-    /// Pieces side by side, on as many lines as that takes.
+    /// Writes pieces of text side by side, wrapping between them.
     fn flow(&mut self, pieces: &[String]) {
         for line in pack_lines(pieces, self.width()) {
             self.line(&line, Style::new());
@@ -121,7 +120,7 @@ impl LineWriter<'_> {
 const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 const REVERSED: Style = Style::new().add_modifier(Modifier::REVERSED);
 
-/// Draws all of it.
+/// Draws the whole screen.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &UiState, has_colours: bool) {
     let [area, last] = split_footer(frame.area());
     let mut out = LineWriter { buffer: frame.buffer_mut(), area, has_colours };
@@ -144,19 +143,19 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &UiState, has_colours: bool) {
         }
     };
     out.area = last;
-    // Only whole ones.
+    // Show only the hints that fit completely.
     let keys: Vec<String> = keys.split("  ").map(str::to_owned).collect();
     let line = pack_lines(&keys, out.width()).into_iter().next().unwrap_or_default();
     out.bar(&line, REVERSED);
 }
 
-/// All lines but the last one, which has the keys where there is room for it.
+/// Splits off the last line for the footer, if the area is high enough.
 fn split_footer(area: Rect) -> [Rect; 2] {
     let height = area.height - u16::from(area.height >= FOOTER_HEIGHT_MIN);
     [Rect { height, ..area }, Rect { y: area.y + height, height: area.height - height, ..area }]
 }
 
-/// How many lines of the open page are too many for an area of this size.
+/// Returns how many lines of the open page do not fit into the area.
 pub(super) fn overflow(model: &UiState, area: Rect) -> usize {
     let Some((page, node)) = model.page.as_ref().and_then(|page| Some((page, model.cluster.node(&page.node)?))) else {
         return 0;
@@ -167,7 +166,7 @@ pub(super) fn overflow(model: &UiState, area: Rect) -> usize {
     page.tab.lines(node).1.len().saturating_sub(visible)
 }
 
-/// What stands above the parts of a page, as far as it leaves room for them.
+/// Returns the summary lines of a node's page, truncated to leave space for its content.
 fn summary_lines(node: &NodeMonitor, row: &NodeRow, area: Rect) -> Vec<String> {
     let mut lines = pack_lines(&summary(node, row), usize::from(area.width));
     lines.truncate(usize::from(area.height).saturating_sub(PAGE_HEADER_LINES + PAGE_LINES_MIN));
@@ -188,7 +187,7 @@ fn pack_lines(pieces: &[String], width: usize) -> Vec<String> {
     lines
 }
 
-/// A sentence on lines of this width, broken between words where that is possible.
+/// Wraps text at a width, breaking between words where possible.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_inclusive(' ') {
@@ -216,7 +215,7 @@ fn draw_table(out: &mut LineWriter<'_>, model: &UiState) {
     };
     out.line(&layout.line(head), BOLD);
     let selected = model.selected(&rows);
-    // Why the chosen one cannot be asked, below the table.
+    // If the selected node cannot be polled, show why below the table.
     let note = rows[selected].error.as_ref().map(|why| format!("{}: {why}", rows[selected].name));
     let visible = out.lines_left().saturating_sub(usize::from(note.is_some())).max(1);
     let above = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
@@ -246,7 +245,7 @@ fn draw_head(out: &mut LineWriter<'_>, model: &UiState, rows: usize) {
     out.line(title.unwrap_or(&alive), BOLD);
     if let Some(error) = model.cluster.error() {
         let style = out.colour(Color::Red);
-        // The head of the table and a node have their lines first.
+        // Reserve two lines for the table's header and one node.
         let lines = out.lines_left().saturating_sub(2).clamp(1, ERROR_LINES_MAX);
         for line in wrapped(&error, out.width()).iter().take(lines) {
             out.line(line, style);
@@ -274,7 +273,7 @@ fn draw_head(out: &mut LineWriter<'_>, model: &UiState, rows: usize) {
     }
 }
 
-/// What the nodes have together.
+/// Formats the cluster's totals as separate labels.
 fn total_labels(totals: &Totals) -> Vec<String> {
     let mut pieces = vec![format!("memory {}/{}", bytes(totals.bytes), bytes(totals.limit_bytes))];
     if totals.disk_limit_bytes > 0 {
@@ -292,7 +291,7 @@ fn dash() -> String {
     "-".to_owned()
 }
 
-/// Figures as bars beside their label, the latest at the right.
+/// Draws a label and a sparkline, with the latest value at the right.
 fn draw_sparkline(
     out: &mut LineWriter<'_>,
     label: &str,

@@ -1,6 +1,4 @@
-//! What comes from outside: keys, another size of the terminal, signals.
-//!
-//! Must not know what they do.
+//! Delivers key presses, terminal resizes and signals to the event loop of `top`.
 
 use std::io;
 use std::process::exit;
@@ -14,33 +12,34 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use super::model::KeyAction;
 use super::screen::leave_raw_mode;
 
-/// Events that wait. Whoever types faster than a terminal draws waits too.
+/// The capacity of the event queue. The key reader blocks while it is full.
 const QUEUE_CAPACITY: usize = 64;
 
-/// How long a screen may take to end after a signal. A terminal that takes no more bytes would hold it for ever.
+/// How long the event loop may take to exit after a signal. A terminal that accepts no more output would block it
+/// forever.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Lines of a page up or down.
+/// The number of lines that Page Up and Page Down move.
 const PAGE_LINES: isize = 10;
 
-/// See the top of the file.
+/// An input for the event loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TerminalEvent {
     Pressed(KeyAction),
-    /// The terminal has another size.
+    /// The terminal was resized.
     Resized,
-    /// The process was stopped, and goes on.
+    /// The process has resumed after being stopped (SIGCONT).
     Continued,
-    /// It is to end, by this signal.
+    /// This signal requests that the process exit.
     Terminated(i32),
 }
 
-/// Listens until the process ends. Not to be called where tokio runs: signals have a runtime of their own.
+/// Starts the threads that produce events. Call it outside a tokio runtime, because it creates one for the signals.
 pub(super) fn listen() -> io::Result<Receiver<TerminalEvent>> {
     let (sender, receiver) = channel(QUEUE_CAPACITY);
     let keys = sender.clone();
     Builder::new().name("top-keys".to_owned()).spawn(move || read_keys(&keys))?;
-    // A thread of its own: the other one may wait for the terminal.
+    // Signals need their own thread, because the main thread may block on the terminal.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let signals = {
         let _entered = runtime.enter();
@@ -50,7 +49,7 @@ pub(super) fn listen() -> io::Result<Receiver<TerminalEvent>> {
     Ok(receiver)
 }
 
-/// Ends when there is nothing to read from, or nobody to tell.
+/// Forwards terminal events until input fails or the receiver is dropped.
 fn read_keys(events: &Sender<TerminalEvent>) {
     while let Ok(event) = read() {
         let event = match event {
@@ -64,7 +63,7 @@ fn read_keys(events: &Sender<TerminalEvent>) {
     }
 }
 
-/// What a key stands for.
+/// Maps a key to its action.
 fn key_binding(key: KeyEvent) -> Option<KeyAction> {
     if key.kind == KeyEventKind::Release {
         return None;

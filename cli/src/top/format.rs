@@ -1,13 +1,11 @@
-//! Figures and foreign text as people read them in a narrow column.
-//!
-//! Must not know what they measure.
+//! Formats numbers and untrusted text for narrow columns.
 
 use std::cmp::Ordering;
 use std::time::Duration;
 
 use crate::keys;
 
-/// A number in at most four letters: 0.4, 12, 999, 1.2k, 12k, 1.2M. Rounded down: 100 % is said only of all.
+/// Formats a number in at most four characters, rounded down: 0.4, 12, 999, 1.2k, 12k, 1.2M.
 pub(super) fn count(number: f64) -> String {
     scaled(number, 1000.0, &["", "k", "M", "G", "T", "P"])
 }
@@ -17,19 +15,19 @@ pub(super) fn bytes(number: u64) -> String {
     scaled(number as f64, 1024.0, &["B", "K", "M", "G", "T", "P"])
 }
 
-/// A time that is told in microseconds.
+/// Formats a duration given in microseconds.
 pub(super) fn micros(number: u64) -> String {
     scaled(number as f64, 1000.0, &["µs", "ms", "s", "ks"])
 }
 
-/// The same in a sentence, with a space before the unit.
+/// Like `micros`, with a space before the unit.
 pub(super) fn spaced_micros(number: u64) -> String {
     let mut text = micros(number);
     text.insert(text.find(char::is_alphabetic).unwrap_or_default(), ' ');
     text
 }
 
-/// A share, as its tenths of a percent.
+/// Formats a fraction as a percentage, rounded down to a tenth.
 pub(super) fn percent(share: f64) -> String {
     let tenths = (share * 1000.0).floor();
     if tenths >= 1000.0 { "100%".to_owned() } else { format!("{:.1}%", tenths / 10.0) }
@@ -55,7 +53,7 @@ fn scaled(number: f64, step: f64, units: &[&str]) -> String {
     format!("{:.digits$}{}", if digits == 0 { number.floor() } else { tenths }, units[unit])
 }
 
-/// Text of others as one line that does nothing to a terminal, nor to the order or the width of the text beside it.
+/// Escapes untrusted text, so that it cannot control the terminal or change the direction or width of adjacent text.
 pub(super) fn sanitize(text: &[u8]) -> String {
     let is_invisible = |c: char| {
         matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}'
@@ -65,7 +63,7 @@ pub(super) fn sanitize(text: &[u8]) -> String {
     keys::escaped(text).chars().map(escaped).collect()
 }
 
-/// As people count: `cache-2` comes before `cache-10`.
+/// Compares in natural order: `cache-2` comes before `cache-10`.
 pub(super) fn natural_cmp(left: &str, right: &str) -> Ordering {
     let (mut left, mut right) = (left, right);
     loop {

@@ -1,13 +1,11 @@
-//! `memring top`: the nodes of a cluster and what they do, second by second.
+//! `memring top`: a live view of the nodes of a cluster.
 //!
 //! ```text
-//! mod ── the loop: hands keys, time and answers to the model, performs its questions, draws it
-//!   model    what a person sees and chose ──► cluster ──► node, sources, sample, view    no clock, no socket, no terminal
-//!   draw, page, usage, columns, figures    the model as text
-//!   calls, events, screen                  connections; keys and signals; the terminal
+//! mod ── the event loop: feeds keys, time and responses to the model, sends its queries, draws it
+//!   model ──► cluster ──► node, sources, sample, view    pure state: no clock, socket or terminal
+//!   draw, page, usage, columns, format                   render the model as text
+//!   pool, events, screen                                 connections; keys and signals; the terminal
 //! ```
-//!
-//! Must not know what servers answer.
 
 mod cluster;
 mod columns;
@@ -46,10 +44,10 @@ use crate::outcome::{self, Failure};
 use crate::servers::{self, Servers};
 use crate::{json, print};
 
-/// Below it, a terminal flickers and nodes are asked more than they are used; above it, nothing is watched.
+/// The valid range of `--interval`. Shorter ones make the terminal flicker and load the nodes; longer ones are useless.
 const INTERVALS: std::ops::RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 
-/// Until a process that was told to stop has stopped. Where there is no shell to wake it, it is not stopped.
+/// How long to wait for SIGTSTP to take effect. Without a shell that can resume it, the process is not stopped.
 const SUSPEND_DELAY: Duration = Duration::from_millis(50);
 
 pub(crate) fn command() -> Command {
@@ -112,7 +110,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Whether the output is more than lines.
+/// Whether standard output is a terminal that supports a full-screen interface.
 fn has_screen() -> bool {
     std::io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
 }
@@ -121,7 +119,7 @@ fn terminal_error(error: std::io::Error) -> Failure {
     Failure::Failed(format!("the terminal failed: {error}"))
 }
 
-/// The cluster, when all that can be known of it is.
+/// Polls the cluster until every reachable node has been measured over one interval.
 async fn measure_once(mut pool: QueryPool, mut cluster: ClusterMonitor) -> Result<ClusterMonitor, Failure> {
     let start = now();
     while !cluster.is_measured() {
@@ -138,7 +136,7 @@ async fn measure_once(mut pool: QueryPool, mut cluster: ClusterMonitor) -> Resul
     Ok(cluster)
 }
 
-/// Draws what happens until somebody leaves.
+/// Runs the interactive view until the user quits or a signal arrives.
 async fn watch(
     mut pool: QueryPool,
     mut model: UiState,
@@ -151,7 +149,7 @@ async fn watch(
         model.cluster.on_time(start.elapsed());
         model.cluster.next_queries().into_iter().for_each(|query| pool.start(query));
         if screen.draw(|frame| draw::draw(frame, &model, !no_color)).is_err() {
-            // The terminal is gone, and nobody is there to be told.
+            // The terminal is gone, so an error message would reach nobody.
             return Ok(ExitCode::from(outcome::FAILED));
         }
         let next = tokio::select! {
@@ -161,7 +159,7 @@ async fn watch(
         };
         match next {
             Wakeup::Answered(first) => {
-                // Nodes answer together: they are drawn together.
+                // Apply all responses that are ready before drawing again.
                 let mut answered = Some(first);
                 while let Some((query, answer)) = answered {
                     model.cluster.on_answer(start.elapsed(), &query, answer);
@@ -190,7 +188,7 @@ enum Wakeup {
     Event(Option<TerminalEvent>),
 }
 
-/// As Ctrl-Z does where a terminal sees to it: the shell gets its screen back, and all processes of this job stop.
+/// Does what Ctrl-Z does outside raw mode: restores the shell's screen, and stops all processes of the job.
 async fn suspend(screen: &mut Screen) {
     screen.close();
     if kill_current_process_group(Signal::TSTP).is_ok() {

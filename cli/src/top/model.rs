@@ -1,15 +1,13 @@
-//! What a person sees and does: the order of the table, the chosen node, its page, the usage, and the help.
-//!
-//! It takes the keys pressed. Must not know the keyboard, terminals, nor how a cluster is asked.
+//! The state of the user interface: sort order, selected node, open page, usage view and help.
 
 use super::cluster::ClusterMonitor;
 use super::columns::{self, Column};
 use super::node::NodeRow;
 
-/// What was pressed, whichever key it is on.
+/// The action that a key is bound to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum KeyAction {
-    /// Lines up or down.
+    /// Move by this many lines; negative is up.
     Move(isize),
     First,
     Last,
@@ -22,11 +20,11 @@ pub(super) enum KeyAction {
     Help,
     Quit,
     Suspend,
-    /// A key without a meaning of its own.
+    /// A key without a binding.
     Other,
 }
 
-/// What that asks of the process.
+/// What the event loop does after a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoopControl {
     Continue,
@@ -34,7 +32,7 @@ pub(super) enum LoopControl {
     Suspend,
 }
 
-/// The parts of a node's page.
+/// The tabs of a node's page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tab {
     HotKeys,
@@ -50,41 +48,41 @@ pub(super) const TABS: [Tab; 3] = [Tab::HotKeys, Tab::Slow, Tab::Statistics];
 pub(super) struct NodePage {
     pub(super) node: String,
     pub(super) tab: Tab,
-    /// Lines above the first that is shown.
+    /// The number of lines scrolled past.
     pub(super) scroll: usize,
 }
 
-/// See the top of the file.
+/// Everything that `top` draws: the monitored cluster, and what the user has selected.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct UiState {
     pub(super) cluster: ClusterMonitor,
     pub(super) sorted_by: Column,
     pub(super) is_reversed: bool,
-    /// By name: it stays the chosen one wherever it moves.
+    /// The selected node, by name, so that the selection follows it when the order changes.
     selected: Option<String>,
     pub(super) page: Option<NodePage>,
     pub(super) shows_help: bool,
 }
 
 impl UiState {
-    /// Of a cluster of which nothing is known yet.
+    /// Creates the initial state: the node table, sorted by name.
     pub(super) fn new(cluster: ClusterMonitor) -> Self {
         Self { cluster, sorted_by: Column::Name, is_reversed: false, selected: None, page: None, shows_help: false }
     }
 
-    /// The table, in its order.
+    /// Returns the table's rows in display order.
     pub(super) fn rows(&self) -> Vec<NodeRow> {
         let mut rows = self.cluster.rows();
         rows.sort_by(|left, right| self.sorted_by.compare(left, right, self.is_reversed));
         rows
     }
 
-    /// Where the chosen node is among these.
+    /// Returns the index of the selected node in `rows`.
     pub(super) fn selected(&self, rows: &[NodeRow]) -> usize {
         rows.iter().position(|row| Some(&row.name) == self.selected.as_ref()).unwrap_or_default()
     }
 
-    /// Does what was pressed. `overflow` is how many lines of an open page do not fit.
+    /// Handles a key press. `overflow` is the number of lines of the open page that do not fit.
     pub(super) fn on_key(&mut self, action: KeyAction, overflow: usize) -> LoopControl {
         match action {
             KeyAction::Quit => return LoopControl::Quit,

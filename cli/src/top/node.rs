@@ -1,6 +1,4 @@
-//! One node of the table: what its cluster says of it, what it says of itself, and which of the two counts.
-//!
-//! Must not know the other nodes, nor how anything is drawn.
+//! One node of the table. It combines what the cluster reports about the node with the node's own statistics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +10,11 @@ use super::query::{PollError, PollErrorKind, StatsGroup, StatsReply};
 use super::sample::{CounterSample, RateTracker, Rates, Stats, parse_stat};
 use super::view::MemberView;
 
-/// By then all members know that one has failed. If they still see a node alive that does not answer here, the way to it is
-/// what fails.
+/// The time within which all members detect a failure. If they still report a node alive that does not answer here, the
+/// fault is in the path from this host.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(5);
 
-/// What the table shows of a node. Figures that nobody knows are missing.
+/// One row of the node table. Unknown values are `None`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub(super) struct NodeRow {
     pub(super) name: String,
@@ -25,7 +23,7 @@ pub(super) struct NodeRow {
     pub(super) items: Option<u64>,
     pub(super) bytes: Option<u64>,
     pub(super) limit_bytes: Option<u64>,
-    /// Only of a node with disks, as the next two.
+    /// The three disk fields are set only for a node with disks.
     pub(super) disk_bytes: Option<u64>,
     pub(super) disk_limit_bytes: Option<u64>,
     pub(super) disks_failing: Option<u64>,
@@ -36,13 +34,13 @@ pub(super) struct NodeRow {
     pub(super) hit_rate: Option<f64>,
     pub(super) p99_us: Option<u64>,
     pub(super) evictions_per_s: Option<f64>,
-    /// Why the node itself cannot be asked.
+    /// Why the node cannot be polled directly.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "trouble")]
     pub(super) error: Option<String>,
 }
 
-/// What came of the last question.
+/// The result of the last direct query to a node.
 #[derive(Clone, PartialEq, Debug, Default)]
 enum Reachability {
     #[default]
@@ -51,56 +49,56 @@ enum Reachability {
     Failing {
         error: PollError,
         since: Duration,
-        /// It has answered before.
+        /// Whether it was answering before the errors began.
         was_reachable: bool,
     },
 }
 
-/// See the top of the file.
+/// The polling state and latest statistics of one node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct NodeMonitor {
     pub(super) member: MemberView,
-    /// The server that told of the cluster, if this is the node behind it: another way to it.
+    /// The address at which this node answered the cluster query: an alternative to its advertised address.
     pub(super) seed_address: Option<String>,
-    /// It is to be asked, as soon as it has answered the last question.
+    /// Whether to query the node as soon as no query is in flight.
     pub(super) is_due: bool,
     pub(super) is_pending: bool,
     address_index: usize,
     reach: Reachability,
     direct: RateTracker,
     reported: RateTracker,
-    /// Its last answers.
+    /// The latest reply for each group of statistics.
     answers: BTreeMap<StatsGroup, StatsReply>,
-    /// When it told its last counts, and those before with how long before.
+    /// When the latest counters arrived. `earlier` holds the previous ones, and the time between the two.
     counted_at: Duration,
     earlier: Option<(Stats, Duration)>,
 }
 
 impl NodeMonitor {
-    /// One that is new: it need not wait for the next round.
+    /// Creates a node that is queried at once, without waiting for the next round.
     pub(super) fn new() -> Self {
         Self { is_due: true, ..Self::default() }
     }
 
-    /// Where it can be asked, and whether somebody else might answer there.
+    /// Returns the addresses to try, each with whether a different node might answer there.
     fn addresses(&self) -> Vec<(&str, bool)> {
         let seed = self.seed_address.iter().filter(|seed| self.member.client.as_ref() != Some(*seed));
         let client = self.member.client.iter().map(|client| (client.as_str(), false));
         client.chain(seed.map(|seed| (seed.as_str(), true))).collect()
     }
 
-    /// The way that is tried now.
+    /// Returns the entry of `addresses` that is currently in use.
     pub(super) fn address(&self) -> Option<(&str, bool)> {
         let addresses = self.addresses();
         addresses.get(self.address_index % addresses.len().max(1)).copied()
     }
 
-    /// Whether it has refused a group: it would again.
+    /// Whether the node has refused a group, which is then not requested again.
     pub(super) fn refuses(&self, group: StatsGroup) -> bool {
         self.answers.get(&group).is_some_and(Result::is_err)
     }
 
-    /// Takes what the cluster says.
+    /// Applies this node's entry in the cluster status.
     pub(super) fn on_member(&mut self, member: MemberView, now: Duration) {
         match member.load {
             Some(load) => self.reported.push(CounterSample { at: now, load, evictions: None }),
@@ -109,7 +107,7 @@ impl NodeMonitor {
         self.member = member;
     }
 
-    /// Takes what the node says.
+    /// Applies the node's own statistics.
     pub(super) fn on_answer(&mut self, groups: Vec<(StatsGroup, StatsReply)>, now: Duration) {
         let stats_of = |requested| groups.iter().find(|(group, _)| *group == requested)?.1.as_ref().ok();
         let other = stats_of(StatsGroup::Settings).and_then(|stats| {
@@ -135,7 +133,7 @@ impl NodeMonitor {
         }
     }
 
-    /// Takes that it said nothing.
+    /// Records a failed query, and switches to the next address.
     pub(super) fn on_error(&mut self, error: PollError, now: Duration) {
         let (since, was_reachable) = match &self.reach {
             Reachability::Failing { since, was_reachable, .. } => (*since, *was_reachable),
@@ -144,15 +142,15 @@ impl NodeMonitor {
         };
         self.reach = Reachability::Failing { error, since, was_reachable };
         self.address_index += 1;
-        // Another way, where there is one, is tried at once.
+        // If there is another address, try it at once.
         self.is_due |= !self.address_index.is_multiple_of(self.addresses().len().max(1));
-        // Whoever answers next may have started anew, and know more.
+        // The node may restart before it answers again, so discard its counters and refusals.
         (self.direct, self.earlier) = (RateTracker::default(), None);
         self.answers.clear();
     }
 
-    /// Its state: what the cluster says, except for what this process knows earlier or better. `seen_at` is when the cluster last
-    /// said something; `None` if nobody speaks for it.
+    /// Returns the state to display: the one that the cluster reports, unless direct polling shows a failure. `seen_at`
+    /// is the time of the last cluster status; `None` if that query is failing.
     fn state(&self, seen_at: Option<Duration>) -> &str {
         let reported = self.member.state.as_str();
         let (kind, since, was_reachable) = match &self.reach {
@@ -173,7 +171,7 @@ impl NodeMonitor {
         }
     }
 
-    /// Why it cannot be asked, for people.
+    /// Returns why the node cannot be polled, for display.
     pub(super) fn error(&self) -> Option<String> {
         match &self.reach {
             Reachability::Failing { error, .. } => Some(sanitize(error.why.as_bytes())),
@@ -182,7 +180,7 @@ impl NodeMonitor {
         }
     }
 
-    /// Whether another answer would tell nothing new in kind.
+    /// Whether further polling would not fill any more cells of the node's row.
     pub(super) fn is_measured(&self) -> bool {
         match &self.reach {
             Reachability::NotPolled => self.address().is_none(),
@@ -193,17 +191,17 @@ impl NodeMonitor {
         }
     }
 
-    /// The last answer of a group.
+    /// Returns the latest reply for a group, which may be a refusal.
     pub(super) fn answer(&self, group: StatsGroup) -> Option<&StatsReply> {
         self.answers.get(&group)
     }
 
-    /// What is known of a group.
+    /// Returns the latest statistics of a group.
     pub(super) fn stats(&self, group: StatsGroup) -> Option<&Stats> {
         self.answer(group)?.as_ref().ok()
     }
 
-    /// How much a count has grown by the second.
+    /// Returns the rate per second of a counter; `None` if it has not grown.
     pub(super) fn growth(&self, name: &str) -> Option<f64> {
         let (earlier, elapsed) = self.earlier.as_ref()?;
         let now = parse_stat(self.stats(StatsGroup::Counts)?, name)?;
@@ -211,10 +209,10 @@ impl NodeMonitor {
         (grown > 0 && !elapsed.is_zero()).then(|| grown as f64 / elapsed.as_secs_f64())
     }
 
-    /// What the table shows.
+    /// Builds the node's table row.
     pub(super) fn row(&self, seen_at: Option<Duration>) -> NodeRow {
         let state = self.state(seen_at).to_owned();
-        // What a process last said of itself is gone with it.
+        // The last report of a stopped process is obsolete.
         let runs = self.reach == Reachability::Reachable || !matches!(state.as_str(), "failed" | "restarting");
         let series = if self.direct.last.is_some() { self.direct } else { self.reported };
         let load = series.last.filter(|_| runs).map(|sample| sample.load);

@@ -1,6 +1,4 @@
 //! The page of one node, as lines of text: its summary, hot keys, slow requests and statistics.
-//!
-//! Must not know terminals, nor how the node is asked.
 
 use std::time::Duration;
 
@@ -13,11 +11,11 @@ use super::node::{NodeMonitor, NodeRow};
 use super::query::StatsGroup;
 use super::sample::{Stats, parse_stat};
 
-/// Before there is an answer.
+/// The placeholder until the first response arrives.
 const WAITING: &str = "…";
 
 impl Tab {
-    /// Its name on the page.
+    /// Returns the title of the tab.
     pub(super) fn title(self) -> &'static str {
         match self {
             Self::HotKeys => "Hot keys",
@@ -26,7 +24,7 @@ impl Tab {
         }
     }
 
-    /// The head of its columns, and its lines.
+    /// Returns the tab's column header and its lines.
     pub(super) fn lines(self, node: &NodeMonitor) -> (&'static str, Vec<String>) {
         let (group, head, read): (_, _, fn(&NodeMonitor, &Stats) -> Vec<String>) = match self {
             Self::HotKeys => (StatsGroup::HotKeys, "READS KEY", |_, stats| hot_keys(stats)),
@@ -44,7 +42,7 @@ impl Tab {
     }
 }
 
-/// Why a group is missing.
+/// Explains why a node refused a group of statistics.
 pub(super) fn refused(group: StatsGroup, message: &str) -> String {
     match message {
         "ERROR" => format!("This node does not know \"stats {}\".", group.argument()),
@@ -52,7 +50,7 @@ pub(super) fn refused(group: StatsGroup, message: &str) -> String {
     }
 }
 
-/// What stands above the parts, a piece each.
+/// Returns the labels of the summary above the tabs.
 pub(super) fn summary(node: &NodeMonitor, row: &NodeRow) -> Vec<String> {
     let count_of = |name| parse_stat(node.stats(StatsGroup::Counts)?, name);
     let cell = |(name, column): (&str, Column)| format!("{name} {}", column.cell(row));
@@ -70,7 +68,7 @@ pub(super) fn summary(node: &NodeMonitor, row: &NodeRow) -> Vec<String> {
     pieces
 }
 
-/// The value of `name=` in a line of several.
+/// Returns the value of `name` in a line of `name=value` words.
 fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
 }
@@ -79,7 +77,7 @@ fn decoded(text: &str) -> String {
     sanitize(&percent_decode_str(text).collect::<Vec<u8>>())
 }
 
-/// A key as people read it.
+/// Returns the line's key, decoded and safe to display.
 fn key(line: &str) -> String {
     decoded(field(line, "key").unwrap_or_default())
 }
@@ -95,7 +93,7 @@ fn hot_keys(stats: &Stats) -> Vec<String> {
 }
 
 fn slow(node: &NodeMonitor, stats: &Stats) -> Vec<String> {
-    // By the node's clock: this computer's may differ.
+    // Use the node's clock, because this host's may differ.
     let now = node.stats(StatsGroup::Counts).and_then(|stats| parse_stat(stats, "time"));
     let lines = stats.iter().map(|(_, line)| {
         let at = field(line, "at").and_then(|at| at.split('.').next()?.parse::<u64>().ok());

@@ -1,6 +1,4 @@
-//! Performs questions: a task each, on connections that are kept for the next round.
-//!
-//! Must not know why anything is asked.
+//! Runs the queries of `top`, one task each, on connections that are reused in the next round.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -13,35 +11,37 @@ use tokio::task::JoinSet;
 use super::query::{PollError, PollErrorKind, PollQuery, PollResponse, StatsGroup, Subject};
 use crate::servers::{self, Servers};
 
-/// Of a node itself. It answers at once, or something is wrong.
+/// Limits for a node's own statistics, which a healthy node returns at once.
 const NODE_LIMITS: Limits =
     Limits { deadline: Duration::from_secs(2), request_bytes_max: 4096, answer_bytes_max: 1024 * 1024 };
 
-/// Of the cluster: a node waits a second for members that are silent. The state of a thousand fits ten times over.
+/// Limits for the cluster status. A node waits a second for unresponsive members, and the status of a thousand fits ten
+/// times over.
 const CLUSTER_LIMITS: Limits =
     Limits { deadline: Duration::from_secs(3), answer_bytes_max: 4 * 1024 * 1024, ..NODE_LIMITS };
 
-/// A question with its answer.
+/// A query with its result.
 pub(super) type Completion = (PollQuery, Result<PollResponse, PollError>);
 
-/// See the top of the file.
+/// The running queries, and the idle connections.
 pub(super) struct QueryPool {
     servers: Arc<Servers>,
     running: JoinSet<(Completion, Option<Connection>)>,
-    /// By address, and by what they are for: the limits differ. With whether they were used since the last round began.
+    /// Keyed by address and by whether it is for cluster queries, whose limits differ. The flag says whether the
+    /// connection was used in the current round.
     idle: BTreeMap<(String, bool), (Connection, bool)>,
 }
 
 impl QueryPool {
-    /// By the options that the user gave.
+    /// Creates a pool that connects with the user's login and TLS settings.
     pub(super) fn new(servers: Servers) -> Self {
         Self { servers: Arc::new(servers), running: JoinSet::new(), idle: BTreeMap::new() }
     }
 
-    /// Begins to ask.
+    /// Starts a query in the background.
     pub(super) fn start(&mut self, query: PollQuery) {
         if query.subject == Subject::Cluster {
-            // A round begins. What the last one had no use for leads to nodes that have left.
+            // A new round begins. Connections that the last round did not use lead to nodes that have left.
             self.idle.retain(|_, (_, was_used)| std::mem::take(was_used));
         }
         let idle = self.idle.remove(&pool_key(&query)).map(|(connection, _)| connection);
@@ -55,7 +55,7 @@ impl QueryPool {
         });
     }
 
-    /// The next answer. Waits for ever if nothing was asked.
+    /// Waits for the next completed query; forever if none is running.
     pub(super) async fn next(&mut self) -> Completion {
         loop {
             match self.running.join_next().await {
@@ -67,7 +67,7 @@ impl QueryPool {
         }
     }
 
-    /// Another one that is there already.
+    /// Returns a completed query without waiting.
     pub(super) fn next_ready(&mut self) -> Option<Completion> {
         let finished = self.running.try_join_next()?.ok()?;
         Some(self.take(finished))
@@ -85,7 +85,7 @@ fn pool_key(query: &PollQuery) -> (String, bool) {
     (query.address.clone(), query.subject == Subject::Cluster)
 }
 
-/// Asks on the connection of last time, or, if that has ended, on a new one: the server may have started anew.
+/// Sends a query on the idle connection or, if that was closed, on a new one: the server may have restarted.
 async fn call(
     servers: &Servers,
     query: &PollQuery,
@@ -117,7 +117,7 @@ async fn exchange(connection: &mut Connection, query: &PollQuery) -> Result<Poll
     let answers = connection.run(&requests).await?;
     let stats = groups.iter().zip(answers).map(|(&group, answer)| match answer {
         Answer::Stats(stats) => Ok((group, Ok(stats))),
-        // Without its counts there is nothing to show of a node: it says why.
+        // Optional groups may be refused, but without the general statistics the query fails.
         Answer::Refused(message) if group != StatsGroup::Counts => Ok((group, Err(message))),
         Answer::Refused(message) => Err(Error::Refused(message)),
         Answer::Failed(message) => Err(Error::Failed(message)),

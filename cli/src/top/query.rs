@@ -1,22 +1,20 @@
-//! What `top` asks servers, and what can come of it: plain words between the model and those who perform them.
-//!
-//! Must not know connections, nor what is done with an answer.
+//! The queries that `top` sends to servers, and their results: plain data between the model and the connections.
 
 use super::sample::Stats;
 
-/// A question to one server.
+/// A query to one server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PollQuery {
     pub(super) subject: Subject,
     pub(super) address: String,
 }
 
-/// Whom it is about.
+/// What a query is about.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Subject {
-    /// All members, as this one sees them.
+    /// All members, as the queried server sees them.
     Cluster,
-    /// The member of this name, and which of its statistics.
+    /// These groups of statistics of the member with this name.
     Node(String, Vec<StatsGroup>),
 }
 
@@ -32,7 +30,7 @@ pub(super) enum StatsGroup {
 }
 
 impl StatsGroup {
-    /// What comes after `stats`.
+    /// Returns the argument of the `stats` command for this group.
     pub(super) fn argument(self) -> &'static str {
         match self {
             Self::Counts => "",
@@ -45,32 +43,32 @@ impl StatsGroup {
     }
 }
 
-/// A group of statistics, or in which words the node refuses it.
+/// A group of statistics, or the error message with which the node refused it.
 pub(super) type StatsReply = Result<Stats, String>;
 
-/// An answer.
+/// The response to a query.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum PollResponse {
-    /// JSON; `None` of a server that knows no cluster.
+    /// The cluster status as JSON; `None` from a server that has no cluster support.
     Cluster(Option<String>),
-    /// The groups that were asked for.
+    /// The requested groups of statistics.
     Node(Vec<(StatsGroup, StatsReply)>),
 }
 
-/// Why there is none.
+/// A failed query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PollError {
     pub(super) kind: PollErrorKind,
     pub(super) why: String,
 }
 
-/// What that says of a server.
+/// What a failed query indicates about the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PollErrorKind {
-    /// Nobody is there.
+    /// The connection was refused or closed.
     Disconnected,
-    /// It takes too long.
+    /// The server did not answer in time.
     TimedOut,
-    /// It is there, and wants something else: a login, TLS.
+    /// The server runs, but rejects the request, for example because it requires a login or TLS.
     Rejected,
 }

@@ -1,6 +1,4 @@
-//! What a node has counted, and how fast that grows.
-//!
-//! Must not know who was asked, nor what is shown.
+//! Samples of a node's counters, and the rates derived from them.
 
 use std::time::Duration;
 
@@ -11,25 +9,25 @@ use super::view::NodeLoad;
 /// Names and values of `stats`.
 pub(super) type Stats = Vec<(String, String)>;
 
-/// Answers that are closer together than this tell no speed.
+/// Samples that are closer together than this give no meaningful rate.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// The figure of this name.
+/// Returns the numeric value of a statistic.
 pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> {
     stats.iter().find(|(name, _)| name == stat)?.1.parse().ok()
 }
 
-/// Counts at one moment.
+/// A node's counters at one moment.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CounterSample {
     pub(super) at: Duration,
     pub(super) load: NodeLoad,
-    /// Not in the status of a cluster.
+    /// `None` for a sample from the cluster status, which lacks evictions.
     pub(super) evictions: Option<u64>,
 }
 
 impl CounterSample {
-    /// What a node says of itself; `None` if that is no memcached's answer.
+    /// Builds a sample from a node's `stats`; `None` if they lack `curr_items`.
     pub(super) fn from_stats(stats: &[(String, String)], at: Duration) -> Option<Self> {
         let count = |name| parse_stat(stats, name).unwrap_or_default();
         let load = NodeLoad {
@@ -47,7 +45,7 @@ impl CounterSample {
     }
 }
 
-/// By the second.
+/// Counter increments per second.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Rates {
     pub(super) operations: f64,
@@ -57,7 +55,7 @@ pub(super) struct Rates {
 }
 
 impl Rates {
-    /// `None` if counts have shrunk: they began anew.
+    /// Returns `None` if a counter has decreased, which means that it was reset.
     fn between(then: &CounterSample, now: &CounterSample) -> Option<Self> {
         let seconds = now.at.saturating_sub(then.at).as_secs_f64();
         let rate = |now: u64, then: u64| Some(now.checked_sub(then)? as f64 / seconds);
@@ -76,7 +74,7 @@ impl Rates {
     }
 }
 
-/// The last sample of a node, and its speed since the one before.
+/// The last sample of a node, and its rates since the one before.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct RateTracker {
     pub(super) last: Option<CounterSample>,
@@ -84,11 +82,11 @@ pub(super) struct RateTracker {
 }
 
 impl RateTracker {
-    /// Takes the next sample.
+    /// Adds a sample, and updates the rates.
     pub(super) fn push(&mut self, next: CounterSample) {
         let Some(last) = self.last.replace(next) else { return };
         if next.at.saturating_sub(last.at) < INTERVAL_MIN {
-            // The speed counts from the earlier one still.
+            // Keep the earlier sample as the base of the next rate.
             self.last = Some(last);
             return;
         }

@@ -1,6 +1,4 @@
-//! The terminal: a screen of its own while `top` runs, and the one before as soon as it does not, however it ends.
-//!
-//! Must not know what is drawn.
+//! Switches the terminal to the alternate screen while `top` runs, and restores it however the process exits.
 
 use std::io::{self, ErrorKind, Stdout, stdout};
 use std::panic;
@@ -15,7 +13,7 @@ use ratatui::{Frame, Terminal};
 use rustix::process::getpgrp;
 use rustix::termios::{LocalModes, tcgetattr, tcgetpgrp};
 
-/// The user's own screen is back when it is dropped.
+/// The terminal in raw mode on the alternate screen. Dropping it restores the user's screen.
 pub(super) struct Screen {
     terminal: Terminal<CrosstermBackend<Stdout>>,
     is_open: bool,
@@ -27,7 +25,7 @@ impl Screen {
         static ONCE: Once = Once::new();
         ONCE.call_once(|| {
             let previous = panic::take_hook();
-            // Else the words of a panic end with the screen that they were written to.
+            // Otherwise the panic message would vanish with the alternate screen.
             panic::set_hook(Box::new(move |panicked| {
                 restore();
                 previous(panicked);
@@ -38,7 +36,8 @@ impl Screen {
         Ok(screen)
     }
 
-    /// Draws what has changed; all of it, if the terminal has another size. Nothing, while a shell has the terminal.
+    /// Draws a frame: only the changes, unless the terminal was resized. Does nothing while the process is in the
+    /// background.
     pub(super) fn draw(&mut self, draw: impl FnOnce(&mut Frame<'_>)) -> io::Result<()> {
         if !is_foreground() {
             self.is_open = false;
@@ -48,41 +47,41 @@ impl Screen {
             self.reopen()?;
         }
         match self.terminal.draw(draw).map(|_drawn| ()) {
-            // Somebody has made it a terminal that does not wait: what is missing comes with the next picture.
+            // Another process has made the terminal non-blocking. The next frame redraws everything.
             Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_open = false,
             drawn => return drawn,
         }
         Ok(())
     }
 
-    /// Its size now.
+    /// Returns the current size of the terminal.
     pub(super) fn area(&self) -> Rect {
         self.terminal.size().map(|size| Rect::new(0, 0, size.width, size.height)).unwrap_or_default()
     }
 
-    /// Gives the terminal back until the next picture.
+    /// Restores the terminal until the next frame is drawn.
     pub(super) fn close(&mut self) {
         if std::mem::take(&mut self.is_open) {
             restore();
         }
     }
 
-    /// A shell may have changed the terminal: the next picture begins anew.
+    /// Makes the next frame set up the terminal again, because a shell may have changed it.
     pub(super) fn invalidate(&mut self) {
         self.is_open = false;
     }
 
     fn reopen(&mut self) -> io::Result<()> {
-        // From here on there is something to give back.
+        // Set this first, so that `close` restores the terminal even if a step below fails.
         self.is_open = true;
-        // After a shell, the modes that were remembered are old. A terminal that is raw stays so: in between, Ctrl-Z would stop the
-        // process with its screen open.
+        // After a shell has used the terminal, crossterm's saved modes are stale. A terminal that is still raw is left
+        // so: in between, Ctrl-Z would stop the process with its screen open.
         if tcgetattr(stdout()).is_ok_and(|modes| modes.local_modes.contains(LocalModes::ISIG)) {
             let _ = disable_raw_mode();
         }
         enable_raw_mode()?;
         execute!(stdout(), EnterAlternateScreen, Hide)?;
-        // Not by `clear`, which asks the terminal for its cursor: who reads the keys would take the answer.
+        // `clear` would query the cursor position, and the key reader thread would consume the reply.
         self.terminal.resize(self.area())
     }
 }
@@ -93,12 +92,13 @@ impl Drop for Screen {
     }
 }
 
-/// Whether the terminal listens to this process. In the background, the first touch of its modes would stop the process.
+/// Whether this process is in the terminal's foreground group. In the background, changing its modes would stop the
+/// process.
 fn is_foreground() -> bool {
     tcgetpgrp(stdout()).map_or(true, |group| group == getpgrp())
 }
 
-/// Gives the user's screen back. A terminal that is gone wants nothing.
+/// Restores the user's screen. Errors are ignored, because the terminal may be gone.
 fn restore() {
     if is_foreground() {
         let _ = execute!(stdout(), Show, LeaveAlternateScreen);
@@ -106,7 +106,7 @@ fn restore() {
     }
 }
 
-/// The same for a terminal that takes no more bytes: who waits for it holds the standard output.
+/// Restores only the terminal's modes, for when a blocked write holds the lock on standard output.
 pub(super) fn leave_raw_mode() {
     if is_foreground() {
         let _ = disable_raw_mode();

@@ -1,47 +1,45 @@
-//! Which server tells of the cluster: the first that answers, and when it is gone, the next one that is known.
-//!
-//! Must not know what it tells.
+//! Chooses the server that is queried for the cluster status, and fails over to the next known one.
 
-/// See the top of the file.
+/// The servers that can be queried for the cluster status, and which of them is in use.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct StatusSources {
     given: Vec<String>,
-    /// Where the members' clients find them, as far as no user named them.
+    /// The client addresses of members that the user did not name.
     discovered: Vec<String>,
     current: String,
-    /// How many have failed, one after the other.
+    /// The number of consecutive failures.
     failed: usize,
     error: Option<String>,
 }
 
 impl StatusSources {
-    /// Those that the user named, at least one.
+    /// Starts with the servers that the user named; there is at least one.
     pub(super) fn new(given: &[String]) -> Self {
         let current = given.first().cloned().unwrap_or_default();
         Self { given: given.to_vec(), discovered: Vec::new(), current, failed: 0, error: None }
     }
 
-    /// The one to ask.
+    /// Returns the server to query.
     pub(super) fn current(&self) -> &str {
         &self.current
     }
 
-    /// Those that the user named.
+    /// Returns the servers that the user named.
     pub(super) fn given(&self) -> &[String] {
         &self.given
     }
 
-    /// Why nobody tells anything; `None` while somebody does.
+    /// Returns the errors since the last successful query, if any.
     pub(super) fn error(&self) -> Option<&str> {
         self.error.as_deref()
     }
 
-    /// Whether all were asked in vain.
+    /// Whether every known server has failed in a row.
     pub(super) fn are_exhausted(&self) -> bool {
         self.failed >= self.given.len() + self.discovered.len()
     }
 
-    /// The current one has told where others are.
+    /// Records a successful query, and the member addresses that it returned.
     pub(super) fn on_answer(&mut self, members: impl Iterator<Item = String>) {
         (self.failed, self.error) = (0, None);
         let discovered: Vec<String> = members.filter(|address| !self.given.contains(address)).collect();
@@ -50,10 +48,10 @@ impl StatusSources {
         }
     }
 
-    /// The current one has failed: the next one is current. Returns whether to ask it at once.
+    /// Records a failure, and moves to the next server. Returns whether to query it at once.
     pub(super) fn on_error(&mut self, why: &str) -> bool {
         let why = format!("{}: {why}", self.current);
-        // After a whole round, the last words of each were heard.
+        // Collect one error per server, and start over after a full round.
         self.error = Some(match self.error.take() {
             Some(before) if self.failed > 0 && !self.are_exhausted() => format!("{before}; {why}"),
             _ => why,

@@ -1,6 +1,4 @@
-//! The cluster as it was for one interval, for those who have no screen: a plain table, or JSON.
-//!
-//! Must not know how it was measured.
+//! The non-interactive output of `top`: one interval as a plain table or as JSON.
 
 use serde_json::json;
 
@@ -15,7 +13,7 @@ fn rows(cluster: &ClusterMonitor) -> Vec<NodeRow> {
     rows
 }
 
-/// A line for each node, and one for each that could not be asked. Then the usage, if it was asked for.
+/// Formats a line for each node, the errors of unreachable nodes, and then the usage if it was requested.
 pub(super) fn text(cluster: &ClusterMonitor) -> String {
     let rows = rows(cluster);
     let mut lines = Vec::new();
@@ -38,7 +36,7 @@ pub(super) fn text(cluster: &ClusterMonitor) -> String {
     lines.iter().map(|line| format!("{}\n", line.trim_end())).collect()
 }
 
-/// The same with exact figures.
+/// Formats the same data as JSON, with unrounded numbers.
 pub(super) fn json(cluster: &ClusterMonitor) -> String {
     let usage = cluster.polls_usage().then(|| ClusterUsage::new(cluster).report);
     format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))

@@ -1,4 +1,4 @@
-//! The model and what is drawn of it, with the answers of a cluster that is told second by second.
+//! Tests of the model and its rendering, against a scripted cluster that advances second by second.
 
 use std::time::Duration;
 

@@ -54,7 +54,7 @@ impl ClusterUsage {
             lines = lines.saturating_sub(2);
             tables.push((UsageTable { head: format!("OPS/S BYTES/S  HIT% {kind}"), rows: Vec::new() }, rows));
         }
-        // Each table takes a row in turn, so that a short one leaves its lines to the others.
+        // Add rows round-robin, so that a short table leaves its lines to the others.
         for rank in 0..tables.iter().map(|(_, rows)| rows.len()).max().unwrap_or(0) {
             for (table, rows) in &mut tables {
                 if let Some(row) = rows.get(rank).filter(|_| lines > 0) {

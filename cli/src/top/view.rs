@@ -1,12 +1,12 @@
-//! What a node says of its cluster (`config get status`), as far as `top` needs it.
+//! The parts of a node's cluster status (`config get status`) that `top` needs.
 //!
-//! Fields of later releases are ignored, and missing ones are empty. Must not know where the answer came from.
+//! Fields of later releases are ignored, and missing ones are empty.
 
 use serde::Deserialize;
 
 use super::format::sanitize;
 
-/// More members than a ring can have: each has a number of 10 bits.
+/// An upper bound on the size of a ring, whose member numbers have 10 bits.
 const MEMBERS_MAX: usize = 1024;
 
 /// A cluster, as one of its nodes sees it.
@@ -14,28 +14,28 @@ const MEMBERS_MAX: usize = 1024;
 #[serde(default)]
 pub(super) struct StatusView {
     pub(super) cluster: String,
-    /// The node that says so.
+    /// The name of the reporting node.
     pub(super) node: String,
     /// Why there is no ring yet.
     pub(super) waiting: Option<String>,
     pub(super) members: Vec<MemberView>,
 }
 
-/// One node of it.
+/// One member in the cluster status.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct MemberView {
     pub(super) name: String,
     pub(super) state: String,
     pub(super) zone: String,
-    /// Where its clients find it.
+    /// The member's client address.
     pub(super) client: Option<String>,
-    /// Not of members that did not answer.
+    /// Absent if the member did not answer.
     #[serde(flatten)]
     pub(super) load: Option<NodeLoad>,
 }
 
-/// What a node holds, and what its clients have asked since its start.
+/// A node's memory use, and its request counts since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 pub(super) struct NodeLoad {
     pub(super) items: u64,
@@ -54,7 +54,7 @@ pub(super) struct NodeLoad {
 }
 
 impl StatusView {
-    /// Reads the JSON. Its text does nothing to a terminal.
+    /// Parses the JSON, and makes its names safe to display.
     pub(super) fn parse(json: &str) -> Result<Self, String> {
         let mut view: Self = serde_json::from_str(json).map_err(|error| format!("cannot parse the answer: {error}"))?;
         view.members.truncate(MEMBERS_MAX);

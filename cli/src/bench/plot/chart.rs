@@ -1,6 +1,5 @@
-//! What a picture of runs shows: a table, percentiles of latency, and latency over time. All runs have the same scales.
-//!
-//! Must not know files or formats.
+//! Lays out the chart of one or two runs: a table, latency by percentile, and latency over time. All runs share the
+//! same scales.
 
 use super::super::report::BenchReport;
 use super::font::Font;
@@ -8,7 +7,7 @@ use super::heat_map;
 use super::picture::{Anchor, Area, ColourRole, Picture, Shape};
 use super::scale::{self, LatencyAxis, PercentileAxis, Ticks, TimeAxis};
 
-/// The most runs: there are so many colours, and so much room side by side.
+/// The maximum number of runs, limited by the colours and by the width of the chart.
 pub(super) const RUNS_MAX: usize = 2;
 
 /// All lengths are in units of the picture.
@@ -18,7 +17,7 @@ const MARGIN: f64 = 24.0;
 /// From one line of text to the next.
 const LINE_HEIGHT: f64 = 26.0;
 
-/// Where plots begin: right of the labels of latencies.
+/// The left edge of the plots, to the right of the latency labels.
 const LEFT: f64 = MARGIN + 66.0;
 const RIGHT: f64 = WIDTH - MARGIN;
 
@@ -28,24 +27,24 @@ const HEAT_HEIGHT: f64 = 230.0;
 /// Between heat maps side by side.
 const GAP: f64 = 40.0;
 
-/// How much wider the fonts of some readers are.
+/// A safety factor for text widths, because an SVG viewer may substitute a wider font.
 const FONT_SLACK: f64 = 1.15;
 
-/// How far a label may reach beyond its plot: not into that of the next one.
+/// How far an axis label may extend beyond its plot without reaching the next one.
 const LABEL_REACH: f64 = 8.0;
 
-/// Right ends of the table's figures, and what they are.
+/// The right edge and header of each numeric column of the table.
 const COLUMNS: [(f64, &str); 6] =
     [(500.0, "requests/s"), (586.0, "p50"), (668.0, "p99"), (750.0, "p99.9"), (832.0, "max"), (RIGHT, "errors")];
 
-/// A load that has ended.
+/// A finished benchmark, with the name under which it is shown.
 #[derive(Clone, PartialEq, Debug)]
 pub(in super::super) struct BenchRun {
     pub(in super::super) name: String,
     pub(in super::super) report: BenchReport,
 }
 
-/// Draws from the top to the bottom.
+/// A chart under construction. It is drawn from the top down, and `y` is the current position.
 struct Chart<'a> {
     runs: &'a [BenchRun],
     font: Font,
@@ -72,7 +71,7 @@ impl Chart<'_> {
         self.shapes.push(Shape::Text { x, y, anchor, ink, text: text.into() });
     }
 
-    /// Whose line is whose, with the figures that people ask for first.
+    /// Draws the legend of the runs, with their headline numbers.
     fn table(&mut self) {
         self.y += 14.0;
         for (x, name) in COLUMNS {
@@ -148,7 +147,7 @@ impl Chart<'_> {
         self.y += HEAT_HEIGHT + LINE_HEIGHT;
     }
 
-    /// What the strengths of colour mean.
+    /// Draws the colour scale of the heat maps.
     fn legend(&mut self) {
         let ink = if self.runs.len() == 1 { ColourRole::Run(0) } else { ColourRole::Muted };
         let (least, most) = ("share of requests: under 0.1 %", "over 30 %");
@@ -163,10 +162,10 @@ impl Chart<'_> {
         self.text(end + 10.0, self.y, Anchor::Start, ColourRole::Muted, most);
     }
 
-    /// The lines of an area for round latencies, and what they are.
+    /// Draws the horizontal grid lines, and optionally their latency labels.
     fn latency_axis(&mut self, area: Area, is_labelled: bool) {
         let marks = self.latency.ticks();
-        // With those that frame it.
+        // Include the top and bottom border.
         for at in marks.iter().map(|(at, _)| *at).chain([0.0, 1.0]) {
             let (left, right) = ((area.left, y_at(area, at)), (area.right, y_at(area, at)));
             self.shapes.push(Shape::Line { points: vec![left, right], width: 1.0, ink: ColourRole::Grid });
@@ -176,7 +175,7 @@ impl Chart<'_> {
         }
     }
 
-    /// The lines of an area from its bottom, and what they are where there is room.
+    /// Draws the vertical grid lines, and those of their labels that do not overlap.
     fn x_axis(&mut self, area: Area, marks: &Ticks) {
         let mut taken = 0.0;
         for (at, label) in marks {
@@ -204,7 +203,7 @@ fn y_at(area: Area, part: f64) -> f64 {
     area.bottom - (area.bottom - area.top) * part
 }
 
-/// A whole number with its thousands apart.
+/// Formats an integer with thousands separators.
 fn grouped(number: f64) -> String {
     let digits = format!("{number:.0}");
     let mut out = String::new();

@@ -1,14 +1,14 @@
-//! The letters of pictures in PNG, and how wide a text is.
+//! The bitmap font of PNG plots, which also provides text widths.
 //!
-//! They are Roboto's, drawn beforehand by font/draw.py: no font is parsed. Must not know where a text stands.
+//! The glyphs are Roboto's, prerendered by font/draw.py, so no font file is parsed at run time.
 
 use std::io::Cursor;
 use std::ops::RangeInclusive;
 
-/// Drawn letters, one beside the other; the first one stands for all that are missing.
+/// All glyphs side by side in one image. The first is the fallback for missing characters.
 const STRIP: &[u8] = include_bytes!("font/letters.png");
 
-/// Those that there are, in the order of the strip: Latin, Greek, Cyrillic, dashes and an ellipsis.
+/// The characters of the strip, in order: Latin, Greek, Cyrillic, dashes and an ellipsis.
 const LETTERS: [RangeInclusive<char>; 7] = [
     '\u{25a1}'..='\u{25a1}',
     ' '..='~',
@@ -19,25 +19,25 @@ const LETTERS: [RangeInclusive<char>; 7] = [
     '\u{2026}'..='\u{2026}',
 ];
 
-/// Pixels of a letter's cell on both sides, where neighbours may reach into each other.
+/// The pixels on each side of a glyph's cell that may overlap its neighbours.
 pub(super) const MARGIN: usize = 3;
 
-/// Lines of pixels above the line that letters stand on.
+/// The number of pixel rows above the baseline.
 pub(super) const BASELINE: usize = 34;
 
-/// Pixels of the strip in a unit of pictures.
+/// Pixels per picture unit.
 pub(super) const SCALE: usize = 2;
 
-/// See the top of the file.
+/// The decoded glyph strip.
 #[derive(Debug)]
 pub(super) struct Font {
     greys: Vec<u8>,
     width: usize,
-    /// Where each letter begins, and where the last one ends.
+    /// The column at which each glyph begins, followed by the end of the last one.
     starts: Vec<usize>,
 }
 
-/// A letter's part of the strip.
+/// The columns of the strip that hold one glyph.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Glyph {
     start: usize,
@@ -51,7 +51,7 @@ impl Font {
         let mut reader = decoder.read_info().expect("the strip is part of the binary");
         let mut greys = vec![0; reader.output_buffer_size().expect("it is small")];
         let width = reader.next_frame(&mut greys).expect("it is whole").width as usize;
-        // The first line marks where letters begin.
+        // The first row of pixels marks where glyphs begin.
         let mut starts: Vec<usize> = (0..width).filter(|at| greys[*at] > 0).collect();
         greys[..width].fill(0);
         starts.push(width);
@@ -69,12 +69,12 @@ impl Font {
         Glyph { start: self.starts[index], end: self.starts[index + 1] }
     }
 
-    /// In units of pictures.
+    /// Returns the width of a text in picture units.
     pub(super) fn width(&self, text: &str) -> f64 {
         text.chars().map(|letter| self.glyph(letter).advance()).sum::<usize>() as f64 / SCALE as f64
     }
 
-    /// The text, or as much of it as there is room for.
+    /// Truncates a text with an ellipsis if it is wider than `width_max`.
     pub(super) fn truncated(&self, text: &str, width_max: f64) -> String {
         if self.width(text) <= width_max {
             return text.to_owned();
@@ -90,7 +90,7 @@ impl Font {
         text_so_far + "…"
     }
 
-    /// The pixels of a letter: columns and lines from the left and the top of its cell, with how black they are.
+    /// Iterates over a glyph's pixels as (column, row, opacity), relative to the top left of its cell.
     pub(super) fn pixels(&self, letter: Glyph) -> impl Iterator<Item = (usize, usize, u8)> {
         let lines = self.greys.chunks(self.width).enumerate();
         lines.flat_map(move |(line, greys)| {
@@ -100,7 +100,7 @@ impl Font {
 }
 
 impl Glyph {
-    /// Pixels to the next letter.
+    /// Returns the distance to the next glyph in pixels.
     pub(super) fn advance(self) -> usize {
         self.end - self.start - 2 * MARGIN
     }

@@ -1,20 +1,18 @@
-//! A heat map as areas: the more of a column's requests took so long, the stronger the colour.
-//!
-//! Must not know where it stands, or what is around it.
+//! Draws a heat map as rectangles, whose opacity shows the share of a column's requests with that latency.
 
 use super::super::heat::HeatMap;
 use super::picture::{Area, ColourRole, Shape};
 
-/// Parts of a column's requests, from which on the next colour holds.
+/// The shares of a column's requests at which the next opacity begins.
 const THRESHOLDS: [f64; 6] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3];
 
-/// The colours for them, from weak to strong.
+/// The opacity of each level, in increasing order.
 pub(super) const OPACITIES: [f64; THRESHOLDS.len() + 1] = [0.16, 0.26, 0.36, 0.48, 0.62, 0.8, 1.0];
 
-/// The smallest cell: several make one where they would be smaller. What is finer looks like noise.
+/// The minimum cell size. Smaller cells are merged, because they would look like noise.
 const CELL_MIN: f64 = 4.5;
 
-/// Places are those of seconds and microseconds.
+/// Returns the shapes of a heat map. `to_point` maps seconds and microseconds to picture coordinates.
 pub(super) fn draw(map: &HeatMap, ink: ColourRole, to_point: impl Fn(f64, f64) -> (f64, f64)) -> Vec<Shape> {
     let rows = map.rows_us.len().saturating_sub(1);
     let seconds = |column: usize| (column as u64 * map.column_ms) as f64 / 1000.0;
@@ -25,7 +23,7 @@ pub(super) fn draw(map: &HeatMap, ink: ColourRole, to_point: impl Fn(f64, f64) -
     let mut areas = vec![Vec::new(); OPACITIES.len()];
     for row in 0..rows.div_ceil(high) {
         let mut begin = 0;
-        // Neighbours of one colour are one area.
+        // Merge adjacent cells of the same level into one rectangle.
         for same in columns.chunk_by(|one, next| one[row] == next[row]) {
             let end = begin + same.len();
             if let Some(level) = same[0][row].checked_sub(1) {
@@ -40,12 +38,13 @@ pub(super) fn draw(map: &HeatMap, ink: ColourRole, to_point: impl Fn(f64, f64) -
     strengths.map(|(strength, areas)| Shape::Areas { areas, strength, ink }).collect()
 }
 
-/// How many cells of this size make one that can be seen.
+/// Returns how many cells of this size must be merged to reach `CELL_MIN`.
 fn merge_factor(size: f64) -> usize {
     (CELL_MIN / size.max(0.001)).ceil() as usize
 }
 
-/// The colours of several columns together, by so many rows together: 0 for none, and from 1 on the place among the strengths.
+/// Merges the columns, and their rows in groups of `high`. Returns each group's level: 0 if empty, otherwise an index
+/// into `OPACITIES` plus one.
 fn levels(columns: &[Vec<u64>], rows: usize, high: usize) -> Vec<usize> {
     let mut counts = vec![0; rows.div_ceil(high)];
     for column in columns {

@@ -1,11 +1,9 @@
-//! Pictures of loads, and `memring bench plot`, which draws them again from their results.
-//!
-//! Must not know how a load is made.
+//! Plots of benchmark results, and `memring bench plot`, which draws them from saved JSON.
 //!
 //! ```text
-//! saved    results in files -> Run        scale     axes and their marks
-//! figure   Runs -> Picture                heat_map  latency over time
-//! svg      Picture -> text                pixels    Picture -> PNG, with the letters of font
+//! saved    JSON files -> BenchRun         scale     axes and their ticks
+//! chart    BenchRuns -> Picture           heat_map  latency over time
+//! svg      Picture -> SVG                 pixels    Picture -> PNG, with the glyphs of font
 //! ```
 
 mod chart;
@@ -26,20 +24,20 @@ pub(super) use self::chart::BenchRun;
 use super::output::OutputFile;
 use crate::outcome::{self, Failure};
 
-/// What is said of a load without answers.
+/// The error message for a load in which no request succeeded.
 pub(super) const NO_DATA: &str = "no request was answered: there is nothing to draw";
 
 /// The name of the flag and of the command.
 const PLOT: &str = "plot";
 
-/// What a picture can be.
+/// The file format of a plot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ImageFormat {
     Svg,
     Png,
 }
 
-/// Pictures that can be written.
+/// The opened output files of `--plot`.
 #[derive(Debug)]
 pub(super) struct Plots(Vec<(ImageFormat, OutputFile)>);
 
@@ -72,7 +70,7 @@ impl ImageFormat {
 }
 
 impl Plots {
-    /// Opens the files, so that a load does not end with a picture that nobody can write.
+    /// Opens the files before the load, so that an unwritable path is reported at once.
     pub(super) fn open(paths: &[PathBuf]) -> Result<Self, Failure> {
         let open = |path: &PathBuf| Ok((ImageFormat::of(path)?, OutputFile::open(path)?));
         paths.iter().map(open).collect::<Result<_, String>>().map(Self).map_err(Failure::Usage)

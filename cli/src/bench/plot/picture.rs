@@ -1,15 +1,13 @@
-//! A picture as shapes with meanings: `svg` and `pixels` write the same one.
-//!
-//! Must not know what it shows, or how a file is written.
+//! A picture as a list of shapes, independent of the file format. `svg` and `pixels` render it.
 
 /// What a shape stands for, which decides its colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ColourRole {
-    /// What is read first.
+    /// Primary text.
     Text,
-    /// What explains it.
+    /// Secondary text, such as axis labels.
     Muted,
-    /// Lines that lead the eye.
+    /// Grid lines.
     Grid,
     /// One of the runs, by its number.
     Run(usize),
@@ -18,11 +16,11 @@ pub(super) enum ColourRole {
 /// Red, green and blue.
 pub(super) type Colour = [u8; 3];
 
-/// The ground of a picture, in light and in dark surroundings.
+/// The background colour in the light and in the dark theme.
 pub(super) const BACKGROUND: (Colour, Colour) = ([0xff, 0xff, 0xff], [0x14, 0x18, 0x1d]);
 
 impl ColourRole {
-    /// All that there are, with the names that styles know them by.
+    /// All roles, with their CSS class names.
     pub(super) const ALL: [(Self, &str); 5] = [
         (Self::Text, "text"),
         (Self::Muted, "muted"),
@@ -31,7 +29,8 @@ impl ColourRole {
         (Self::Run(1), "second"),
     ];
 
-    /// In light and in dark surroundings. Those of runs are of Okabe and Ito's palette, which colour-blind people tell apart.
+    /// Returns the colour in the light and in the dark theme. Runs use Okabe and Ito's palette, which suits
+    /// colour-blind readers.
     pub(super) fn colours(self) -> (Colour, Colour) {
         match self {
             Self::Text => ([0x1f, 0x24, 0x2b], [0xe8, 0xec, 0xf0]),
@@ -47,7 +46,7 @@ impl ColourRole {
     }
 }
 
-/// Which part of a text stands at its place.
+/// The horizontal alignment of a text relative to its position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Anchor {
     Start,
@@ -64,23 +63,23 @@ pub(super) struct Area {
     pub(super) bottom: f64,
 }
 
-/// Something to see. Lengths are in units of which a letter is 17 high.
+/// A drawing primitive. Lengths are in picture units, in which the font size is 17.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Shape {
-    /// On the line that letters stand on.
+    /// A text whose baseline is at `y`.
     Text { x: f64, y: f64, anchor: Anchor, ink: ColourRole, text: String },
-    /// Through these points.
+    /// A polyline.
     Line { points: Vec<(f64, f64)>, width: f64, ink: ColourRole },
-    /// Filled; the strength is from 0 to 1.
+    /// Filled rectangles; `strength` is their opacity from 0 to 1.
     Areas { areas: Vec<Area>, strength: f64, ink: ColourRole },
 }
 
-/// See the top of the file.
+/// A complete picture: its size in picture units, and its shapes in drawing order.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Picture {
     pub(super) width: u32,
     pub(super) height: u32,
-    /// For those who cannot see it.
+    /// A text alternative for screen readers.
     pub(super) title: String,
     pub(super) shapes: Vec<Shape>,
 }

@@ -1,6 +1,4 @@
-//! Pictures as PNG, for light surroundings, with two pixels to a unit: sharp on dense screens, readable at half its size.
-//!
-//! Must not know what a picture shows.
+//! Renders a picture as PNG in the light theme, at two pixels per unit so that it is sharp on dense screens.
 
 use super::font::{BASELINE, Font, MARGIN, SCALE};
 use super::picture::{Anchor, Area, BACKGROUND, Colour, ColourRole, Picture, Shape};
@@ -26,7 +24,7 @@ pub(super) fn write(picture: &Picture) -> Result<Vec<u8>, String> {
 }
 
 impl Canvas {
-    /// Puts a colour over a pixel, if there is one.
+    /// Blends a colour over a pixel. Coordinates outside the canvas are ignored.
     fn blend(&mut self, x: usize, y: usize, ink: ColourRole, strength: f64) {
         if x >= self.width || y >= self.height || strength <= 0.0 {
             return;
@@ -46,11 +44,11 @@ impl Canvas {
         }
     }
 
-    /// A pixel is as black as the line covers it: by its distance to the nearest part.
+    /// Draws an anti-aliased polyline. A pixel's coverage follows from its distance to the nearest segment.
     fn draw(&mut self, points: &[(f64, f64)], width: f64, ink: ColourRole) {
         let points: Vec<(f64, f64)> = points.iter().map(|(x, y)| (x * SCALE as f64, y * SCALE as f64)).collect();
         let reach = width * SCALE as f64 / 2.0 + 0.5;
-        // By line and column, so that pixels where two parts meet are drawn once.
+        // Collect the coverage by row and column first, so that pixels where two segments meet are blended once.
         let mut covered = std::collections::BTreeMap::new();
         for pair in points.windows(2) {
             let ((x1, y1), (x2, y2)) = (pair[0], pair[1]);
@@ -102,7 +100,7 @@ fn pixel(length: f64) -> usize {
     (length * SCALE as f64).round().max(0.0) as usize
 }
 
-/// From a point to the nearest one between two others.
+/// Returns the distance from a point to a line segment.
 fn distance((x, y): (f64, f64), ends: &[(f64, f64)]) -> f64 {
     let ((x1, y1), (x2, y2)) = (ends[0], ends[1]);
     let (dx, dy) = (x2 - x1, y2 - y1);

@@ -1,6 +1,4 @@
-//! Results of `memring bench --json` in files, as people save them.
-//!
-//! What is wrong with a file is one line. Must not know how a run is drawn.
+//! Loads and validates saved results of `memring bench --json`.
 
 use std::fs::File;
 use std::io::Read;
@@ -10,28 +8,28 @@ use super::super::heat::{COLUMNS_MAX, HeatMap, ROWS};
 use super::super::report::BenchReport;
 use super::{BenchRun, NO_DATA};
 
-/// The largest file: a day with a row for each second has a fifth of it.
+/// The size limit of a file: five times a day's results with a row for each second.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The most points of a curve: far more than a day of requests has.
+/// The maximum number of points on a percentile curve; far more than a day of requests produces.
 const POINTS_MAX: usize = 1000;
 
-/// The longest run: a day, with what came late.
+/// The longest run: a day, with a margin for late responses.
 const SECONDS_MAX: f64 = 200_000.0;
 
-/// The largest figure: far above a minute in microseconds, and above what a network carries in a second.
+/// The limit for rates and for latencies in microseconds; far above any real measurement.
 const VALUE_MAX: f64 = 1e10;
 
 /// U+FEFF in UTF-8, as some editors begin a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What of UTF-16 a file begins with: some shells of Windows write it.
+/// The byte order marks of UTF-16, which some Windows shells write.
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// The runs of these files, each named after its file.
 pub(super) fn read(paths: &[&Path]) -> Result<Vec<BenchRun>, String> {
     let stem = |path: &Path| path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
-    // Two files can have one name in two folders.
+    // Files in different directories can have the same name.
     let have_same_stem =
         paths.iter().enumerate().any(|(at, path)| paths[..at].iter().any(|other| stem(other) == stem(path)));
     let name = |path: &Path| if have_same_stem { path.display().to_string() } else { stem(path) };
@@ -74,7 +72,7 @@ fn parse(text: &[u8]) -> Result<BenchReport, String> {
     Ok(report)
 }
 
-/// Whether the figures are of a size that loads have.
+/// Whether the report's numbers are in the range that a real load can produce.
 fn is_in_range(report: &BenchReport) -> bool {
     let observed = report.observed();
     let values =
@@ -85,7 +83,7 @@ fn is_in_range(report: &BenchReport) -> bool {
 fn is_valid_heat_map(HeatMap { column_ms, rows_us, columns }: &HeatMap) -> bool {
     let Some(rows) = rows_us.len().checked_sub(1) else { return false };
     let is_small = rows <= ROWS && columns.len() <= COLUMNS_MAX as usize;
-    // Sums of what is counted stay numbers.
+    // Bound the counts, so that their sums cannot overflow.
     let are_counts = |column: &Vec<u64>| column.len() <= rows && column.iter().all(|count| *count < 1 << 48);
     is_small && (1..=u64::from(u32::MAX)).contains(column_ms) && rows_us.is_sorted() && columns.iter().all(are_counts)
 }

@@ -1,20 +1,19 @@
-//! The axes of a picture: where a figure lies between 0 and 1, and where the axis has marks.
-//!
-//! Must not know how large a picture is.
+//! The axes of a chart: they map values to positions from 0 to 1, and provide the ticks.
 
-/// The marks of an axis: places from 0 to 1, and what stands there.
+/// The ticks of an axis: positions from 0 to 1, with their labels.
 pub(super) type Ticks = Vec<(f64, String)>;
 
-/// An axis over more powers of ten has no marks at 2 and 5, for which there would be no room. Logarithms are not exact.
+/// An axis that spans more decades has no ticks at 2 and 5, which would not fit. The fraction allows for rounding
+/// errors.
 const FINE_DECADES_MAX: f64 = 3.01;
 
-/// Seconds between two marks of time: what people count in.
+/// The possible distances between two time ticks, in seconds.
 const STEPS_S: [f64; 20] = [
     0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0,
     10_800.0, 14_400.0, 21_600.0,
 ];
 
-/// Latencies, logarithmic.
+/// A logarithmic latency axis.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct LatencyAxis {
     /// Decimal logarithms of microseconds.
@@ -22,20 +21,20 @@ pub(super) struct LatencyAxis {
     to: f64,
 }
 
-/// Percentiles: each step to the next nine has the same length.
+/// A percentile axis, on which each additional nine takes the same length.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct PercentileAxis {
     nines: f64,
 }
 
-/// Time since the measurement began.
+/// A linear axis of the time since the measurement began.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct TimeAxis {
     seconds: f64,
 }
 
 impl LatencyAxis {
-    /// From the last round figure below all of them to the first one above, in microseconds.
+    /// Creates an axis that covers these latencies in microseconds, extended to round values at both ends.
     pub(super) fn over(all: impl Iterator<Item = f64> + Clone) -> Self {
         let least = all.clone().fold(f64::INFINITY, f64::min).clamp(1.0, 1e9);
         let greatest = all.fold(least, f64::max).min(1e9);
@@ -57,12 +56,12 @@ impl LatencyAxis {
 }
 
 impl PercentileAxis {
-    /// For so many requests: the slowest of them lies at the end.
+    /// Creates an axis that ends at the slowest of this many requests.
     pub(super) fn new(requests: u64) -> Self {
         Self { nines: (requests.max(10) as f64).log10() }
     }
 
-    /// Where a percentile lies; 100 % lies at the slowest of so many requests.
+    /// Returns the position of a percentile. 100 % is at the slowest of this many requests.
     pub(super) fn at(&self, percent: f64, requests: u64) -> f64 {
         let left = (1.0 - percent / 100.0).max(1.0 / requests.max(1) as f64);
         (-left.log10() / self.nines).clamp(0.0, 1.0)
@@ -89,9 +88,9 @@ impl TimeAxis {
         (seconds / self.seconds).clamp(0.0, 1.0)
     }
 
-    /// At most so many, and the beginning.
+    /// Returns a tick at zero, and at most `ticks_max` further ones.
     pub(super) fn ticks(&self, ticks_max: usize) -> Ticks {
-        // Answers that came late make a load a little longer.
+        // Late responses make a load slightly longer than planned.
         let is_wide = |step: &f64| self.seconds / step <= ticks_max as f64 + 0.1;
         let step = STEPS_S.into_iter().find(is_wide).unwrap_or(STEPS_S[19]);
         let (unit_s, unit) = match step {
@@ -103,7 +102,7 @@ impl TimeAxis {
         while let at = ticks.len() as f64 * step
             && at <= self.seconds * 1.000_001
         {
-            // What is left of adding tenths is no digit.
+            // Round away the floating-point error of steps such as 0.1.
             let count = (at / unit_s * 10.0).round() / 10.0;
             ticks.push((self.at(at), format!("{count} {unit}")));
         }
@@ -116,7 +115,7 @@ fn rounds() -> impl Iterator<Item = f64> + Clone {
     (0..=9).flat_map(|power| [1.0, 2.0, 5.0].map(|digit| digit * 10f64.powi(power)))
 }
 
-/// A latency for people, with three digits.
+/// Formats a latency with up to three significant digits.
 pub(super) fn latency(us: f64) -> String {
     let (value, unit) = match us {
         us if us < 999.5 => (us, "µs"),

@@ -1,12 +1,10 @@
-//! Pictures as SVG: text stays text, and colours follow the surroundings where the reader says whether they are dark.
-//!
-//! Must not know what a picture shows.
+//! Renders a picture as SVG. Text stays text, and the colours follow the viewer's light or dark theme.
 
 use std::fmt::{Result, Write as _};
 
 use super::picture::{Anchor, Area, BACKGROUND, Colour, ColourRole, Picture, Shape};
 
-/// Roboto first, as in PNG; the others are as wide.
+/// Roboto first, as in the PNG. The fallbacks have similar widths.
 const FONTS: &str = "Roboto, 'Segoe UI', 'Helvetica Neue', Arial, sans-serif";
 
 pub(super) fn write(picture: &Picture) -> String {
@@ -24,7 +22,7 @@ fn put(picture: &Picture, out: &mut String) -> Result {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" width=\"{width}\" height=\"{height}\" \
          role=\"img\" font-family=\"{FONTS}\" font-size=\"17\">\n<title>{title}</title>"
     )?;
-    // Attributes are for light surroundings, and for readers that know no styles.
+    // Attributes carry the light theme, so that viewers without CSS support show it too.
     write!(out, "<style>@media (prefers-color-scheme:dark){{.paper{{color:{}}}", hex(BACKGROUND.1))?;
     for (ink, name) in ColourRole::ALL {
         write!(out, ".{name}{{color:{}}}", hex(ink.colours().1))?;
@@ -60,7 +58,7 @@ fn put_shape(shape: &Shape, out: &mut String) -> Result {
             writeln!(out, "\"/>")
         }
         Shape::Areas { areas, strength, ink } => {
-            // Without soft edges, which would leave lines between neighbours.
+            // Disable anti-aliasing, which would leave seams between adjacent rectangles.
             write!(out, "<path {} fill=\"currentColor\" fill-opacity=\"{strength}\" ", coloured(*ink))?;
             write!(out, "shape-rendering=\"crispEdges\" d=\"")?;
             for Area { left, top, right, bottom } in areas {
@@ -73,7 +71,7 @@ fn put_shape(shape: &Shape, out: &mut String) -> Result {
     }
 }
 
-/// Finer than a pixel, and short.
+/// Rounds a length to a tenth, which is finer than a pixel and keeps the file small.
 fn tenths(length: f64) -> f64 {
     (length * 10.0).round() / 10.0
 }
@@ -82,7 +80,7 @@ fn hex([red, green, blue]: Colour) -> String {
     format!("#{red:02x}{green:02x}{blue:02x}")
 }
 
-/// Text as such, whatever it is: XML has no control characters and no U+FFFE, not even escaped.
+/// Escapes text for XML, which allows neither control characters nor U+FFFE, even as entities.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
