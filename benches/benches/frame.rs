@@ -1,6 +1,4 @@
 //! What the frames between nodes cost: messages to bytes, and bytes to messages.
-//!
-//! Must not know links or what a message is for.
 
 use std::hint::black_box;
 
@@ -14,7 +12,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::ring::Epoch;
 
-/// A multi-get of Grafana's clients, all its keys on one home.
+/// A multi-get of Grafana's clients, all its keys on one replica.
 const MANY: usize = 100;
 
 const ID: RequestId = RequestId(7);
@@ -54,7 +52,7 @@ fn decoding(criterion: &mut Criterion, messages: &[(&str, Message)]) {
         let mut bytes = BytesMut::new();
         encode(message, &mut bytes).expect("within all limits");
         group.bench_function(*name, |bencher| {
-            // Decoding eats its buffer, so each turn gets one of its own; filling it is not measured.
+            // Decoding consumes its buffer, so each iteration gets a new one. Filling it is not measured.
             bencher.iter_batched_ref(
                 || bytes.clone(),
                 |buffer| decode(buffer).expect("as encoded").expect("the whole frame"),

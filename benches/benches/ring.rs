@@ -1,6 +1,4 @@
-//! What placement costs: the walk of the ring once a config, and the way from a key to its homes once a request.
-//!
-//! Must not know liveness or the engine.
+//! The cost of placement: the walk of the ring, once per config, and the lookup of a key's replicas, once per request.
 
 use std::hint::black_box;
 

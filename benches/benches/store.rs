@@ -1,6 +1,5 @@
-//! What the store costs: reads, entries from other homes, read-modify-writes, writes that must make room, sweeps, pages.
-//!
-//! Must not know the cluster. One thread: no lock is ever waited for.
+//! The cost of the store's operations: reads, entries from other replicas, read-modify-writes, writes that must evict,
+//! sweeps, pages. There is one thread, so no lock is contended.
 
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion};
@@ -21,10 +20,10 @@ const COLD_KEYS: usize = 100_000;
 /// From one of them to the next: a prime, and far from its neighbour's neighbours.
 const COLD_STRIDE: usize = 48_271;
 
-/// So many that, going round, none is held any more when its turn comes again.
+/// Enough keys that each has been evicted when the cycle reaches it again.
 const MANY_KEYS: usize = 20_000;
 
-/// Places for entries that a node's sweep looks at.
+/// The index slots that a node's sweep visits.
 const SWEEP_ENTRIES: usize = 4096;
 
 /// Twelve for each partition, on average.
@@ -62,7 +61,7 @@ fn reads(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Reads of [`WARMED_MAX`] keys of many, in an order that no cache foresees: as they come, and touched before.
+/// Reads of [`PREFETCH_KEYS_MAX`] keys of many, in an order that no cache foresees: as they come, and touched before.
 fn batches(criterion: &mut Criterion) {
     let keys = keys(COLD_KEYS);
     let store = store_of(1 << 30);
@@ -209,7 +208,7 @@ fn sweeps(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Pages of a partition, as a home that returns copies it: of a store of small items, each page to its end.
+/// Pages of a partition, as a replica that returns copies it: of a store of small items, each page to its end.
 fn pages(criterion: &mut Criterion) {
     let (store, value) = (store_of(ROOMY_BYTES), value(100));
     for number in 0..PAGED_KEYS {

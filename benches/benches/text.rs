@@ -1,6 +1,4 @@
 //! What the memcached grammar costs: commands from bytes, responses to bytes.
-//!
-//! Must not know a node: what a command does is measured elsewhere.
 
 use std::hint::black_box;
 
@@ -83,7 +81,7 @@ fn values_of(count: usize, bytes: usize) -> Response {
     Response::Values { with_cas: false, values }
 }
 
-/// Looks at all that a command names: keys are cut out of the line only when they are asked for.
+/// Visits every key of a command, because keys are cut out of the line lazily.
 fn bytes_named(step: &ParseStep<'_>) -> usize {
     match step {
         ParseStep::Command { command: Command::Get { keys, .. }, .. } => keys.iter().map(<[u8]>::len).sum(),

@@ -66,7 +66,7 @@ pub fn item(value: &Bytes) -> Item {
     Item { value: value.clone(), flags: 0, cas: stamp(0).0, expiry: Expiry::NEVER, marks: ItemMarks::NONE }
 }
 
-/// What a home keeps of write `number` of a key: the higher the number, the newer.
+/// What a replica keeps of write `number` of a key: the higher the number, the newer.
 pub fn entry(number: u64, value: &Bytes) -> Entry {
     let version = Version { ballot: ballot(), stamp: stamp(number) };
     Entry { version, body: Body::Item(item(value)) }

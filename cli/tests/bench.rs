@@ -1,4 +1,4 @@
-//! `memring bench` against a real node: what it counts is what was asked. Must not know how it sends.
+//! `memring bench` against a real node: its counts match the requests that the node received.
 
 use std::fs;
 use std::io::{Cursor, Read};
@@ -25,7 +25,7 @@ fn counter(node: &Node, name: &str) -> u64 {
     object(&json)[name].as_u64().expect("a number")
 }
 
-/// Until the node has been asked for more keys than these.
+/// Waits until more than this many keys have been requested from the node.
 fn until_requested(node: &Node, keys: u64) {
     eventually("the load runs", || (counter(node, "cmd_get") > keys).then_some(()));
 }

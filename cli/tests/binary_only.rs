@@ -1,4 +1,4 @@
-//! memring's commands against servers that allow only the binary protocol. Must not know how they connect.
+//! memring's commands against servers that allow only the binary protocol.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,6 +1,6 @@
-//! `memring certs`: what it makes is what nodes and clients take, and a running cluster gets new ones step by step.
+//! `memring certs`: nodes and clients accept what it creates, and a running cluster gets new certificates step by step.
 //!
-//! The nodes of the second part are this test's own: they tell what they have read.
+//! The nodes of the second part are mocks that report which files they have read.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -143,11 +143,11 @@ fn what_cannot_be_is_refused_and_nothing_is_written() {
     assert!(code == Some(1) && error.contains("ca.key: not the key of "), "{error}");
 }
 
-/// Nodes that read the folder when they are asked, but each only every so many times.
+/// Mock nodes that reread the directory on a request, but each only on every nth.
 struct Cluster {
     folder: PathBuf,
     addresses: Vec<String>,
-    /// What each has read, and how often it was asked.
+    /// What each node has read, and how many requests it got.
     read: Mutex<Vec<(Vec<String>, i64, usize)>>,
 }
 

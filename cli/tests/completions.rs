@@ -1,4 +1,4 @@
-//! `memring completions`: every command and flag is there, and bash takes the script. Must not know the scripts' insides.
+//! `memring completions`: every command and flag is there, and bash takes the script.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

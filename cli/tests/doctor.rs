@@ -1,4 +1,4 @@
-//! `memring doctor` against real nodes that are set up wrongly, and right. Must not know how mistakes are found.
+//! `memring doctor` against real nodes that are set up wrongly, and right.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,6 +1,7 @@
-//! What the pages name is there: headings behind links, flags, variables, metrics, chart values, make targets and source files.
+//! What the pages name is there: headings behind links, flags, variables, metrics, chart values, make targets and
+//! source files.
 //!
-//! Must not know what any of them does. `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md.
+//! `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md.
 
 use std::collections::BTreeSet;
 
@@ -117,7 +118,7 @@ fn variables_in_the_pages_exist() {
     let options = shown["options"].as_object().expect("an object").keys();
     let mut variables: BTreeSet<String> =
         options.map(|key| format!("MEMRING_{}", key.to_uppercase().replace('-', "_"))).collect();
-    // Of the commands that ask, and of the scripts.
+    // Those of the client commands, and of the scripts.
     let others =
         ["SERVER", "USER", "PASSWORD_FILE", "TLS", "CA", "CERT", "KEY", "SERVER_NAME", "CERTS", "CONFIG", "BIN"];
     variables.extend(others.map(|name| format!("MEMRING_{name}")));

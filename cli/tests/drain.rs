@@ -1,4 +1,4 @@
-//! `memring drain` of real nodes: its output, its refusal, and its cancellation. Must not know how a share moves.
+//! `memring drain` of real nodes: its output, its refusal, and its cancellation.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! `memring export`, and `memring import` of its file, on real nodes. Must not know the format.
+//! `memring export`, and `memring import` of its file, on real nodes.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -182,7 +182,8 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
         let request = format!("ms item-{number:04} 8000 Lall\r\n{value}\r\n");
         eventually("it is stored", || (exchange(&first, request.as_bytes()) == b"HD\r\n").then_some(()));
     }
-    // Reads copy items to replicas that lack them. With room for that, one read does not change the result of the next.
+    // Reads copy items to replicas that lack them. With free memory for that, one read does not change the result of
+    // the next.
     let held = nodes.map(|node| {
         assert_eq!(exchange(node, b"cache_memlimit 64\r\n"), b"OK\r\n");
         let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));

@@ -1,4 +1,4 @@
-//! `memring flush` against a real node: at once, over a time, stopped half way, and by prefix. Must not know how a flush spreads.
+//! `memring flush` against a real node: at once, over a time, stopped half way, and by prefix.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

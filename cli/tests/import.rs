@@ -1,4 +1,4 @@
-//! `memring import` from a real memcached, and from another ring. Must not know how it copies.
+//! `memring import` from a real memcached, and from another ring.
 //!
 //! `MEMCACHED_BIN` names memcached's program; without one, its tests say that they were left out.
 
@@ -30,7 +30,7 @@ pub(crate) fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
     }
     let port = unused_port().to_string();
     let mut command = Command::new(program);
-    // As root it wants to be told whose process it is.
+    // As root, memcached requires `-u`.
     command.args(["-p", &port, "-l", "127.0.0.1", "-U", "0", "-m", "256", "-I", "2m", "-u", "root"]).args(more);
     let process = Process::start(&mut command);
     let address = format!("127.0.0.1:{port}");

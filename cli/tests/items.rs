@@ -1,4 +1,4 @@
-//! `memring get`, `set`, `delete` and `stats` against a real node. Must not know how they ask.
+//! `memring get`, `set`, `delete` and `stats` against a real node.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -148,7 +148,7 @@ fn keys_are_counted_and_touched_and_servers_pinged() {
         code == Some(0) && text.starts_with(&format!("{}: 1.6", node.address)) && text.ends_with(" ms\n"),
         "{text}"
     );
-    // Each is asked, also behind one that is gone.
+    // Each server is queried, even after one that is down.
     let gone = Node::alone().address.clone();
     let servers = format!("{gone},{}", node.address);
     let (code, text, error) = capture(&mut memring(&["ping", "--server", &servers]));

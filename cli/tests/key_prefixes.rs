@@ -1,7 +1,7 @@
 //! Ports that put something before each key: a client there sees what it would see if the cluster were its own.
 //!
-//! The same requests go to such a port and to one without a prefix, each to another node of three. The answers must be the same,
-//! byte for byte. Must not know how a prefix gets into a request.
+//! The same requests go to such a port and to one without a prefix, each to another node of three. The answers must be
+//! the same, byte for byte.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -51,7 +51,7 @@ fn say_text(address: &str, requests: &str) -> String {
     String::from_utf8(say(address, format!("{requests}mn\r\n").as_bytes(), b"MN\r\n")).expect("text")
 }
 
-/// Requests of the text protocol, with the cas tokens that they ask for.
+/// Requests of the text protocol, with the cas tokens that they fetch.
 fn text_requests() -> String {
     let many: String = (0..3000).map(|number| format!(" m{}", number % 700)).collect();
     let keys_of_a_long_line: String = (0..9000).map(|number| format!(" long-key-{number}")).collect();
@@ -78,7 +78,7 @@ fn text_requests() -> String {
 fn a_client_of_a_port_with_a_prefix_sees_its_own_keys_as_it_names_them() {
     let nodes = cluster();
     let (whole, prefixed) = (&nodes[0].0.address, &nodes[1].1);
-    // What `me` tells of the last access depends on when it is asked.
+    // The last access that `me` reports depends on the time of the request.
     let requests = text_requests();
     let (expected, answers) = (say_text(whole, &requests), say_text(prefixed, &requests));
     let mut lines = expected.lines().zip(answers.lines()).enumerate();
@@ -174,7 +174,7 @@ fn refuses_what_concerns_other_keys(whole: &str, prefixed: &str) {
     assert_eq!(say_text(whole, "get one\r\n"), "VALUE one 0 4\r\nmain\r\nEND\r\nMN\r\n", "nothing was flushed");
 }
 
-/// The command line asks by the client library, which sends keys to the nodes that hold them if it is told of a ring.
+/// The CLI uses the client library, which sends keys to their replicas if it learns of a ring.
 fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
     for number in 0..20 {
         let key = format!("routed-{number}");

@@ -1,4 +1,4 @@
-//! `memring keys` on real nodes that hold copies. Must not know how it asks them.
+//! `memring keys` on real nodes that hold copies.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

@@ -1,5 +1,4 @@
-//! A node whose values are some megabytes each: it fills its memory, stays within it, and needs few mappings. Must not know
-//! how it keeps them.
+//! A node whose values are some megabytes each: it fills its memory, stays within it, and needs few mappings.
 //!
 //! `LARGE_MB="1024 2048"` says how much memory the nodes have, one after the other.
 

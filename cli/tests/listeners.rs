@@ -1,4 +1,4 @@
-//! Listeners of `memring memcached` that have their own protocol or TLS. Must not know how arguments are read.
+//! Listeners of `memring memcached` that have their own protocol or TLS.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

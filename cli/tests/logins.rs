@@ -1,5 +1,4 @@
-//! Every command against a node that wants a login, by its port for clients and by its Unix socket alone. Must not know how a
-//! login is said.
+//! Every command against a node that wants a login, by its port for clients and by its Unix socket alone.
 
 use std::path::PathBuf;
 

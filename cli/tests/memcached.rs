@@ -1,4 +1,4 @@
-//! The binary in memcached's place: its name, its exit codes, a chart's arguments. Must not know how arguments are read (`cli/src/memcached`).
+//! The binary as a replacement for memcached: its name, its exit codes, a chart's arguments.
 
 use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -52,7 +52,7 @@ fn what_is_wrong_is_one_line() {
         (&["-I", "5g"], 2),
         (&["-c", "0"], 2),
         (&["-c", "2000000"], 2),
-        // A gigabyte, told in bytes.
+        // A gigabyte, given in bytes.
         (&["-m", "1073741824"], 2),
         (&["-Z"], 2),
         (&["-S"], 2),
@@ -111,7 +111,7 @@ fn a_node_alone_advertises_no_address_to_clients_of_other_hosts() {
     }
 }
 
-/// A figure of `stats settings`, asked over a Unix socket.
+/// Reads a value of `stats settings` over a Unix socket.
 fn setting(client: &UnixStream, name: &str) -> String {
     let mut client = BufReader::new(client);
     client.get_mut().write_all(b"stats settings\r\n").expect("sent");

@@ -1,4 +1,4 @@
-//! Two real processes of one name: one lives on, and clients notice nothing. Must not know how that is settled.
+//! Two real processes with one node name: one survives, and clients notice nothing.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -27,7 +27,7 @@ fn cluster() -> [Node; 3] {
     nodes
 }
 
-/// Writes and reads back through a node until it is told to stop; how often.
+/// Writes and reads back through a node until it is stopped, and returns how often.
 #[expect(clippy::disallowed_methods, reason = "real clients work for as long as the story takes")]
 fn work(node: &Node, name: &str, stops: &AtomicBool) -> u64 {
     let mut stream = TcpStream::connect(&node.address).expect("it listens");

@@ -1,5 +1,5 @@
-//! Nodes on hosts with several networks, with no way out of them, and without IPv6: each in a network namespace of its own, which
-//! nothing leaves. Must not know how addresses are chosen.
+//! Nodes on hosts with several networks, with no way out of them, and without IPv6: each in a network namespace of its
+//! own, which nothing leaves.
 #![cfg(target_os = "linux")]
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Certificates and keys of the `openssl` command, at real nodes and with memring's commands. Must not know how they are verified.
+//! Certificates and keys of the `openssl` command, at real nodes and with memring's commands.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -34,7 +34,7 @@ impl Folder {
     fn signed(&self, name: &str, key: &str, ca: &str, digest: &str) {
         self.openssl(&format!("req -new -newkey {key} -nodes -keyout {name}.key -out request -subj /CN=localhost"));
         let rest = format!("-in request -CA {ca}.crt -CAkey {ca}.key -set_serial 1 -{digest} -out {name}.crt");
-        // From 3.2 on, OpenSSL has to be asked for version 1.
+        // From 3.2 on, OpenSSL creates version 1 only on request.
         if self.run(&format!("req -x509v1 -config /dev/null {rest}")).0 != Some(0) {
             self.openssl(&format!("x509 -req {rest}"));
         }

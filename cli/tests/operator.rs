@@ -1,4 +1,4 @@
-//! What an operator sees of real nodes, and does to them. Must not know what is tested.
+//! What an operator sees of real nodes, and does to them.
 
 use std::process::Command;
 

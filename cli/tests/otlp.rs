@@ -1,5 +1,5 @@
-//! How a node treats the receiver of its traces: headers, https, refusals, retries and the last spans. The receivers are this
-//! test's own, on loopback. Must not know what spans say.
+//! How a node treats the receiver of its traces: headers, https, refusals, retries and the last spans. The receivers
+//! are this test's own, on loopback.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

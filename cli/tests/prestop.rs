@@ -1,4 +1,4 @@
-//! `memring prestop` against an API server with a made-up CA, and a node of a ring of two. Must not know how a node drains.
+//! `memring prestop` against an API server with a made-up CA, and a node of a ring of two.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::certificates::Authority;
 use crate::real::{Node, eventually, memring, nobody};
 
-/// How a line begins that says why nobody was asked.
+/// The start of the line that explains why the API server was not queried.
 const UNREACHABLE: &str = "the API server request failed, assuming a restart: ";
 
 /// What an account's token looks like, as far as HTTP cares.
@@ -24,7 +24,7 @@ fn credentials(authority: &Authority, folder: &Path) {
     std::fs::write(folder.join("token"), format!("{TOKEN}\n")).expect("written");
 }
 
-/// Answers one request with `answer`, and gives back what was asked. `None` never answers.
+/// Answers one request with `answer`, and returns the request. `None` never answers.
 fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<String>) -> String {
     let (stream, _) = listener.accept().expect("asked");
     stream.set_nonblocking(true).expect("a socket");
@@ -44,7 +44,7 @@ fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<
             Some(answer) => {
                 stream.write_all(answer.as_bytes()).await.expect("answered");
                 stream.flush().await.expect("answered");
-                // An answer that tells its length may end without a word.
+                // A response with a length may end without a TLS close notification.
                 if !answer.contains("Content-Length") {
                     stream.shutdown().await.expect("answered");
                 }
@@ -68,7 +68,7 @@ fn set(spec: &str) -> String {
 struct Ended {
     code: Option<i32>,
     said: String,
-    /// What it asked the API server last.
+    /// Its last request to the API server.
     requests: String,
 }
 
@@ -132,7 +132,7 @@ fn a_pod_that_comes_back_and_a_set_that_goes_drain_nothing() {
         ("rubbish".to_owned(), unreachable("not an HTTP response"), 1),
         (set(""), unreachable("cannot parse the answer: missing field `replicas`"), 1),
     ] {
-        // Nobody listens there: a drain that is begun is told.
+        // Nobody listens there, so an attempt to drain shows in the output.
         let ended = prestop(&["--admin", &nobody()], &authority, &authority, vec![Some(answer.clone())]);
         let Ended { said, requests, .. } = &ended;
         assert!(said.starts_with(&format!("prestop: {line}")) && said.lines().count() == 1, "{answer}: {said}");

@@ -1,5 +1,4 @@
-//! Profiles of a real node under load: what they show, who may take them, and that no request suffers. Must not know how samples
-//! are taken.
+//! Profiles of a real node under load: what they show, who may take them, and that no request suffers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,7 +15,7 @@ const PPROF: &str = "/debug/pprof/profile";
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// Asks without waiting for the answer.
+/// Sends a request without waiting for the response.
 fn begin(node: &Node, path: &str, header: &str) -> TcpStream {
     let mut stream = TcpStream::connect(&node.admin).expect("it answers");
     stream.write_all(format!("GET {path} HTTP/1.0\r\n{header}\r\n").as_bytes()).expect("sent");

@@ -1,7 +1,6 @@
-//! What users of commit c1ad7e1 wrote goes on working: its commands and flags, variables and configuration keys, metrics, chart
-//! values, and the Rust client's functions. The lists beside this file are that commit's, made by its own binary and sources.
-//!
-//! Must not know what any of them does.
+//! What users of commit c1ad7e1 wrote goes on working: its commands and flags, variables and configuration keys,
+//! metrics, chart values, and the Rust client's functions. The lists beside this file are that commit's, made by its
+//! own binary and sources.
 
 use std::collections::BTreeMap;
 

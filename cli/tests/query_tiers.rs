@@ -1,6 +1,6 @@
 //! The shares in docs/query-tiers.md fit the keys that Loki, Mimir and Tempo really use.
 //!
-//! The keys are those of the products' own tests, or made as their sources make them. Must not know what a share does.
+//! The keys are those of the products' own tests, or made as their sources make them.
 
 use crate::real::{capture, memring};
 

@@ -1,4 +1,4 @@
-//! Which replies share a TLS record: those whose requests did. Must not know how a node finds that out.
+//! Which replies share a TLS record: those whose requests did.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,7 +1,6 @@
 //! Strangers at a cluster with TLS: each is refused, which each node says once, and the members stay who they are.
 //!
-//! Strangers are nodes that are set up wrongly, where such ones start, and else what an attacker would send. Must not know how they
-//! are found out.
+//! Strangers are nodes that are set up wrongly, where such ones start, and else what an attacker would send.
 
 use std::cell::Cell;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! New certificates at a running node, and what its statistics say of TLS. Must not know how files are read.
+//! New certificates at a running node, and what its statistics say of TLS.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `memring ring` against a real node. Must not know how keys are placed.
+//! `memring ring` against a real node.
 
 use serde_json::Value;
 

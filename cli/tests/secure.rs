@@ -1,6 +1,5 @@
-//! Real nodes with the files of `memring certs`: commands and the client library reach them, and new files come while they work.
-//!
-//! Must not know how nodes read files.
+//! Real nodes with the files of `memring certs`: commands and the client library reach them, and new files come while
+//! they work.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `memring serve` told what cannot be, and asked what would hold. Must not know how arguments are read.
+//! `memring serve` with invalid options, and `--check`.
 
 use std::path::Path;
 use std::process::{Command, Output};

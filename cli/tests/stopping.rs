@@ -1,4 +1,4 @@
-//! Real nodes that are told to stop: what clients see of it. Must not know how a node stops.
+//! What clients observe while real nodes stop on a signal.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

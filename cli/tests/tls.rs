@@ -1,6 +1,4 @@
 //! Commands by TLS: to nodes behind an end of TLS of this test's own, as some put before servers that have none.
-//!
-//! Must not know how certificates are checked.
 
 use std::net::TcpListener;
 use std::process::Command;

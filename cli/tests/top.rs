@@ -1,4 +1,4 @@
-//! `memring top` in a real terminal, on real nodes. Must not know how it is drawn.
+//! `memring top` in a real terminal, on real nodes.
 
 #[path = "../src/top/screen.rs"]
 #[expect(dead_code, reason = "here it only panics")]
@@ -184,7 +184,7 @@ fn a_shell_suspends_it_and_has_its_screen_meanwhile() {
         terminal.press("fg\r");
     }
     terminal.shows(&["1 of 1 nodes alive"]);
-    // One that is stopped ends when it is told to.
+    // A stopped process still exits on a signal.
     terminal.press(CTRL_Z);
     terminal.shows_so("the shell's screen", |text| text.matches("Stopped").count() == 3);
     terminal.press("top=$(jobs -p); kill %1; tail --pid=$top -f /dev/null; jobs\r");
@@ -242,7 +242,7 @@ fn disks_have_a_column() {
     assert!(json["nodes"][0]["disk_limit_bytes"].as_u64() > Some(32 << 20), "{json}");
 }
 
-/// A node of one's own, which tells a key that would clear the screen and name the window.
+/// A mock node that reports a key which would clear the screen and set the window's title.
 fn serve_one_key(listener: &TcpListener) {
     let address = listener.local_addr().expect("bound");
     let member = format!(r#"{{"name":"n1","state":"alive","client":"{address}"}}"#);

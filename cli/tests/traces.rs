@@ -1,5 +1,4 @@
-//! Requests that are traced over real nodes, at a receiver that reads OTLP by the numbers of its fields. Must not know how nodes
-//! trace.
+//! Requests that are traced over real nodes, at a receiver that reads OTLP by the numbers of its fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -93,7 +92,7 @@ struct Span {
     id: String,
     parent: String,
     name: String,
-    /// 2 where something is answered, 3 where it is asked.
+    /// 2 for a server span, 3 for a client span.
     kind: u64,
     times: (u64, u64),
     attributes: BTreeMap<String, String>,
@@ -169,8 +168,8 @@ fn is_whole(trace: &[Span]) -> bool {
         && trace.iter().filter(|span| span.kind == 3).all(answered)
 }
 
-/// Has requests traced, each with the opaque token that says so, until one has arrived whole: a busy node may ask others again,
-/// or hear too late what they understand. Its id and its spans.
+/// Traces requests, each marked by its opaque token, until one trace has arrived complete: a busy node may retry, or
+/// learn too late what its peers support. Returns its id and its spans.
 #[expect(
     clippy::disallowed_methods,
     reason = "nodes send spans when they have some, and nobody says when all are there"

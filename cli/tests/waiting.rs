@@ -1,5 +1,4 @@
-//! Nodes that are told to join others and find none: what they say, and what their clients get. Must not know who founds a
-//! ring, nor when (`engine/src/cluster/ring/tests`).
+//! Nodes with `--join` that find no peer: what they log, and what their clients get.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -22,7 +21,7 @@ fn until_logged(node: &Node, text: &str) {
 fn what_is_wrong_with_a_join_address_is_logged() {
     let other = Node::alone();
     let nobody = nobody();
-    // Longer than any label of a name: the resolver asks nobody.
+    // Longer than any DNS label, so the resolver sends no query.
     let no_name = "x".repeat(64);
     let cases = [
         (
@@ -51,7 +50,7 @@ fn a_node_whose_join_addresses_are_all_itself_says_so() {
     let port = unused_port().to_string();
     let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
     until_logged(&node, "--join names only this node");
-    // By another address than the one that it tells others.
+    // By another address than the one that it advertises.
     let port = unused_port().to_string();
     let node =
         Node::start_at(&port, &["--expect=2", "--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);

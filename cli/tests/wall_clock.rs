@@ -1,5 +1,5 @@
 //! A node whose machine's wall clock is wrong when it starts and corrected later, and one whose machine is suspended: a
-//! library that the process loads first changes what the clocks show. Must not know how the node reads them.
+//! library that the process loads first changes what the clocks show.
 #![cfg(target_os = "linux")]
 
 use std::io::{BufRead, BufReader, Write};
@@ -30,7 +30,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
-/// A node that is told a clock's file by this variable.
+/// Starts a node that gets the path of a clock's file in this variable.
 fn node_with(variable: &str) -> (Node, PathBuf) {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{variable}-{}", std::process::id()));
     std::fs::create_dir_all(&folder).expect("a folder");
@@ -109,7 +109,7 @@ fn dates_follow_a_wall_clock_that_is_corrected_and_counted_seconds_do_not() {
     let soon = dumped.iter().find(|line| line.starts_with("key=soon ")).expect("it is there");
     let ends = soon.split(' ').find_map(|word| word.strip_prefix("exp=")).expect("it ends");
     assert!(ends.parse::<i64>().expect("a number").abs_diff(unix_s() + 60) <= 3, "{soon}");
-    // And so are they kept for the next life, whose clock is right from its start on.
+    // They are also saved that way for the next run, whose clock is right from the start.
     drop(client);
     let Node { mut process, .. } = node;
     let pid = process.0.id().to_string();

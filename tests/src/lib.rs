@@ -1,4 +1,4 @@
-//! What memring's whole-cluster tests share: the simulator, real clusters, and the checkers of both.
+//! Support for tests of whole clusters: the simulator, clusters of real processes, and the history checkers for both.
 
 pub mod check;
 pub mod real;

@@ -11,7 +11,7 @@ fn knob(name: &str, otherwise: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| otherwise.to_owned())
 }
 
-/// Runs a story of the program, in a folder that goes with it if it ends well.
+/// Runs a scenario of the program, in a folder that goes with it if it ends well.
 #[track_caller]
 fn run_scenario(name: &str, binary: &str, scenario: impl FnOnce(&str, &Path) -> Result<(), String>) {
     let logs: PathBuf = std::env::temp_dir().join(format!("memring-client-{name}-{}", std::process::id()));

@@ -18,7 +18,7 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// The inner loop runs a fifth of the seeds; `SIM_SEEDS`, set to whatever number, asks for all of them.
+/// A normal run uses a fifth of the seeds, and all if `SIM_SEEDS` is set to any number.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     0..if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(5) }
 }
@@ -95,7 +95,7 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
         cluster.crash(late);
         cluster.skew_ms[late] = hour_either_way(seed);
         cluster.run_for(seconds(1));
-        // It hears what the others say when a fourth joins, and nobody hears it: no clock is told to it.
+        // It hears the others when a fourth joins, but nobody hears it, so no clock reading is sent to it.
         for other in (0..4).filter(|other| *other != late) {
             cluster.network.cut(late, other);
         }
@@ -109,7 +109,7 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
     }
 }
 
-/// Asks, and says between which moments of true time it was carried out.
+/// Sends a request, and returns the reply and the true times between which it was executed.
 fn timed_request(cluster: &mut Cluster, node: usize, line: &str) -> (Response, u64, u64) {
     let before = cluster.true_time().0;
     let answer = cluster.call(node, line).unwrap_or_else(|| panic!("{line} through node {node}: no answer"));

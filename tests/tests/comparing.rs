@@ -46,7 +46,7 @@ fn one_message_confirms_all_keys_where_the_copies_agree() {
     let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
     for node in 0..3 {
         for verb in ["get", "gets"] {
-            // What is deleted and what never was are agreed upon too; a key asked for twice is answered twice.
+            // Deleted and absent keys are agreed upon too. A key requested twice is answered twice.
             let found = get(&mut cluster, node, verb, &["e", "c", "a", "nothing", "a", "b"]);
             assert_eq!(found, of_first(&["e", "a", "a", "b"]), "{verb} through node {node}");
         }
@@ -66,7 +66,7 @@ fn a_replica_that_missed_a_write_answers_with_it_all_the_same() {
         set(&mut cluster, 0, "b", "b2");
         assert_eq!(cluster.call(1, "delete d"), Some(Response::Deleted));
         cluster.network.heal();
-        // It has heard a word of the others, and nothing has told it yet what it missed.
+        // It has heard from the others, but has not yet learned what it missed.
         cluster.run_for(Duration::from_millis(150));
         let found = get(&mut cluster, 2, "get", &KEYS);
         let expected = [("a", "a1"), ("b", "b2"), ("c", "c1"), ("e", "e1")];
@@ -101,7 +101,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
             let line = format!("get {}", KEYS.join(" "));
             match cluster.call(node, &line) {
                 Some(Response::Values { values, .. }) => assert_eq!(values.len(), KEYS.len(), "seed {seed}"),
-                // Nobody could be asked in time.
+                // No peer could be queried in time.
                 Some(Response::ServerError(_) | Response::Unmet(_)) => {}
                 answer => panic!("seed {seed}: {answer:?}"),
             }

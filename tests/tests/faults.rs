@@ -16,7 +16,7 @@ fn run_scenario(scenario: &str) {
     run(scenario, &["--free-memory"]);
 }
 
-/// Its lines are figures for people.
+/// Its output is for people.
 #[track_caller]
 fn run(scenario: &str, options: &[&str]) {
     let binary = knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"));

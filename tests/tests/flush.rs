@@ -13,7 +13,7 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// The inner loop runs a fifth of the seeds; `SIM_SEEDS`, set to whatever number, asks for all of them.
+/// A normal run uses a fifth of the seeds, and all if `SIM_SEEDS` is set to any number.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     0..if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(5) }
 }
@@ -38,7 +38,8 @@ fn found(cluster: &mut Cluster, node: usize, prefix: &str) -> usize {
     (0..KEYS).filter(|key| is_found(cluster, *key)).count()
 }
 
-/// What was flushed is gone through every node, however often it is asked for; what came later is there.
+/// Checks that flushed items are absent through every node, however often they are read, and that later ones are
+/// present.
 fn assert_flushed(cluster: &mut Cluster, nodes: &[usize], after: &str) {
     for round in 0..3 {
         for node in nodes {
@@ -87,7 +88,7 @@ fn a_flush_reaches_a_dead_node_when_it_returns() {
         make_whole(&mut cluster, &ALL);
         assert!(agree(&cluster, victim, alive[0]));
         assert_flushed(&mut cluster, &ALL, "new");
-        // Those who were told by the client go: the others know it from each other alone.
+        // The nodes that got the flush from the client go down. The others learn of it only from each other.
         cluster.crash(alive[0]);
         cluster.run_for(seconds(1));
         assert_flushed(&mut cluster, &[victim, alive[1]], "new");
@@ -107,7 +108,7 @@ fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
         write_keys(&mut cluster, &alive, "new");
         cluster.run_for(Duration::from_millis(seed * 331 % 2000));
         cluster.network.heal();
-        // At once: nobody has had the time to tell it anything.
+        // At once, before any peer has had time to notify it.
         for step in 0..60 {
             let key = format!("old-{}", step % KEYS);
             match cluster.call(step % 3, &format!("get {key}")) {
@@ -153,7 +154,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
         for key in 0..KEYS {
             assert_eq!(cluster.call(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
         }
-        // What the teller sends it is refused, not only lost; but it is in touch with the third.
+        // What the sender sends it is refused, not only lost, but its flush state is in sync with the third node.
         cluster.network.split(&[sender], &[lonely]);
         assert!(cluster.request_line(sender, 0, "flush_all"));
         let answers = loop {
@@ -181,7 +182,7 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
         write_keys(&mut cluster, &ALL, "old");
         let (sender, missed) = ((seed % 3) as usize, (seed as usize + 1) % 3);
         let between = 3 - sender - missed;
-        // Only the one that is asked to flush cannot reach it.
+        // Only the node that receives the flush cannot reach it.
         cluster.network.split(&[sender], &[missed]);
         assert_eq!(cluster.call(sender, "flush_all"), Some(Response::Ok));
         assert!(cluster.run_until(seconds(1), |cluster| agree(cluster, missed, between)), "not told within a second");

@@ -1,6 +1,4 @@
-//! Hints that outlive the node that keeps them.
-//!
-//! Must not know segments: what they hold is told by what comes back.
+//! Hints that survive a restart of the node that keeps them.
 
 use std::time::Duration;
 
@@ -11,14 +9,14 @@ const KEYS: usize = 60;
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Room for a dozen hints in memory.
+/// Memory for a dozen hints.
 const FEW_BYTES: usize = 2_000;
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Three nodes with disks. No comparing helps: what a home has missed, hints bring it, or nobody does in time.
+/// Three nodes with disks. No comparing helps: what a replica has missed, hints bring it, or nobody does in time.
 fn with_disks(hint_memory_bytes: usize, seed: u64) -> Cluster {
     let options = ClusterOptions { hint_memory_bytes, hint_disk_bytes: 1 << 20, ..ClusterOptions::default() };
     Cluster::started(options, seed)

@@ -1,6 +1,5 @@
-//! What nodes say to each other while nobody asks them anything, and what the first request after that costs.
-//!
-//! Must not measure processes: `make idle` does.
+//! The traffic between idle nodes, and the cost of the first request after a pause. `make idle` measures real
+//! processes.
 
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
             let answer = cluster.call(coordinator, &format!("incr k{key} 1"));
             let took_us = cluster.now_us() - began_us;
             assert!(matches!(answer, Some(Response::Number(_))), "{answer:?}");
-            // There and back to the leader, from it to the homes for what they know of flushes, and with the write.
+            // There and back to the leader, from it to the replicas for what they know of flushes, and with the write.
             assert!(took_us <= 6 * 800, "seed {seed}, round {round}: {took_us} us");
         }
     });

@@ -150,7 +150,7 @@ fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
         // The longest prefix; what it leaves open is the node's.
         ("set every:but:a 0 0 1\r\nv", "STORED"),
         ("get every:but:a", "VALUE every:but:a 0 1|v|END"),
-        // One answer for all keys of a request: what can be told is told.
+        // One reply covers all keys of a request, and has every value that could be read.
         ("get every:a plain every:but:a", "VALUE plain 0 1|v|VALUE every:but:a 0 1|v|END"),
     ] {
         assert_eq!(request(&mut cluster, 0, line), answer, "{line:?}");

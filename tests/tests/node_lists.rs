@@ -1,4 +1,4 @@
-//! `config get cluster`: what clients that follow the list of nodes are told, and under which version.
+//! `config get cluster`: the list of nodes that clients follow, and its version.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// The version and the list that a node tells.
+/// Returns the version and the list that a node reports.
 fn node_list(cluster: &mut Cluster, node: usize) -> (u32, String) {
     let answer = cluster.call(node, "config get cluster");
     let Some(Response::Text(text)) = &answer else { panic!("node {node}: {answer:?}") };
@@ -22,7 +22,7 @@ fn node_list(cluster: &mut Cluster, node: usize) -> (u32, String) {
     (version, lines.next().expect("a list").to_owned())
 }
 
-/// What all of these nodes tell alike.
+/// Returns the version and the list on which all these nodes agree.
 fn common_node_list(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
     let first = node_list(cluster, nodes[0]);
     for node in nodes {
@@ -56,7 +56,7 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
         cluster.start(3);
         whole(&mut cluster, &all);
         rises(&mut cluster, &all, 4);
-        // Another one returns with another address before anybody asks: no member has come or gone.
+        // Another one returns with another address before any client queries: no member has joined or left.
         cluster.crash(1);
         cluster.subnets[1] = 8;
         cluster.start(1);

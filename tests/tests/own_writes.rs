@@ -27,7 +27,7 @@ fn two_copies(seed: u64) -> Cluster {
     Cluster::started(options, seed)
 }
 
-/// Three, each read and written at level one because that was asked for; a command that looks at the old value reaches two.
+/// Three replicas, read and written at level one by configuration. A command that depends on the old value reaches two.
 fn three_copies(seed: u64) -> Cluster {
     let adjust = |settings: &mut Settings| (settings.read, settings.write) = (Some(Level::One), Some(Level::One));
     let options = ClusterOptions { nodes: NODES, expect: Some(NODES), adjust, ..ClusterOptions::default() };
@@ -150,7 +150,7 @@ fn a_client_reads_what_it_wrote_while_a_replica_is_slow_or_stands_still() {
                 clients[client].go_on(&mut cluster);
             }
             cluster.resume(ill);
-            // What it has missed comes to it before it is asked again.
+            // It gets what it has missed before it is queried again.
             cluster.run_for(ms(3_000));
         }
     });
@@ -196,7 +196,7 @@ fn a_miss_queries_one_more_copy_and_no_third() {
             let expected = if replicas.contains(&coordinator) { 1 } else { 2 };
             assert_eq!(cluster.read_messages() - before, expected, "{key} through node {coordinator}");
         }
-        // What only one copy has is found through any node that asks it first or next.
+        // What only one copy has is found through any node that queries that copy first or second.
         assert_eq!(cluster.call(replicas[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
         cluster.run_for(ms(10));
         let before = cluster.read_messages();
@@ -239,7 +239,7 @@ fn what_the_first_replica_lacks_is_read_and_deleted_at_the_other() {
         cluster.run_for(ms(700));
         assert_eq!(cluster.call(others[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored), "seed {seed}");
         cluster.network.heal();
-        // It is heard again, and nothing has told it yet what it missed.
+        // It is reachable again, but has not yet learned what it missed.
         cluster.run_for(ms(150));
         let found = |cluster: &mut Cluster, node: usize| match cluster.call(node, &format!("get {key}")) {
             Some(Response::Values { values, .. }) => values.len(),

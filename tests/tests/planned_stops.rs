@@ -79,7 +79,7 @@ fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock
     assert_eq!(cluster.call(0, "delete k1"), Some(Response::Deleted));
     set(&mut cluster, 0, "k2", "new");
     [0, 1].into_iter().for_each(|node| evict(&cluster, node, "k2"));
-    // Without the hints, only recovery can tell the member.
+    // Without the hints, only recovery can update the member.
     for node in [0, 1] {
         stop(&mut cluster, &[node]);
         cluster.start(node);

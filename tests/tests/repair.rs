@@ -1,6 +1,6 @@
-//! Stories of copies that differ: comparing brings them together, and nothing else happens.
+//! Scenarios of copies that differ: comparing brings them together, and nothing else happens.
 //!
-//! Nobody reads in them, so that no read mends anything.
+//! Nobody reads in them, so that no read repairs anything.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// The inner loop runs a few seeds; `SIM_SEEDS`, set to whatever number, asks for ten times as many.
+/// A normal run uses a few seeds, and ten times as many if `SIM_SEEDS` is set to any number.
 fn for_seeds(count: u64, scenario: impl Fn(u64)) {
     let count = if std::env::var_os("SIM_SEEDS").is_some() { count * 10 } else { count };
     (0..count).for_each(scenario);
 }
 
-/// Three nodes that keep no hints: what a home misses, only comparing can tell.
+/// Three nodes that keep no hints, so only anti-entropy finds what a replica has missed.
 fn without_hints() -> ClusterOptions {
     ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }
 }
@@ -48,7 +48,7 @@ fn value(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
     }
 }
 
-/// A home is cut off, and misses writes, overwrites and deletes of keys that it holds.
+/// A replica is cut off, and misses writes, overwrites and deletes of keys that it holds.
 fn miss_writes(cluster: &mut Cluster, lonely: usize) {
     for key in 0..60 {
         set(cluster, key % 3, &format!("key-{key}"), "old");
@@ -275,7 +275,7 @@ fn while_copies_evict_nothing_travels_twice_and_comparing_settles() {
     });
 }
 
-/// Items of the large story, their size, and how many of them differ.
+/// Items of the large scenario, their size, and how many of them differ.
 const MANY: usize = 1_000_000;
 const VALUE_BYTES: usize = 1024;
 const DIFFERING: usize = MANY / 100;

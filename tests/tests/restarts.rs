@@ -1,4 +1,4 @@
-//! Planned departures and returns: what a node that is told to stop waits for, what it lends, and that nothing is lost by it.
+//! Planned departures and returns: what a stopping node waits for, what it lends, and that nothing is lost.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Keys of a story.
+/// Keys of a scenario.
 const KEYS: usize = 300;
 
 /// `--stop-wait`.
@@ -22,7 +22,7 @@ fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// The inner loop tells each story with one seed; `SIM_SEEDS`, set to whatever number, asks for some more.
+/// A normal run uses one seed for each scenario, and some more if `SIM_SEEDS` is set to any number.
 fn for_seeds(scenario: impl Fn(u64)) {
     let count = if std::env::var_os("SIM_SEEDS").is_some() { 6 } else { 1 };
     for seed in 0..count {
@@ -74,7 +74,7 @@ fn fill(cluster: &mut Cluster) {
     }
 }
 
-/// How many of the keys are there with their values, asked through a node.
+/// Counts the keys that have their values when read through a node.
 fn held(cluster: &mut Cluster, node: usize) -> usize {
     (0..KEYS).filter(|key| get(cluster, node, &name_of(*key)) == Some(*key)).count()
 }
@@ -205,7 +205,8 @@ fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
     }
 }
 
-/// A cluster of three copies in which one node has not its copies back, for it cannot ask one of the two that have them.
+/// A cluster of three replicas in which one node has not recovered its copies, because it cannot reach one of the two
+/// that have them.
 fn with_one_behind(seed: u64) -> Cluster {
     let mut cluster = Cluster::started(with_copies(3), seed);
     fill(&mut cluster);

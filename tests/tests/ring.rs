@@ -1,6 +1,6 @@
 //! How even the ring is and how little moves when it grows, over many random sets of node names.
 //!
-//! Figures to compare with: replica load of 10 nodes with 256 vnodes strays to max/mean 1.10 in one ring of twenty.
+//! For comparison: the replica load of 10 nodes with 256 vnodes reaches max/mean 1.10 in one ring of twenty.
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, Placement, RingConfig, RingId, RingMember, Share};

@@ -1,6 +1,7 @@
-//! The rules that make the promises true, each as a story of a simulated cluster in which breaking it is seen.
+//! The rules that make the promises true, each as a scenario of a simulated cluster in which breaking it is seen.
 //!
-//! `scripts/mutants.sh` breaks each of them in turn, and expects the story to fail. See ARCHITECTURE.md, "Invariants".
+//! `scripts/mutants.sh` breaks each of them in turn, and expects the scenario to fail. See ARCHITECTURE.md,
+//! "Invariants".
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,13 +15,13 @@ use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// Keys of a story.
+/// Keys of a scenario.
 const KEYS: usize = 12;
 
 /// More than a small store can remember the deletes of.
 const MANY_KEYS: usize = 1000;
 
-/// The inner loop tells each story a few times; `SIM_SEEDS`, set to whatever number, asks for all of them.
+/// A normal run uses a few seeds for each scenario, and all if `SIM_SEEDS` is set to any number.
 fn often(count: usize) -> usize {
     if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(4) }
 }
@@ -45,7 +46,7 @@ fn whole(cluster: &mut Cluster, nodes: &[usize]) {
     assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(nodes)), "nodes {nodes:?} are not whole");
 }
 
-/// Waits until a node would ask these again, which it has not heard for a while.
+/// Waits until a node would query these peers again, after not hearing from them for a while.
 fn in_touch(cluster: &mut Cluster) {
     cluster.run_for(millis(1500));
 }
@@ -59,7 +60,7 @@ fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) -> Option<Res
 enum Seen {
     Value(String),
     Nothing,
-    /// It was not answered, or not by enough homes.
+    /// It was not answered, or not by enough replicas.
     Unread,
 }
 
@@ -80,7 +81,8 @@ fn is_in_doubt(answer: &Option<Response>) -> bool {
     matches!(answer, None | Some(Response::ServerError(_) | Response::Unmet(_)))
 }
 
-/// The story for each of a few seeds, and for each of its keys with the key's homes, in a cluster of its own or a whole one.
+/// The scenario for each of a few seeds, and for each of its keys with the key's replicas, in a cluster of its own or a
+/// whole one.
 fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usize; 3])) {
     for seed in 0..often(2) as u64 {
         let mut cluster = Cluster::started(options.clone(), seed);
@@ -90,7 +92,7 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
             scenario(&mut cluster, &key, replicas);
             cluster.network.heal();
             whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
-            // Peers that fall silent again and again are let back ever later: each story begins with a clean slate.
+            // Peers that fall silent again and again are let back ever later: each scenario begins with a clean slate.
             cluster.run_for(RELAPSE_WINDOW + seconds(1));
         }
     }
@@ -106,7 +108,7 @@ fn a_new_leader_sees_what_one_other_replica_holds() {
         in_touch(cluster);
         cluster.crash(first);
         cluster.run_for(seconds(1));
-        // The second home orders from now on, and only the third has the value.
+        // The second replica orders from now on, and only the third has the value.
         assert_eq!(cluster.call(second, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
         assert_eq!(get(cluster, third, key), holds("ab"));
         cluster.start(first);
@@ -161,8 +163,9 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
 fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
-        // The first home orders an add that is still on its way to the third when the second home takes over. The third
-        // hears of that only by being looked at, and answers before it has got the add; the answer takes longer than it.
+        // The first replica orders an add that is still on its way to the third when the second replica takes over. The
+        // third hears of that only by being looked at, and answers before it has got the add; the answer takes longer
+        // than it.
         cluster.take_answers();
         cluster.network.cut(first, second);
         cluster.network.slow_link(first, third, 10_000);
@@ -190,7 +193,7 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
         let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is no home");
         assert_eq!(set(cluster, client, key, "0"), Some(Response::Stored));
         cluster.take_answers();
-        // The first attempt is on its way for long; the second reaches the same home, and is acknowledged.
+        // The first attempt is on its way for long; the second reaches the same replica, and is acknowledged.
         cluster.network.slow_link(client, first, 2_500_000);
         assert!(cluster.request_line(client, 1, &format!("set {key} 0 0 1\r\n1")));
         cluster.network.heal();
@@ -207,14 +210,15 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
     });
 }
 
-/// Leaves the first home with memories of a term that is over, the third alone knowing the newer value and the term that
-/// it was written in, and the second home empty. The first and the second hear each other, and nobody hears the third.
+/// Leaves the first replica with memories of a term that is over, the third alone knowing the newer value and the term
+/// that it was written in, and the second replica empty. The first and the second hear each other, and nobody hears the
+/// third.
 fn forget_a_term(cluster: &mut Cluster, key: &str, [first, second, third]: [usize; 3]) {
     assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
     leave_to_the_third(cluster, key, [first, second, third]);
 }
 
-/// Leaves the third home alone knowing the value, which nobody hears then, and the second home empty.
+/// Leaves the third replica alone knowing the value, which nobody hears then, and the second replica empty.
 fn leave_to_the_third(cluster: &mut Cluster, key: &str, [first, second, third]: [usize; 3]) {
     cluster.network.split(&[first], &[second, third]);
     cluster.run_for(seconds(1));
@@ -253,7 +257,7 @@ fn a_recovering_replica_acknowledges_nothing() {
 fn a_recovering_replica_promises_nothing() {
     for_keys(&without_hints(), |cluster, key, [first, second, third]| {
         leave_to_the_third(cluster, key, [first, second, third]);
-        // Neither the first home nor the empty one has the key: together they would agree that nobody has.
+        // Neither the first replica nor the empty one has the key: together they would agree that nobody has.
         let answer = cluster.call(first, &format!("touch {key} 0"));
         assert!(is_in_doubt(&answer), "{answer:?}");
         cluster.network.heal();
@@ -300,7 +304,7 @@ fn recovery_brings_back_what_was_promised() {
         cluster.network.heal();
         cluster.start(second);
         whole(cluster, &ALL);
-        // The first home still believes in its term, and the second has promised a later one in an earlier life.
+        // The first replica still believes in its term, and the second promised a later one before it restarted.
         cluster.network.split(&[third], &[first, second]);
         in_touch(cluster);
         let stored = set(cluster, first, key, "b") == Some(Response::Stored);
@@ -445,7 +449,7 @@ fn what_has_expired_holds_back_what_it_replaced() {
         assert_eq!(cluster.call(first, &format!("set {key} 0 2 1\r\nb")), Some(Response::Stored));
         cluster.run_for(seconds(6));
         assert_eq!(get(cluster, second, key), Seen::Nothing, "it has expired");
-        // Who has made it is gone before the third can be told.
+        // The node that made it is down before it can notify the third.
         cluster.crash(first);
         cluster.network.heal();
         in_touch(cluster);
@@ -693,8 +697,8 @@ fn a_hint_is_no_copy() {
     });
 }
 
-/// Two that do not see each other, and a third that sees both: both might found, and the third is asked by both. Whichever
-/// asks first has its consent. The smaller name starts later, by any time that makes the two meet in between.
+/// Two nodes do not see each other, and a third sees both. Both might found the ring, and request the third's consent;
+/// the first request gets it. The smaller name starts later, by any time that makes the two meet in between.
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn of_two_that_would_found_one_does_whom_all_it_sees_consent_to() {
@@ -720,8 +724,8 @@ fn of_two_that_would_found_one_does_whom_all_it_sees_consent_to() {
     }
 }
 
-/// The name of a key whose homes among the first three nodes are these, of whom one is no home any more once the fourth
-/// has joined; the homes that stay, in the order of the new placement, and the one that does not.
+/// The name of a key whose replicas among the first three nodes are these, of whom one is no replica any more once the
+/// fourth has joined; the replicas that stay, in the order of the new placement, and the one that does not.
 fn displaced(seed: u64) -> Vec<(String, usize, [usize; 2])> {
     let cluster = Cluster::started(ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() }, seed);
     let of_key = |number: usize| {
@@ -758,7 +762,7 @@ fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
-        // All that the displaced home hears comes late.
+        // All that the displaced replica hears comes late.
         for other in [first, behind, 3] {
             cluster.network.slow_link(other, displaced, 300_000);
         }
@@ -789,7 +793,7 @@ fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
         let before = epoch(&cluster, first);
         let joined = |cluster: &Cluster| [first, 3].iter().all(|node| epoch(cluster, *node) == before + 2);
         assert!(cluster.run_until(seconds(60), joined), "the fourth has not joined");
-        // The two still are a majority of the old homes, and this write is a majority's of the new ones.
+        // The two still are a majority of the old replicas, and this write is a majority's of the new ones.
         assert_eq!(set(&mut cluster, 3, &key, "b"), Some(Response::Stored));
         assert_eq!(epoch(&cluster, displaced), before + 1, "it has heard of the end of the move");
         let seen = get(&mut cluster, displaced, &key);
@@ -803,7 +807,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
     for (seed, (key, displaced, [first, behind])) in displaced(0).into_iter().enumerate() {
         let mut cluster = three_of_four(seed as u64);
         assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
-        // All that the home that orders hears comes late.
+        // All that the replica that orders hears comes late.
         for other in [displaced, behind, 3] {
             cluster.network.slow_link(other, first, 700_000);
         }
@@ -811,8 +815,8 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
         let before = epoch(&cluster, first);
         let moves = |cluster: &Cluster| [displaced, behind, 3].iter().all(|node| epoch(cluster, *node) == before + 1);
         assert!(cluster.run_until(seconds(20), moves), "the fourth has not begun to join");
-        // The fourth has the older value of the other two by now; the newer one reaches the home that is none after the move.
-        // Whoever orders asks others meanwhile, and so is in touch with them.
+        // The fourth has the older value of the other two by now. The newer one reaches the node that is no replica
+        // after the move. The leader queries the others meanwhile, so its flush state is in sync with theirs.
         for number in 2..14 {
             assert!(cluster.request_line(first, number, &format!("get {key}")));
             cluster.run_for(millis(50));
@@ -822,7 +826,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
             continue;
         }
         reported += 1;
-        // What the displaced home answers now is faster than the news.
+        // What the displaced replica answers now is faster than the news.
         cluster.network.slow_link(displaced, first, 0);
         cluster.network.cut(first, behind);
         cluster.take_answers();

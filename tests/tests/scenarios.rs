@@ -1,4 +1,4 @@
-//! Named stories of simulated clusters: each a situation that operators meet, over many seeds.
+//! Named scenarios of simulated clusters: each a situation that operators meet, over many seeds.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -94,7 +94,7 @@ fn names_that_enter_dns_late_end_in_one_ring() {
     });
 }
 
-/// It was told of no others, as the first node of a cluster often is.
+/// It has no `--join`, as is common for the first node of a cluster.
 #[test]
 fn a_founder_that_starts_anew_returns_to_its_ring() {
     for_seeds(50, |seed| {
@@ -390,7 +390,7 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
 fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
     for_seeds(24, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        // Who leads the key is not known here: all ways of telling the parts are played.
+        // The key's leader is unknown here, so every assignment of the roles is tried.
         let (client, leader) = ((seed % 3) as usize, ((seed + 1 + seed / 3 % 2) % 3) as usize);
         let other = 3 - client - leader;
         assert_eq!(cluster.call(leader, "set key 0 0 1\r\n0"), Some(Response::Stored));
@@ -540,7 +540,7 @@ fn store(value: &'static [u8]) -> Command<'static> {
     Command::Store { verb: StoreVerb::Set, key: b"key", flags: 0, exptime: 0, value, quiet: false }
 }
 
-/// Sends one reader's `mg` and returns what it was told.
+/// Sends one reader's `mg` and returns the reply.
 fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaReply> {
     cluster.call(node, line).and_then(|response| MetaReply::parse(&response))
 }
@@ -627,7 +627,7 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
             }
             assert_eq!(cluster.call((behind + 1) % 3, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
             cluster.network.heal();
-            // The home that is behind has heard a word of the others; what it missed is kept for when it is trusted.
+            // The replica that is behind has heard a word of the others; what it missed is kept for when it is trusted.
             cluster.run_for(Duration::from_millis(150));
             let Some(Response::Meta(line, None)) = cluster.call(reader, &format!("mg {key} h")) else {
                 panic!("a hit")

@@ -43,9 +43,9 @@ fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_e
     assert_coverage("sim planned stops", &met, &planned_stops::COVERAGE, count >= MEETS_ALL);
 }
 
-/// Level `all` in a ring that grew; a deposed leader that looked and looked; a touch that was told to have missed, and had
-/// not; a ring that was heard of before any clock of it; a home that was stopped, knew nothing of it, and was never told what
-/// its hints had no room for; a version confirmed by another than who had made it, missed, and without room for its hint.
+/// Level `all` in a ring that grew; a deposed leader whose quorum lookups never ended; a touch wrongly reported as a
+/// miss; a ring that was heard of before any of its clocks; a paused replica that never learned of the writes whose
+/// hints were dropped; a version confirmed by another node than its author, missed, and with its hint dropped.
 const FOUND_SOMETHING: [u64; 6] = [51, 52, 2449, 3027, 4839, 6105];
 
 #[test]

@@ -35,7 +35,7 @@ fn set(cluster: &mut Cluster, node: usize, key: &str) {
     assert_eq!(cluster.call(node, &format!("set {key} 0 0 1\r\n1")), Some(Response::Stored), "{key}");
 }
 
-/// Asks one thing, and says how long the answer took.
+/// Sends one request, and returns how long the reply took.
 fn timed(cluster: &mut Cluster, node: usize, line: &str) -> (Option<Response>, Duration) {
     let begun_us = cluster.now_us();
     let answer = cluster.call(node, line);
@@ -100,7 +100,7 @@ impl Load {
     }
 }
 
-/// What may be repeated, and so never fails while a majority of the homes lives.
+/// Requests that may be retried, and so never fail while a majority of the replicas is up.
 fn safe(number: u64) -> String {
     let key = number * 7919 % KEYS;
     match number % 6 {

@@ -198,7 +198,7 @@ fn spell_out(prefix: &str, tree: &str) -> Vec<String> {
     found
 }
 
-/// Turns a leading chain of `super::` or `self::` into a path from the crate.
+/// Converts a leading chain of `super::` or `self::` into a path from the crate.
 fn resolve(module: &[String], path: &str) -> String {
     let (mut from, mut rest) = (module.to_vec(), path);
     if let Some(after) = rest.strip_prefix("self::") {
@@ -213,7 +213,7 @@ fn resolve(module: &[String], path: &str) -> String {
     format!("{}::{rest}", from.join("::"))
 }
 
-/// Violations: files below `room` that name one of the `banned` paths or something inside it.
+/// Violations: files below `layer` that name one of the `banned` paths or something inside it.
 fn naming(layer: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
     for source in rust_sources().iter().filter(|source| in_layer(&source.path, layer)) {
@@ -305,7 +305,7 @@ fn no_function_has_more_than_70_lines() {
     assert_none(&violations);
 }
 
-/// The engine's rooms, each with those that it may know: imports go one way.
+/// The engine's layers, each with those that it may import.
 const ENGINE_LAYERS: [(&str, &[&str]); 8] = [
     ("cluster", &[]),
     ("store", &[]),
@@ -372,10 +372,11 @@ fn no_layer_of_the_engine_has_an_impl_of_anothers_type() {
     assert_none(&violations);
 }
 
-/// Files of one room that cannot be read apart: cycles of imports, and of calls of methods that another file defines.
+/// The most files of one layer that may form a cycle, of imports and of calls of methods that another file defines.
 const CYCLE_FILES_MAX: usize = 6;
 
-/// Methods that the engine and the standard library both have, or several of its types: whose is called, a text does not tell.
+/// Methods that both the engine and the standard library have, or several of its types. The text does not show whose is
+/// called.
 const SHARED_NAMES: [&str; 63] = [
     "new", "default", "len", "is_empty", "get", "get_mut", "insert", "remove", "contains", "iter", "next", "clear",
     "push", "pop", "clone", "take", "find", "map", "filter", "min", "max", "sum", "count", "first", "last", "set",
@@ -384,8 +385,8 @@ const SHARED_NAMES: [&str; 63] = [
     "fmt", "eq", "cmp", "hash", "drop", "fold", "rev", "zip", "split", "join",
 ];
 
-/// Which file of the engine names another one of its room, by imports and calls. What a `mod.rs` passes on by `pub use` is no
-/// dependency of its own.
+/// Returns which other files of its layer each file of the engine names, by imports and calls. What a `mod.rs`
+/// re-exports by `pub use` is not a dependency of its own.
 fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
     let code = |source: &Source| -> String {
         let lines = source.text.lines().take(source.production_len());
@@ -586,7 +587,7 @@ fn log_calls(source: &Source) -> Vec<(usize, String)> {
     found
 }
 
-/// What such a call tells: names outside of its texts, and those in the braces within them.
+/// Returns what such a call logs: the names outside its strings, and those in braces within them.
 fn logged_in(call: &str) -> Vec<String> {
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_' || letter == '.';
     let mut logged = Vec::new();
@@ -613,7 +614,7 @@ fn no_log_line_above_debug_holds_what_clients_store() {
         for (line, call) in log_calls(source) {
             calls += 1;
             for name in logged_in(&call) {
-                // A length tells nothing.
+                // A length reveals nothing.
                 let is_length = name.ends_with("_len") || name.ends_with(".len");
                 if name.split('.').any(|part| STORED.contains(&part)) && !is_length {
                     violations.push(format!("{}:{line}: logs `{name}`", source.path));

@@ -1,6 +1,4 @@
 //! Values on disk in a ring: what a node that returns may use of its file, and what travels.
-//!
-//! Must not know how a file looks.
 
 use std::time::Duration;
 

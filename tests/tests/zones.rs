@@ -30,7 +30,7 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
         let mut cluster = cluster(seed);
         for reader in 0..NODES {
             for other in (0..NODES).filter(|other| zone_of(*other) != zone_of(reader)) {
-                // More than is needed to ask another home, were this one slow.
+                // Longer than it takes to query another replica if this one were slow.
                 cluster.network.slow_link(reader, other, 3_000);
             }
         }

@@ -1,9 +1,8 @@
-//! Single gets of 100 bytes, asked by 64 tasks or threads on one core: memring's client beside the crate `memcache`.
+//! Single gets of 100 bytes from 64 tasks or threads on one core: memring's client beside the crate `memcache`.
 //!
-//! `memring-compare-clients ADDRESS [ROUNDS]`; start it pinned to one core, and the server to another. Each round measures each
-//! client once, so that what disturbs the machine disturbs all alike; medians and their ratio are told, of gets a second, and of
-//! the processor time that a get costs this process, which hardly depends on what else the machine does. Must not know
-//! servers: any that speaks memcached's protocol does.
+//! Run `memring-compare-clients ADDRESS [ROUNDS]` pinned to one core, and any memcached-compatible server on another.
+//! Each round measures each client once, so that noise affects all alike. It prints the medians and their ratio, of
+//! gets per second and of this process's CPU time per get, which hardly depends on other load.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,10 +15,10 @@ use tokio::task::JoinSet;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Tasks, or threads, that ask.
+/// The number of tasks or threads that send gets.
 const TASKS: usize = 64;
 
-/// Keys that are asked for, one after the other.
+/// The number of keys, which are read in order.
 const KEYS: usize = 10_000;
 
 const VALUE: [u8; 100] = [b'v'; 100];
@@ -186,7 +185,7 @@ fn key(number: usize) -> String {
     format!("compare-{number}")
 }
 
-/// Of each figure by itself.
+/// Takes the median of each value separately.
 fn median(rates: Vec<Rate>) -> Rate {
     let middle = |of: fn(&Rate) -> f64| {
         let mut values: Vec<f64> = rates.iter().map(of).collect();

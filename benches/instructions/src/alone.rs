@@ -1,7 +1,5 @@
-//! A lone node's part of a request, from its bytes in the connection's input to its reply in the output: reading, the node,
-//! the store. What is left of a request is the connection's loop and the kernel.
-//!
-//! Must not know sockets.
+//! A lone node's part of a request, from its bytes in the connection's input to its reply in the output: reading, the
+//! node, the store. What is left of a request is the connection's loop and the kernel.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -22,7 +20,7 @@ const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_
 /// 2026-01-01.
 const NOW: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
 
-/// More than a round of any case asks for.
+/// More than a round of any case needs.
 const KEYS: usize = 1024;
 
 /// Commands that come together.

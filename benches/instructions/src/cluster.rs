@@ -1,6 +1,6 @@
 //! A ring of three nodes in one process, without sockets: what they say to each other goes over as bytes of frames.
 //!
-//! Time is virtual, and passes by 20 microseconds a request. Must not know what is measured.
+//! Time is virtual, and passes by 20 microseconds a request.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 /// 2026-01-01.
 const START: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
 
-/// Nodes, and homes of every key: so every node has a copy of its own.
+/// Nodes, and replicas of every key: so every node has a copy of its own.
 const NODES: usize = 3;
 
 /// How much time one request takes: a bit more than none, so that timers come and go.
@@ -103,7 +103,7 @@ impl Ring {
         ring
     }
 
-    /// Has a client's command done by the coordinator and whoever it asks, until nothing is under way.
+    /// Runs a client's command on the coordinator and its peers, until nothing is in flight.
     pub(crate) fn write(&mut self, command: &Command<'_>) -> Response {
         self.pass(STEP);
         let (now, ticket, mut effects) = (self.now, self.ticket(), Vec::new());
@@ -120,7 +120,8 @@ impl Ring {
         self.send();
     }
 
-    /// Begins commands as the coordinator takes them from one read of a socket: what they ask goes out together.
+    /// Starts commands as the coordinator takes them from one read of a socket, so that their peer requests are
+    /// batched.
     pub(crate) fn begin_together(&mut self, commands: &[Command<'_>]) {
         self.machines[COORDINATOR].node.hold_queries();
         for command in commands {
@@ -132,7 +133,8 @@ impl Ring {
         self.send();
     }
 
-    /// Has peers answer what the coordinator has asked, and gives it their answers: the responses to its clients.
+    /// Makes the peers answer the coordinator's requests and delivers their replies. Returns the responses to its
+    /// clients.
     pub(crate) fn carry(&mut self) -> std::vec::Drain<'_, Response> {
         for peer in 1..NODES {
             if !self.there[peer].is_empty() {

@@ -1,6 +1,4 @@
 //! Reads at quorum on a ring of three, by keys that all nodes hold: the coordinator's own copy, and one peer's version.
-//!
-//! Must not know sockets: see `cluster`.
 
 use bytes::Bytes;
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};

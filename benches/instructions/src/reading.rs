@@ -1,6 +1,4 @@
 //! Reading one request from its bytes.
-//!
-//! Must not know what becomes of it.
 
 use std::hint::black_box;
 

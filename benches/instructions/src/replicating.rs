@@ -1,6 +1,4 @@
 //! Sets of 1 KB at quorum in a ring of three, as busy links carry them: so many at a time.
-//!
-//! Must not know how a message is laid out, but for the header of its frame.
 
 use bytes::BytesMut;
 use memring_protocol::frame::{AckBatch, HEADER_BYTES};
@@ -16,7 +14,7 @@ const VALUE_BYTES: usize = 1 << 10;
 /// Keys that are gone round. All are written before anything is counted, so that every term has begun.
 const KEYS: usize = 600;
 
-/// Sets that a link's task meets in one turn: a busy server's.
+/// The sets that a link handles in one loop iteration of a busy server.
 const AT_ONCE: usize = 20;
 
 /// Sets whose frames are recorded for the case of the replica, in every run, so that all start alike.
@@ -33,7 +31,7 @@ pub(crate) fn run(case: &str, times: usize) -> bool {
     true
 }
 
-/// All that the three nodes do, for sets that one of them is asked for: it leads the partitions of a third of the keys.
+/// All work of the three nodes for sets sent to one of them, which leads the partitions of a third of the keys.
 fn quorum(times: usize) {
     let requests = requests();
     let commands = commands(&requests);
@@ -50,7 +48,7 @@ fn quorum(times: usize) {
     assert_eq!(ring.answered - before, times as u64, "every set is answered");
 }
 
-/// What the node does that is asked and leads the partitions: the other two's acknowledgements are made up.
+/// The work of a node that receives the sets and leads their partitions. The other two's acknowledgements are faked.
 fn coordinator(times: usize) {
     let requests = requests();
     let commands = commands(&requests);
@@ -69,7 +67,7 @@ fn coordinator(times: usize) {
     assert_eq!(ring.answered - before, times as u64, "every set is answered");
 }
 
-/// What another home does.
+/// What another replica does.
 fn replica(times: usize) {
     assert!(times <= RECORDED, "so many are recorded");
     let requests = requests();
@@ -117,7 +115,7 @@ fn led_by_the_first<'a, 'b>(ring: &mut Ring, commands: &'a [Command<'b>]) -> Vec
     led
 }
 
-/// Acknowledges all that is on the way to `home`, in place of it, and lets the first node hear it.
+/// Acknowledges all that is on the way to `replica`, in place of it, and lets the first node hear it.
 fn acknowledge(ring: &mut Ring, replica: usize) {
     let (mut batch, mut said) = (AckBatch::default(), BytesMut::new());
     ring.show_requests(0, replica, |mut rest| {

@@ -57,7 +57,7 @@ pub(crate) struct Ring {
     replies: [[Way; NODES]; NODES],
     effects: Vec<Effect>,
     requested: u64,
-    /// Clients that were told STORED so far.
+    /// How many clients have received STORED so far.
     pub(crate) answered: u64,
 }
 
@@ -186,7 +186,7 @@ impl Ring {
         any
     }
 
-    /// What `from` has asked `to`, as the link's task hands it over; false if there was nothing.
+    /// Delivers the pending requests from `from` to `to`, as a link does. Returns false if there were none.
     pub(crate) fn hear_requests(&mut self, from: usize, to: usize) -> bool {
         let (link, now) = (LinkId(from as u64), self.now);
         let (way, worker) = (&mut self.requests[from][to], &mut self.nodes[to].worker);

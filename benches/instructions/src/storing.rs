@@ -1,6 +1,4 @@
-//! Reads and writes of the store, by keys that were made before: what a home does for one key when the cluster is done.
-//!
-//! Must not know the cluster.
+//! Reads and writes of the store with prepared keys: the work of a replica for one key, without the cluster logic.
 
 use std::hint::black_box;
 

@@ -1,7 +1,5 @@
-//! Seeded numbers: what every load and trace draws from. Written out, since a trace must stay the same whatever version a
-//! library has.
-//!
-//! Must not know what is drawn.
+//! Seeded numbers: what every load and trace draws from. Written out, since a trace must stay the same whatever version
+//! a library has.
 
 /// SplitMix64's increment: the golden ratio in 64 bits (Steele, Lea, Flood: "Fast splittable pseudorandom number
 /// generators", 2014).

@@ -1,6 +1,4 @@
 //! `hits`: every server and the offline policies read through the same traces; the table shows their hit rates.
-//!
-//! Must not know how a trace is made, nor how a table is laid out.
 
 use std::io::{Error, Result};
 use std::time::Duration;
@@ -15,7 +13,7 @@ use crate::servers::{Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
 use crate::wire::{Client, Stored};
 
-/// Keys that one get asks for, before the sets of those that missed: so few that what a step misses twice hardly counts.
+/// Keys per get, before the sets of those that missed: so few that a key rarely misses twice in one step.
 const STEP_KEYS: usize = 32;
 
 /// A replay that takes longer for a million requests is given up. Values of 8 KB take a quarter of it on a busy machine.
@@ -27,7 +25,7 @@ const ABOVE_MEMCACHED: [f64; 5] = [3.0, 3.5, 1.5, 6.0, 0.0];
 /// Points that memring may be below the offline S3-FIFO, which has no overhead.
 const BELOW_S3_FIFO_MAX: f64 = 1.5;
 
-/// Memory for recorded traces: what they ask for is a few times as much.
+/// Memory for recorded traces, whose working sets are a few times as large.
 const RECORDED_CAP_MIB: u64 = 64;
 
 /// Hits as shares of the requests.

@@ -1,6 +1,4 @@
 //! The keys and values that are written: a key's bytes are a function of its number, a value's length of a draw.
-//!
-//! Must not know who writes them, nor where to.
 
 use crate::chance::{mix, unit};
 
@@ -27,7 +25,7 @@ impl Sizes {
         match self {
             Self::Fixed(bytes) => bytes,
             Self::LogUniform { least, most } => {
-                // Mixed once more, so that the length tells nothing of what else is derived from the number.
+                // Mixed once more, so that the length is independent of all else that is derived from the number.
                 let share = unit(mix(number ^ 0x5157_4553));
                 (least as f64 * (most as f64 / least as f64).powf(share)) as usize
             }

@@ -54,7 +54,7 @@ const USAGE: &str =
   --mc-crusher BINARY  rows driven by this generator
   --write FILE         also puts the tables of a whole run into this page, between its marks";
 
-/// What was asked for on the command line; what may be left out is then empty.
+/// The command line. Optional values are empty if they are absent.
 #[derive(Debug, Default, PartialEq)]
 struct Arguments {
     what: String,

@@ -1,7 +1,7 @@
 //! `memory`: how much of its memory a server spends on what it keeps, under loads that age a cache.
 //!
-//! What is held is counted by asking for every key, since only that is true of every server. Must not know how a table is
-//! laid out; [`crate::memory_report`] does.
+//! Items are counted by reading every key, because only that works with every server. [`crate::memory_report`] prints
+//! the tables.
 
 use std::io::Result;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::items::{KEY_BYTES, Sizes};
 use crate::servers::{Contestant, Server, ServerSettings};
 use crate::wire::{Client, Held, Store, Stored};
 
-/// How much of the cap is written when the figures of a store that is not full are taken: every server takes that.
+/// The share of the cap that is written before a store that is not full is measured. Every server holds that much.
 const PARTLY: f64 = 0.6;
 
 /// How many times what would fit is written to fill a store.
@@ -104,8 +104,8 @@ pub(crate) struct Aged {
     pub(crate) expiring: MemorySample,
 }
 
-/// What was seen of one server whose items changed their size. Also of the newest keys alone: a store that keeps the old
-/// ones and has hardly room for the new ones is full as well.
+/// The samples of one server whose items changed their size. The newest keys are also measured alone, because a store
+/// that keeps the old items and has hardly any space for new ones is full as well.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flipped {
     pub(crate) idle_bytes: u64,
@@ -225,7 +225,7 @@ pub(crate) fn settled_bytes(server: &Server) -> Result<u64> {
     Ok(last)
 }
 
-/// The figures that are made of what was seen.
+/// The results derived from the samples.
 impl MemorySample {
     /// Bytes of keys and values that are held, as a share of the cap.
     pub(crate) fn share(&self, plan: &Plan) -> f64 {

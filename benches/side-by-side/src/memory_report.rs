@@ -1,6 +1,4 @@
 //! `memory`: runs every load on every server and prints what was seen beside the bars.
-//!
-//! Must not know how it is measured.
 
 use std::fmt::Write as _;
 use std::io::Result;
@@ -12,7 +10,7 @@ use crate::servers::Contestant;
 /// An aged store must keep so much of what a static fill must.
 const AGED: f64 = 0.9;
 
-/// One server's figures.
+/// One server's results.
 #[derive(Default)]
 struct Column {
     aged: Vec<Result<Aged>>,
@@ -38,7 +36,7 @@ const FLIP_PHASES: [FlipPhase; 5] = [
     ("size flip: 10 KB again, the new keys alone", |flipped| flipped.back_alone),
 ];
 
-/// The first contestant is memring: its figures are held against the bars.
+/// The first contestant is memring, whose results are compared with the bars.
 pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
     let loads = plan.loads();
     let mut columns: Vec<Column> = contestants.iter().map(|_| Column::default()).collect();
@@ -55,7 +53,7 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
     Ok(())
 }
 
-/// A failure is one cell's, and told at once.
+/// A failure affects only one cell, and is logged at once.
 fn logged<T>(contestant: &Contestant, outcome: Result<T>) -> Result<T> {
     if let Err(error) = &outcome {
         eprintln!("side-by-side: {}: {error}", contestant.name);
@@ -219,7 +217,7 @@ fn refusal(name: &str, which: &str, refused: u64) -> String {
     format!("  {name}: {refused} writes {which}were not answered STORED\n")
 }
 
-/// Whether a figure reaches a bar.
+/// Whether a value reaches a bar.
 type Bar = (f64, fn(f64, f64) -> bool);
 
 fn with_bar(name: String, values: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Offline LRU, S3-FIFO and Belady's on key and value bytes without any overhead: what a policy could reach on a trace.
 //!
-//! Must not know servers. Keys are numbers below the key count given at the start, so that tables are arrays.
+//! Keys are numbers below the key count given at the start, so that tables are arrays.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -207,7 +207,7 @@ impl Policy for S3Fifo {
             bytes > 0 && !matches!(known.location, Location::Small | Location::Main),
             "key {key} is held already, or empty"
         );
-        // Before room is made, which may forget the ghost.
+        // Before evicting, which may drop the ghost.
         let was_ghost = known.location == Location::Ghost;
         if was_ghost {
             known.location = Location::Nowhere;
@@ -228,16 +228,16 @@ impl Policy for S3Fifo {
     }
 }
 
-/// Evicts what will not be asked for again for the longest time (L. A. Belady, 1966): no policy hits more, as long as all
-/// items have one size. It must see the very requests that it was made for.
+/// Evicts the key whose next request is farthest away (L. A. Belady, 1966). No policy hits more if all items have one
+/// size. It must see exactly the requests that it was built for.
 pub(crate) struct Belady {
     capacity_bytes: u64,
     used_bytes: u64,
-    /// When the key of each request is asked for next.
+    /// For each request, when its key is requested next.
     next: Vec<u32>,
     /// Requests seen.
     seen: usize,
-    /// When each key is asked for next, and its size if it is held, else 0.
+    /// When each key is requested next, and its size if it is held, else 0.
     keys: Vec<(u32, u32)>,
     /// What is held, by the time of its next request.
     held: BTreeSet<(u32, u32)>,

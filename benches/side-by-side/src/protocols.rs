@@ -1,6 +1,4 @@
-//! How a server is told to keep a value and asked for a value's length: in memcached's words or in Redis's.
-//!
-//! Must not know sockets.
+//! Encodes sets and queries for a value's length, in memcached's or in Redis's protocol.
 
 use crate::items::{KEY_BYTES, put_decimal, put_key};
 
@@ -13,7 +11,7 @@ pub(crate) enum ServerProtocol {
 }
 
 impl ServerProtocol {
-    /// Appends a set, of a value that lives for so many seconds, or for ever if they are 0.
+    /// Appends a set with this TTL in seconds, or without one if it is 0.
     pub(crate) fn put_set(self, out: &mut Vec<u8>, key: u64, seconds: u32, value: &[u8]) {
         match self {
             Self::Memcached => {
@@ -60,7 +58,8 @@ impl ServerProtocol {
         }
     }
 
-    /// The length that a line tells, 0 for a key that is not held: no value here is empty. `None` for any other line.
+    /// Parses the length in a reply line: 0 for an absent key, as no value here is empty. Returns `None` for any other
+    /// line.
     pub(crate) fn length(self, line: &[u8]) -> Option<usize> {
         match self {
             Self::Memcached if line == b"EN" => Some(0),

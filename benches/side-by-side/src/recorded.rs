@@ -1,6 +1,6 @@
-//! Traces that a real system has recorded: files of keys, in the order in which they were asked for.
+//! Traces that a real system has recorded: files of keys, in the order of their requests.
 //!
-//! A file holds big-endian integers and nothing else, and may be compressed with xz. Must not know caches.
+//! A file holds only big-endian integers, and may be compressed with xz.
 
 use std::collections::BTreeMap;
 use std::io::{Error, Result};

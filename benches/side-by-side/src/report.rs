@@ -1,6 +1,4 @@
 //! Tables on standard output, as Markdown that also reads well on a terminal.
-//!
-//! Must not know what the figures mean.
 
 use std::fmt;
 

@@ -1,6 +1,4 @@
-//! Starts and stops the servers that are compared, and asks the kernel for their resident memory.
-//!
-//! Must not speak the protocol beyond asking for the version, nor know what is measured.
+//! Starts and stops the servers that are compared, and reads their resident memory.
 
 use std::io::{BufRead, BufReader, Error, Read, Result, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -17,8 +15,8 @@ const READY_TIME_MAX: Duration = Duration::from_secs(20);
 /// Another program may take a port between its choice and its use: then the start is tried again, so often.
 pub(crate) const STARTS_MAX: usize = 3;
 
-/// Starts a server, tells its process id, and kills it when standard input ends: so when the driver ends, however it does.
-/// Deaf to what comes to all of a terminal's processes, so that it is still there to do that.
+/// Starts a server, prints its process id, and kills it when standard input closes, so whenever the driver exits. It
+/// ignores the terminal's signals in order to survive until then.
 const GUARD: &str = r#"exec 2>/dev/null; trap '' HUP INT TERM; "$@" >/dev/null 2>&1 </dev/null & echo $!; cat >/dev/null; kill -KILL $!; wait"#;
 
 /// Which command line a binary has.
@@ -30,7 +28,7 @@ pub(crate) enum ServerKind {
     Redis,
 }
 
-/// What a server is told beyond its ports.
+/// A server's options other than its ports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServerSettings {
     /// MiB that it may keep.
@@ -52,7 +50,7 @@ impl ServerSettings {
 #[derive(Clone, Debug)]
 pub(crate) struct Contestant {
     pub(crate) kind: ServerKind,
-    /// With its version, which the binary has told.
+    /// The name and version that the binary prints.
     pub(crate) name: String,
     binary: PathBuf,
 }
@@ -88,7 +86,7 @@ impl Contestant {
         &self.binary
     }
 
-    /// A fresh server, empty and ready, told `more` than its settings.
+    /// Starts an empty server with the extra options `more`, and waits until it is ready.
     pub(crate) fn start(&self, settings: &ServerSettings, more: &str) -> Result<Server> {
         let mut last = Error::other("never started");
         for _ in 0..STARTS_MAX {
@@ -177,7 +175,7 @@ impl Server {
         TcpStream::connect(self.address())
     }
 
-    /// What of it lies in memory, in bytes, as the kernel tells it (VmRSS).
+    /// Returns its resident memory (VmRSS) in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
         let path = format!("/proc/{}/status", self.pid);
         let status = std::fs::read_to_string(&path)?;

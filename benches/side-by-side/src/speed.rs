@@ -43,7 +43,7 @@ const GENERATOR_CORE: &str = "1";
 /// Where both run when two workers are measured.
 const BOTH_CORES: &str = "0,1";
 
-/// Room for all items of all sizes, three times.
+/// Enough memory for all items of all sizes, three times.
 const CAP_MIB: u64 = 1024;
 
 /// One thread a server, all servers on one core.
@@ -53,7 +53,7 @@ const SETTINGS: ServerSettings =
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster, all nodes";
 
-/// What was asked for.
+/// The options of a run of `speed`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) plan: Plan,
@@ -66,7 +66,7 @@ pub(crate) struct Request {
     pub(crate) nutcracker: String,
     pub(crate) mc_crusher: String,
     pub(crate) page: String,
-    /// How people would ask for the same.
+    /// The command that repeats this run.
     pub(crate) command: String,
 }
 
@@ -95,12 +95,12 @@ fn titled(title: &str, table: Option<String>) -> Option<String> {
     table.map(|table| format!("### {title}\n\n{table}"))
 }
 
-/// A part of the page, or nothing if no row was asked for.
+/// Returns a section of the page, or `None` if no row was selected.
 fn part(title: &str, names: &[String], rows: &[MeasuredRow]) -> Option<String> {
     titled(title, (!rows.is_empty()).then(|| compared::table(names, rows)))
 }
 
-/// With the items that the rows ask for.
+/// Fills the targets with the items that the workloads read.
 fn filled<'a>(targets: Vec<Target>, loads: impl Iterator<Item = &'a Workload>) -> Result<Vec<Target>> {
     let sizes: BTreeSet<Items> = loads.map(|workload| workload.items).collect();
     for target in &targets {
@@ -138,8 +138,8 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Vec<Strin
     Ok(parts)
 }
 
-/// Nodes with three copies of each item, beside one server that is asked directly. Each cluster by itself, since nodes talk
-/// to each other even when nobody asks them.
+/// Measures nodes with three replicas beside a single server. Each cluster runs alone, because its nodes exchange
+/// messages even when idle.
 fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
     let row = |name: &str, workload, bar| Row { name: name.to_owned(), workload, bar };
     let settings: [(usize, &str, bool, Vec<Row>); 3] = [

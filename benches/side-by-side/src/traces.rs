@@ -1,8 +1,8 @@
 //! The five traces whose hit rates are compared: invented, each from one seed, the same for every column.
 //!
 //! Their parameters are tuned so that offline LRU on 128 MiB of keys and values lands near these hit rates, in % of all
-//! requests and of the second half: zipf 65.9 / 66.8, scans 47.7 / 47.6, mixed 71.8 / 72.4, one-hit 40.1 / 40.6, shifting
-//! 71.5 / 72.6; the bars were set for traces of that pressure. Must not know caches.
+//! requests and of the second half: zipf 65.9 / 66.8, scans 47.7 / 47.6, mixed 71.8 / 72.4, one-hit 40.1 / 40.6,
+//! shifting 71.5 / 72.6; the bars were set for traces of that pressure.
 
 use crate::chance::Chance;
 use crate::items::Sizes;
@@ -100,7 +100,7 @@ fn mixed(scale: Scale) -> Trace {
 }
 
 fn one_hit(scale: Scale) -> Trace {
-    /// Of a hundred requests so many are for a key that was never asked for and never will be again.
+    /// This percentage of the requests is for a key that is requested only once.
     const SHARE: u64 = 30;
     /// Flatter than the others: else many of the keys that come again are seen once as well.
     const EXPONENT: f64 = 0.75;
@@ -150,7 +150,7 @@ fn shifting(scale: Scale) -> Trace {
     Trace { name: "shifting".to_owned(), recipe, seed, keys: SETS * hot + cold, sizes: KILOBYTE, requests }
 }
 
-/// The share of the keys asked for that were asked for once.
+/// The share of the keys that were requested exactly once.
 fn once_share(requests: &[u32], keys: u32) -> f64 {
     let mut times = vec![0u8; keys as usize];
     for request in requests {

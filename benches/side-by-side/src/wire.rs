@@ -1,6 +1,6 @@
-//! A client of one connection that pipelines: it knows of the servers' protocols what these comparisons ask.
+//! A pipelining client of one connection, with just the commands that these comparisons need.
 //!
-//! Must not know which server answers, but for its words. Whatever it did not expect is an error that quotes it.
+//! Any unexpected reply is an error that quotes it.
 
 use std::collections::VecDeque;
 use std::io::{Error, Read, Result, Write};
@@ -52,7 +52,7 @@ impl std::ops::AddAssign for Stored {
     }
 }
 
-/// What a server really holds: by asking for every key that was written.
+/// What a server really holds, found by reading every key that was written.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Held {
     pub(crate) items: u64,
@@ -98,7 +98,7 @@ impl Client {
         Ok(stored)
     }
 
-    /// Asks for the length of every key's value.
+    /// Requests the length of every key's value.
     pub(crate) fn held(&mut self, keys: impl Iterator<Item = u64>) -> Result<Held> {
         let (mut held, words) = (Held::default(), self.words);
         let put = |client: &mut Self, key| words.put_length(&mut client.out, key);

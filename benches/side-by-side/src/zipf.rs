@@ -1,6 +1,6 @@
-//! Zipf's distribution: the key of rank r is asked for in proportion to 1 / r^exponent.
+//! Zipf's distribution: the key of rank r is requested in proportion to 1 / r^exponent.
 //!
-//! Must not draw: the number between 0 and 1 is an argument.
+//! The caller supplies the random number between 0 and 1.
 
 /// The distribution of ranks from 0 to keys − 1.
 pub(crate) struct Zipf {

@@ -15,7 +15,7 @@ mod soak;
 
 use std::process::ExitCode;
 
-// The binary's allocator, since resident memory is told.
+// The binary's allocator, because resident memory is reported.
 use memring_allocator as _;
 
 /// The store's memory, in MiB, unless one is given: sixteen shards, and more than any cache of a processor.
@@ -40,19 +40,19 @@ fn main() -> ExitCode {
     if bars.missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Figures that must not be worse than something.
+/// Checks results against their limits.
 #[derive(Default)]
 struct Bars {
     missed: u32,
 }
 
 impl Bars {
-    /// A figure that may be so much at most.
+    /// Checks a value against an upper limit.
     fn at_most(&mut self, name: &str, value: f64, bar: f64) {
         self.report(name, value, bar, value <= bar);
     }
 
-    /// A figure that must be so much at least.
+    /// Checks a value against a lower limit.
     fn at_least(&mut self, name: &str, value: f64, bar: f64) {
         self.report(name, value, bar, value >= bar);
     }

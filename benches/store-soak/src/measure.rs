@@ -1,6 +1,4 @@
-//! The clock, the process's memory, and what many durations come to.
-//!
-//! Must not know the store. This is the one place here that reads the clock.
+//! The clock, the process's memory, and a histogram of durations. Only this module reads the clock.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -111,7 +109,7 @@ impl Calls {
     }
 }
 
-/// Tells how much of a call was waiting for a processor that others had.
+/// Measures how much of a call was spent waiting for a processor.
 pub(crate) struct CpuWait {
     waited: Duration,
     calls: u32,
@@ -154,7 +152,7 @@ pub(crate) fn micros(duration: Duration) -> f64 {
     duration.as_nanos() as f64 / 1e3
 }
 
-/// The middle one of an odd number of figures.
+/// Returns the median of an odd number of values.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
@@ -168,7 +166,7 @@ fn bucket(nanos: u64) -> usize {
     (u64::from(shift) * PARTS + (nanos >> shift)) as usize
 }
 
-/// The last nanosecond of a place.
+/// Returns the last nanosecond of a bucket.
 fn end_of(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     if bucket < PARTS {

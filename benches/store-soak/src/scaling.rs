@@ -1,7 +1,5 @@
 //! Two threads on keys of their own: on one store, and on a store each. What one store gives less than two is what its
 //! locks and its shared counters cost.
-//!
-//! Must not know what is evicted: all is held.
 
 use std::sync::Barrier;
 use std::thread;

@@ -1,7 +1,7 @@
-//! A full store that is overwritten at random for minutes: what becomes of its memory, and of its slowest calls.
+//! Overwrites a full store at random for minutes, and measures its memory and its slowest calls.
 //!
-//! Must not know how the store makes room. Sizes of values are flipped half way, from large to small: what was laid out
-//! for the ones must serve the others.
+//! Half way through, the values change from large to small, so that memory laid out for the former must serve the
+//! latter.
 
 use std::time::Duration;
 
@@ -203,7 +203,7 @@ impl Soak {
         }
     }
 
-    /// Items evicted or reclaimed, and moved, since this was asked last.
+    /// Returns the items evicted or reclaimed, and moved, since the last call.
     fn work(&self, counted: &mut StoreStats) -> (u64, u64) {
         let stats = self.store.stats();
         let before = std::mem::replace(counted, stats);
@@ -229,7 +229,7 @@ impl Soak {
         (self.memory_bytes >> 20) as u64 * sizes.keys_per_mib
     }
 
-    /// The moment as the store is told it.
+    /// The time that is passed to the store.
     fn now(&self) -> UnixMillis {
         UnixMillis(BEGIN.0 + (self.begin.elapsed().as_millis() * CLOCK_RATE) as u64)
     }

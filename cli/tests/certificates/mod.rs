@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use memring_tls::{MinVersion, ServerConfig, ServerFiles, Validity, Verify, server_config};
 use tempfile::TempDir;
 
-/// See the top of the file.
+/// A certificate authority for tests, with its files in a temporary directory.
 pub(crate) struct Authority {
     folder: TempDir,
     own: memring_tls::Authority,

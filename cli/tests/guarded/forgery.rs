@@ -1,5 +1,5 @@
-//! What three nodes would tell each other if one left, or did not answer: made by the engine's own membership, so it is as good as
-//! theirs. Must not know who gets it.
+//! The gossip that three nodes would exchange if one left or did not answer. The engine's own membership produces it,
+//! so it is as valid as theirs.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Three real nodes with TLS on all ports and sealed gossip, each with a log of its own. Must not know what is tested.
+//! A cluster of three real nodes with TLS on all ports and sealed gossip, each with its own log file.
 
 pub(crate) mod forgery;
 
@@ -138,7 +138,7 @@ fn lines(log: &Path) -> Vec<String> {
     text.split_inclusive('\n').filter_map(|line| Some(line.strip_suffix('\n')?.to_owned())).collect()
 }
 
-/// See the top of the file.
+/// Three nodes with TLS and sealed gossip, and their certificate authority.
 pub(crate) struct TlsCluster {
     pub(crate) files: Authority,
     pub(crate) nodes: Vec<TlsNode>,
@@ -150,7 +150,7 @@ impl TlsCluster {
         Self::start_beside("", serve)
     }
 
-    /// The same, each started by this. Two of them look for others at this place, too.
+    /// Starts three nodes with the commands that `serve` returns. Two of them also join this address.
     pub(crate) fn start_beside(address: &str, serve: impl Fn(&Authority, &str) -> Command) -> Self {
         let files = Authority::new();
         write_key(&files, '1');

@@ -1,4 +1,4 @@
-//! Real processes of the binary: a command, a node that ends with its test. Must not know what is tested.
+//! Runs the `memring` binary in tests: as a command, or as a node that is killed when its test ends.
 
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::process::{Child, ChildStderr, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-/// A command of the binary, without what this process's environment would tell it.
+/// Returns a command for the binary, without the environment variables that would configure it.
 pub(crate) fn memring(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_memring"));
     command.args(arguments);
@@ -19,7 +19,7 @@ pub(crate) fn memring(arguments: &[&str]) -> Command {
     command
 }
 
-/// Exit code, standard output and standard error.
+/// Runs a command and returns its exit code, standard output and standard error.
 pub(crate) fn capture(command: &mut Command) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = command.output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
@@ -32,7 +32,7 @@ const PORTS: Range<u16> = 12_000..14_000;
 /// How long a test waits for what takes moments.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Asks until there is an answer.
+/// Polls until there is a result, and panics on timeout.
 #[expect(clippy::disallowed_methods, reason = "a real process is polled, for so long and no longer")]
 pub(crate) fn eventually<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
     let began = Instant::now();
@@ -65,7 +65,7 @@ pub(crate) fn signal(name: &str, process: u32) {
     assert!(sent.success());
 }
 
-/// The same command with so many open files at first, and as many as this process may have if it asks for them.
+/// Wraps a command so that its soft limit of open files is `files`. The hard limit stays.
 pub(crate) fn with_few_files(command: &Command, files: u32) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("ulimit -Sn {files}; exec \"$0\" \"$@\"")]).arg(command.get_program());
@@ -106,7 +106,7 @@ pub(crate) struct Node {
     /// Its client port.
     pub(crate) address: String,
     pub(crate) peers: String,
-    /// Where others are told to find it.
+    /// The peer address that it advertises.
     pub(crate) advertised: String,
     pub(crate) admin: String,
     /// What it says next. Open for as long as the node runs.

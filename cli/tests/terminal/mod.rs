@@ -15,7 +15,7 @@ use vt100::{Color, Parser, Screen};
 
 use crate::real::{Process, eventually};
 
-/// See the top of the file. Its program ends with it.
+/// A pseudo-terminal that runs a program, which is killed on drop.
 pub(crate) struct Terminal {
     /// Our end of it.
     end: File,

@@ -1,12 +1,14 @@
-//! Runs real clusters through faults: `faults --binary PATH [--seed N] [--writes N] [--seconds N] [--older PATH --mixed N]
-//! [--free-memory] [STORY…]`.
+//! Runs real clusters through faults: `faults --binary PATH [--seed N] [--writes N] [--seconds N] [--older PATH --mixed
+//! N] [--free-memory] [SCENARIO…]`.
 //!
-//! The working set is several times the memory. With `--free-memory` or `--older` it fits, and then nothing may be missing.
+//! The working set is several times the memory. With `--free-memory` or `--older` it fits, and then nothing may be
+//! missing.
 //!
-//! With `--older` the first N of the three nodes (one by default) run another release; the story `upgrade` replaces one by
-//! the other. Stories: calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay, upgrade; all but `calm` and `upgrade` by
-//! default. Those with namespaces (minority, partitions) need
-//! root, and run in a copy of this program that is started in a namespace of its own. Ends with 1 if a promise was broken.
+//! With `--older` the first N of the three nodes (one by default) run another release; the scenario `upgrade` replaces
+//! one by the other. Scenarios: `calm`, `weak`, `own`, `kills`, `restarts`, `replace`, `copies`, `disks`, `tls`,
+//! `minority`, `partitions`, `relay`, `upgrade`; all but `calm` and `upgrade` by default. `minority` and `partitions`
+//! need root, and run in a copy of this program that is started in a network namespace. Exits with 1 if a guarantee was
+//! violated.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,7 +25,7 @@ use memring_tests::real::scenarios::{self, FaultOptions};
 use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
-/// The stories in their order, and whether each needs namespaces.
+/// The scenarios in the order in which they run, and whether each needs network namespaces.
 const SCENARIOS: [(&str, bool); 13] = [
     ("calm", false),
     ("weak", false),
@@ -40,13 +42,13 @@ const SCENARIOS: [(&str, bool); 13] = [
     ("upgrade", false),
 ];
 
-/// Those that run where none is named.
+/// The scenarios that run if none is named.
 const BY_DEFAULT: std::ops::Range<usize> = 1..12;
 
 struct FaultArgs {
     options: FaultOptions,
     scenarios: Vec<String>,
-    /// The process that has made the namespaces in which this one is.
+    /// The id of the process that created the namespaces in which this one runs.
     inside: Option<u32>,
 }
 
@@ -80,7 +82,7 @@ fn arguments() -> Result<FaultArgs, String> {
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is no number"));
         match arg.as_str() {
             "--binary" => parsed.options.binary = value()?,
-            // Earlier releases do not keep the promises about evicted keys.
+            // Earlier releases do not give the guarantees about evicted keys.
             "--older" => (parsed.options.older, parsed.options.memory) = (Some((value()?, 1)), Memory::Free),
             "--free-memory" => parsed.options.memory = Memory::Free,
             "--mixed" => match &mut parsed.options.older {
@@ -108,7 +110,7 @@ fn arguments() -> Result<FaultArgs, String> {
     Ok(parsed)
 }
 
-/// How many stories went wrong.
+/// Runs the scenarios and returns how many failed.
 fn run(arguments: &FaultArgs) -> Result<usize, String> {
     let FaultArgs { options, scenarios, inside } = arguments;
     if inside.is_none() {
@@ -129,7 +131,7 @@ fn run(arguments: &FaultArgs) -> Result<usize, String> {
         }
     }
     if inside.is_none() && failed == 0 {
-        // What is of no use is not left behind.
+        // The logs are needed only after a failure.
         let _ = std::fs::remove_dir_all(&options.logs);
         println!("faults: every promise held");
     }
@@ -155,11 +157,11 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
     }
 }
 
-/// In a copy of this program: all its threads, and what it starts, are in the hub.
+/// Runs a scenario in a copy of this program, so that all its threads and children are in the hub namespace.
 fn run_in_namespaces(scenario: &str, options: &FaultOptions) -> Result<(), String> {
     let namespaces = NamespaceGuard::create().map_err(|why| format!("needs root, iproute2 and nftables ({why})"))?;
     let current_exe = std::env::current_exe().map_err(|error| error.to_string())?;
-    // Caught so that an interrupted run still removes its namespaces; the copy is interrupted by itself.
+    // Catch SIGINT so that an interrupted run still removes its namespaces. The copy receives the signal too.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let _entered = runtime.enter();

@@ -1,11 +1,11 @@
-//! The promises of a key that may be evicted at any time.
+//! Linearizability of a key that may be evicted at any time.
 //!
-//! Any operation may find the key absent. From then on it is absent for all, so a value that returns after a write was answered "not
-//! found" has no explanation. A read that misses promises nothing.
+//! Any operation may find the key absent. From then on it is absent for all clients, so a value that reappears after a
+//! write was answered "not found" is a violation. A read that misses proves nothing.
 
 use super::order::{Linearizable, OrderVerdict, check_order};
 
-/// Whether the nodes that answered had the memory for every key.
+/// Whether the nodes had enough memory for every key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Memory {
     /// Nothing is evicted, so nothing may be missing.
@@ -57,16 +57,16 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
 
 /// What the checker must know of an operation on an evictable key.
 pub trait OnEvictableKey: Linearizable {
-    /// Whether it is a read that found nothing.
+    /// Whether the operation is a read that found nothing.
     fn is_read_miss(&self) -> bool;
 
-    /// Whether it changes an existing item, and creates one if there is none.
+    /// Whether the operation changes an existing item, and creates one if there is none.
     fn changes_or_creates(&self) -> bool {
         false
     }
 }
 
-/// As [`judge`], for nodes with free or with full memory.
+/// Like [`check_order`], but with `Memory::Full` the key may be evicted before any operation.
 pub fn check_order_with<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> OrderVerdict<T> {
     if memory == Memory::Free {
         return check_order(operations);
@@ -74,7 +74,7 @@ pub fn check_order_with<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> 
     let mut evictable = Vec::new();
     for operation in operations.iter().filter(|operation| !operation.is_read_miss()) {
         evictable.push(Evictable { operation: operation.clone(), evicts: false });
-        // No answer says which of the two it did.
+        // Without a reply, it is unknown whether the operation changed the item or created it.
         if operation.is_in_doubt() && operation.changes_or_creates() {
             evictable.push(Evictable { operation: operation.clone(), evicts: true });
         }

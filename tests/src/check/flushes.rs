@@ -1,10 +1,10 @@
-//! Checks a history of writes, reads and prefix flushes: no flushed value returns, and no other write is lost.
+//! Checks a history of writes, reads and prefix flushes: no flushed value reappears, and no other write is lost.
 //!
-//! Each write stores its own index in the history, and an append adds its index to the value. Must not know the simulator.
+//! Each write stores its own index in the history, and an append adds its index to the value.
 
 use super::registers::Violation;
 
-/// What a client has asked.
+/// A request in a history with prefix flushes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FlushAction {
     /// A set.
@@ -20,7 +20,7 @@ pub enum FlushAction {
 /// One request of a client. Times are microseconds.
 #[derive(Clone, Debug)]
 pub struct FlushOp {
-    /// What it asked.
+    /// What the client requested.
     pub action: FlushAction,
     /// The key, or the prefix of a flush.
     pub key: String,
@@ -41,7 +41,7 @@ impl FlushOp {
 /// The result of [`check_flushes`].
 #[derive(Debug, Default)]
 pub struct FlushReport {
-    /// Broken promises.
+    /// The violated guarantees.
     pub violations: Vec<Violation>,
     /// Reads that missed an item because it was flushed.
     pub flushed_misses: u64,

@@ -1,9 +1,9 @@
-//! What memcached's commands promise of one key, as a sequential key: histories of its clients must be those of such a key.
+//! A sequential model of one key under memcached's commands. Client histories must be linearizable against it.
 //!
-//! The key holds nothing, or a value with its flags, its cas token, and whether it ends some day. Every answer says what it
-//! was: so a lost or doubled change, a torn value, a token that is used twice and an answer that is no longer true are all
-//! histories without an order. An operation in doubt may have taken effect at any time after it began, once or never; one
-//! that nodes may try again may have taken effect more than once before it ended. Must not know clusters.
+//! The key is absent, or holds a value with its flags, its cas token and whether it has a TTL. Every reply is compared
+//! with the model, so a lost or duplicated change, a torn value, a reused token and a stale reply all leave a history
+//! without a valid order. An operation in doubt may take effect at any time after it began, once or never. One that
+//! nodes may retry may take effect several times before it ends.
 
 use std::collections::BTreeMap;
 
@@ -11,41 +11,41 @@ use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
 use super::registers::Violation;
 
-/// What was asked of a key.
+/// A request on a key that all clients change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeyAction {
-    /// Read.
+    /// Read the item.
     Read,
-    /// Read, and make it end some day.
+    /// Read the item and give it a TTL.
     ReadAndTouch,
-    /// Store number so and so, whatever is there.
+    /// Store this number unconditionally.
     Set(u64),
-    /// Store it if nothing is there.
+    /// Store this number if the key is absent.
     Add(u64),
-    /// Store it if something is there.
+    /// Store this number if the key is present.
     Replace(u64),
-    /// Store it if what is there has this cas token.
+    /// Store a number if the item has this cas token.
     Cas {
-        /// The number.
+        /// The number to store.
         to: u64,
-        /// The token.
+        /// The expected cas token.
         token: u64,
     },
-    /// Write it behind what is there.
+    /// Append the [`affix`] of this number.
     Append(u64),
-    /// Write it before what is there.
+    /// Prepend the [`affix`] of this number.
     Prepend(u64),
-    /// Count up by so much.
+    /// Increment by this amount.
     Increment(u64),
-    /// Count down by so much, not below 0.
+    /// Decrement by this amount, but not below 0.
     Decrement(u64),
-    /// Make it end some day.
+    /// Give the item a TTL.
     Touch,
-    /// Delete it.
+    /// Delete the item.
     Delete,
 }
 
-/// What a reader was shown.
+/// The item that a read returned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ObservedItem {
     /// The value.
@@ -54,35 +54,35 @@ pub struct ObservedItem {
     pub flags: u32,
     /// The cas token.
     pub token: u64,
-    /// Whether the item ends some day.
+    /// Whether the item has a TTL.
     pub expires: bool,
 }
 
-/// What came of it.
+/// The result of a request on a key that all clients change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyOutcome {
-    /// Not known: no answer, or one that says so.
+    /// The request may or may not have been applied: there was no reply, or an error.
     InDoubt,
-    /// A reader's answer.
+    /// A read returned this item.
     Saw(ObservedItem),
-    /// Done; with the new cas token, if it was told.
+    /// Applied; with the new cas token, if the reply has one.
     Done(Option<u64>),
-    /// Counted: the new number, and the new cas token, if it was told.
+    /// Incremented or decremented: the new number, and the new cas token if the reply has one.
     Counted(u64, Option<u64>),
-    /// Not done: something else is there, or nothing where there should be something.
+    /// Not applied, because the key was present or absent against the command's condition.
     NotStored,
-    /// Not done: the cas token is another.
+    /// Not applied, because the cas token differs.
     Exists,
-    /// Nothing is there.
+    /// The key is absent.
     Missing,
-    /// What is there is no number.
+    /// The value is not a number.
     NotNumeric,
-    /// An answer that the command does not have.
+    /// A reply that is not valid for the command.
     Unexpected,
 }
 
 impl KeyOutcome {
-    /// The cas token that was told.
+    /// Returns the cas token in the reply.
     pub fn token(&self) -> Option<u64> {
         match self {
             Self::Saw(saw) => Some(saw.token),
@@ -92,30 +92,30 @@ impl KeyOutcome {
     }
 }
 
-/// One operation of one client.
+/// A recorded operation on a key that all clients change.
 pub type KeyOp = super::Operation<KeyAction, KeyOutcome>;
 
-/// An item.
+/// The item that the model holds.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ModelItem {
     value: String,
     flags: u32,
-    /// `None` until someone is told.
+    /// `None` until a reply has revealed it.
     token: Option<u64>,
     expires: bool,
 }
 
-/// The flags that are stored with a number, so that values and flags of two writes are known to be mixed.
+/// Returns the flags stored with a number. They reveal an item that mixes the value and the flags of two writes.
 pub fn flags_of(number: u64) -> u32 {
     (number % 1_000_003) as u32 + 7
 }
 
-/// Whether an item that is stored with this number is to end some day.
+/// Whether the item stored with this number has a TTL.
 pub fn expires(number: u64) -> bool {
     number.is_multiple_of(3)
 }
 
-/// What is written before or behind a value.
+/// Returns the text that an append or prepend of this number adds.
 pub fn affix(number: u64) -> String {
     format!("<{number}>")
 }
@@ -125,7 +125,7 @@ fn stored(number: u64) -> ModelItem {
 }
 
 impl KeyAction {
-    /// The key afterwards, and what the client is told, but for tokens and what it sees.
+    /// Returns the model's next item and the expected outcome, without cas tokens and read values.
     fn apply(self, item: Option<&ModelItem>) -> (Option<ModelItem>, KeyOutcome) {
         let done = |after: ModelItem| (Some(after), KeyOutcome::Done(None));
         let unchanged = |outcome: KeyOutcome| (item.cloned(), outcome);
@@ -156,7 +156,8 @@ impl KeyAction {
     }
 }
 
-/// A number ends at the first space. The text never gets shorter: spaces fill it up.
+/// Applies `incr` or `decr`. The number ends at the first space, and the value is padded with spaces so that it never
+/// shrinks.
 fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, KeyOutcome) {
     let digits = item.value.split(' ').next().unwrap_or_default();
     let Ok(number) = digits.parse().map(step) else {
@@ -195,7 +196,7 @@ impl Linearizable for KeyOp {
         repeated.then(|| Self { outcome: KeyOutcome::InDoubt, ..self.clone() })
     }
 
-    /// Nodes try again after each of three doubts.
+    /// Nodes retry up to three times after an attempt in doubt.
     fn retries_max(&self) -> usize {
         3
     }
@@ -204,7 +205,7 @@ impl Linearizable for KeyOp {
         let (after, expected_outcome) = self.action.apply(item.as_ref());
         let explained = match (&self.outcome, &expected_outcome) {
             (KeyOutcome::InDoubt, _) => return Some(after),
-            // One that was tried again says so whatever it met the second time.
+            // A retried delete reports success whatever its last attempt found.
             (KeyOutcome::Done(_), KeyOutcome::Missing) => return (self.action == KeyAction::Delete).then_some(None),
             (KeyOutcome::Done(_), KeyOutcome::Done(_)) => {
                 !matches!(self.action, KeyAction::Read | KeyAction::ReadAndTouch)
@@ -221,7 +222,7 @@ impl Linearizable for KeyOp {
 }
 
 impl KeyOp {
-    /// Who touches an item is shown when it ended before, or when it ends now.
+    /// Whether a read may return `saw` for this item. A read that touches may report the old or the new TTL.
     fn matches_read(&self, item: &ModelItem, saw: &ObservedItem) -> bool {
         (&item.value, item.flags) == (&saw.value, saw.flags)
             && (item.expires == saw.expires || self.action == KeyAction::ReadAndTouch)
@@ -235,8 +236,9 @@ impl OnEvictableKey for KeyOp {
     }
 }
 
-/// Some order of each key's operations explains what its clients were told, and no cas token stands for two values. Also how
-/// many keys could not be judged, since too many of their operations are in doubt.
+/// Checks that each key's history is linearizable and that no cas token identifies two values.
+///
+/// Also returns how many keys could not be checked because too many of their operations are in doubt.
 pub fn check_keys(history: &[KeyOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {
@@ -263,7 +265,7 @@ pub fn check_keys(history: &[KeyOp], keys: usize, memory: Memory) -> (Vec<Violat
     (violations, unknown)
 }
 
-/// Also where a history has too many doubts to be judged.
+/// Checks that no cas token identifies two values. This works even if the search for an order gives up.
 fn check_tokens(key: usize, operations: &[KeyOp]) -> Vec<Violation> {
     let mut values = BTreeMap::new();
     let mut violations = Vec::new();

@@ -1,40 +1,40 @@
-//! What leases promise, as a sequential key: histories of their clients must be those of such a key.
+//! A sequential model of one key with leases. Client histories must be linearizable against it.
 //!
-//! The key holds nothing, or a value with its cas token, whether it is stale, whether a reader has been told to fetch
-//! it anew (won), and whether it ends some day. A stale item, one that ends too soon for its reader, or an absent one that
-//! the reader creates, makes exactly one reader win; until it is stored or invalidated again all others have lost. So:
+//! The key is absent, or holds a value with its cas token, whether it is stale, whether a reader has won the right to
+//! recache it, and whether it has a TTL. Exactly one reader wins if the item is stale, expires too soon for the reader,
+//! or is created by the read. All others lose until the item is stored or invalidated again. So:
 //!
 //! - between two stores, creations or invalidations at most one client gets `W`, and none without cause;
-//! - a `Z` has a `W` before it, which was given, or whose reader is in doubt;
+//! - a `Z` follows a `W` that was returned, or whose read is in doubt;
 //! - `X` is on every value served between an invalidation and a store, and on no other;
 //! - after a store is acknowledged nobody sees `W`, `Z` or `X` before the next invalidation.
 //!
-//! An operation in doubt may have taken effect at any time after it began, once or never; a set, delete or read that was
-//! tried again may have taken effect more than once before it ended. Must not know clusters.
+//! An operation in doubt may take effect at any time after it began, once or never. A retried set, delete or read may
+//! take effect several times before it ends.
 
 use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
 use super::registers::Violation;
 
-/// How a key is read.
+/// The command that reads a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaseRead {
     /// `mg`.
     Plain,
-    /// `mg` with `N`: creates what is absent.
+    /// `mg` with `N`: creates the item if it is absent.
     Creates,
-    /// `mg` with `R`: later than any item of these clients ends that ends.
+    /// `mg` with `R`, with a threshold above every TTL that these clients set.
     Recaches,
     /// `gets`: sees no marks.
     Classic,
-    /// `gats`: sees no marks, and makes the item end some day.
+    /// `gats`: sees no marks, and gives the item a TTL.
     Touches,
 }
 
-/// What was asked of a key.
+/// A request on a key with leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaseAction {
-    /// Read.
+    /// A read with this command.
     Read(LeaseRead),
     /// `ms`, or `set`.
     Store {
@@ -42,18 +42,18 @@ pub enum LeaseAction {
         number: u64,
         /// Whether by `set`.
         classic: bool,
-        /// Whether the item ends some day.
+        /// Whether the item has a TTL.
         expires: bool,
     },
-    /// `ms` with `C`, and `I` if an older token will do.
+    /// `ms` with `C`, and with `I` if an older token is accepted.
     StoreIf {
         /// The value's number.
         number: u64,
         /// The cas token the item must have.
         token: u64,
-        /// Whether the item may have a newer one.
+        /// Whether the item may have a newer token.
         older: bool,
-        /// Whether the item ends some day.
+        /// Whether the item has a TTL.
         expires: bool,
     },
     /// `ms` with `ME`.
@@ -61,49 +61,49 @@ pub enum LeaseAction {
         /// The value's number.
         number: u64,
     },
-    /// `md` with `I`, and `T` if the item is to end.
+    /// `md` with `I`, and with `T` to set a TTL.
     Invalidate {
-        /// Whether it is.
+        /// Whether it sets a TTL.
         expires: bool,
     },
     /// `md`.
     Remove,
 }
 
-/// What a reader was shown.
+/// The item and the lease flags that a read returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ObservedLease {
     /// The value's number.
     pub number: u64,
     /// The cas token.
     pub token: u64,
-    /// `W`.
+    /// `W`: this reader must recache the item.
     pub won: bool,
-    /// `X`.
+    /// `X`: the item is stale.
     pub stale: bool,
-    /// `Z`.
+    /// `Z`: another reader has already won.
     pub lost: bool,
 }
 
-/// What came of it.
+/// The result of a request on a key with leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaseOutcome {
-    /// Not known: no answer, or one that says so.
+    /// The request may or may not have been applied: there was no reply, or an error.
     InDoubt,
-    /// A reader's answer.
+    /// A read returned this item.
     Saw(ObservedLease),
-    /// Done; with the new cas token, if it was told.
+    /// Applied; with the new cas token, if the reply has one.
     Done(Option<u64>),
-    /// Not done: something else is there.
+    /// Not applied, because the key holds another item.
     Conflict,
-    /// Nothing is there.
+    /// The key is absent.
     Missing,
-    /// An answer that the command does not have, or a torn value.
+    /// A reply that is not valid for the command, or a torn value.
     Unexpected,
 }
 
 impl LeaseOutcome {
-    /// The cas token that was told.
+    /// Returns the cas token in the reply.
     pub fn token(self) -> Option<u64> {
         match self {
             Self::Saw(saw) => Some(saw.token),
@@ -113,14 +113,14 @@ impl LeaseOutcome {
     }
 }
 
-/// One operation of one client.
+/// A recorded operation on a key with leases.
 pub type LeaseOp = super::Operation<LeaseAction, LeaseOutcome>;
 
-/// An item.
+/// The item that the model holds.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ModelLease {
     number: u64,
-    /// `None` until someone is told.
+    /// `None` until a reply has revealed it.
     token: Option<u64>,
     stale: bool,
     won: bool,
@@ -158,7 +158,7 @@ impl Linearizable for LeaseOp {
     fn retry(&self) -> Option<Self> {
         let repeated = match self.action {
             LeaseAction::Store { .. } | LeaseAction::Remove | LeaseAction::Read(LeaseRead::Touches) => true,
-            // Who may have won before is not told to wait for another.
+            // A reader whose earlier attempt may have won never gets `Z`.
             LeaseAction::Read(LeaseRead::Plain | LeaseRead::Creates | LeaseRead::Recaches) => {
                 !matches!(self.outcome, LeaseOutcome::Saw(ObservedLease { lost: true, .. }))
             }
@@ -167,7 +167,7 @@ impl Linearizable for LeaseOp {
         repeated.then(|| Self { outcome: LeaseOutcome::InDoubt, ..self.clone() })
     }
 
-    /// Nodes try what may be repeated again after each of three doubts.
+    /// Nodes retry up to three times after an attempt in doubt.
     fn retries_max(&self) -> usize {
         3
     }
@@ -187,7 +187,7 @@ impl Linearizable for LeaseOp {
                 if item.token == Some(token) {
                     store(ModelLease::new(number, None, expires))
                 } else if older && item.token.is_none_or(|newer| token < newer) {
-                    // Tokens rise, and one that nobody was told is newer than one that somebody was.
+                    // Tokens increase, so one that no reply has revealed is newer than any that a client knows.
                     store(ModelLease { stale: true, won: item.won, ..ModelLease::new(number, None, item.expires) })
                 } else {
                     refused(LeaseOutcome::Conflict)
@@ -203,7 +203,7 @@ impl Linearizable for LeaseOp {
                 let expires = expires || item.expires;
                 store(ModelLease { stale: true, won: false, expires, token: None, ..item.clone() })
             }
-            // A delete that was tried again says HD whatever it met the second time.
+            // A retried delete replies HD whatever its last attempt found.
             (LeaseAction::Remove, _) => {
                 matches!(self.outcome, LeaseOutcome::Done(_) | LeaseOutcome::InDoubt).then_some(None)
             }
@@ -247,8 +247,9 @@ impl OnEvictableKey for LeaseOp {
     }
 }
 
-/// Some order of each key's operations explains what its clients were told. Also how many keys could not be judged, since
-/// too many of their operations are in doubt.
+/// Checks that each key's history is linearizable.
+///
+/// Also returns how many keys could not be checked because too many of their operations are in doubt.
 pub fn check_leases(history: &[LeaseOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
     let mut by_key = vec![Vec::new(); keys];
     for operation in history {

@@ -1,11 +1,12 @@
-//! The checkers: pure functions of a history of clients, for simulated clusters and for real ones.
+//! History checkers: pure functions that verify what the clients of a simulated or real cluster observed.
 //!
 //! ```text
-//! checks      keys with one writer, and counters: what readers must not have seen
-//! key_order   keys that everyone changes: are their histories those of one key?
-//! lease_order and those of leases?       order   how that is found out
-//! evictable   the same for keys that may be evicted
-//! flushes     keys whose prefixes are flushed
+//! registers    single-writer keys and counters: no lost, stale or resurrected values
+//! key_order    linearizability of keys that all clients change
+//! lease_order  linearizability of leases
+//! order        the linearizability search that these two use
+//! evictable    the same search for keys that may be evicted
+//! flushes      keys whose prefixes are flushed
 //! ```
 //!
 //! Must not know where a history comes from.
@@ -17,19 +18,19 @@ pub mod lease_order;
 pub mod order;
 pub mod registers;
 
-/// One operation of one client.
+/// One operation of one client, as recorded in a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation<Action, Outcome> {
-    /// The key.
+    /// The index of the key.
     pub key: usize,
-    /// What was asked.
+    /// What the client requested.
     pub action: Action,
-    /// The node asked.
+    /// The node that received the request.
     pub node: usize,
-    /// When it began.
+    /// When the request was sent, in microseconds.
     pub start_us: u64,
-    /// When it ended; `u64::MAX` if its end is not known.
+    /// When the reply arrived; `u64::MAX` if the operation is in doubt.
     pub end_us: u64,
-    /// What came of it.
+    /// The result that the client observed.
     pub outcome: Outcome,
 }

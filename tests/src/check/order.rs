@@ -1,58 +1,60 @@
-//! Is there an order of one key's operations that explains what every client was told?
+//! A linearizability checker for the operations of one key.
 //!
-//! The search follows Lowe, "Testing for Linearizability" (2017), just-in-time linearization: events in the order of time,
-//! and after each the states that the key may be in. An operation in doubt may take effect any time after it began, or
-//! never. Must not know what operations do: they say so themselves.
+//! The search is the just-in-time linearization of Lowe, "Testing for Linearizability" (2017). It visits the starts and
+//! ends of operations in time order and tracks the set of states that the key may be in. When an operation ends, it
+//! keeps the states that some order of the open operations reaches with this one applied. If none is left, the history
+//! is not linearizable. An operation in doubt may take effect at any time after it began, or never.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// More states than these at a time are not followed.
+/// The search gives up if it must track more states than this at a time.
 const STATES_MAX: usize = 3_000;
 
-/// One operation of one client, and what the client was told.
+/// A recorded operation with its reply, and its effect on a sequential model of the key.
 pub trait Linearizable: Clone {
-    /// What the key holds; absent by default.
+    /// The state of the key in the model; absent by default.
     type State: Clone + Ord + Default;
 
-    /// When it began.
+    /// When the request was sent.
     fn start_us(&self) -> u64;
 
-    /// When it ended; `u64::MAX` if it never did, or its fate is not known.
+    /// When the reply arrived; `u64::MAX` if there was none, or the operation is in doubt.
     fn end_us(&self) -> u64;
 
-    /// Whether its fate is not known.
+    /// Whether it is unknown if the operation took effect.
     fn is_in_doubt(&self) -> bool;
 
-    /// Whether what the client was told says that it changed nothing.
+    /// Whether the reply shows that the operation changed nothing.
     fn changed_nothing(&self) -> bool;
 
-    /// The same in doubt, where it may have been tried again, and so have taken effect more than once before it ended.
+    /// Returns a copy in doubt if nodes may have retried the operation, so that it may have taken effect more than
+    /// once.
     fn retry(&self) -> Option<Self>;
 
-    /// How often that may have been.
+    /// The largest number of such retries.
     fn retries_max(&self) -> usize {
         1
     }
 
-    /// What the key holds after it, if it can take effect on `state` with what the client was told.
+    /// Returns the state after the operation, or `None` if its reply is impossible in `state`.
     fn effect(&self, state: &Self::State) -> Option<Self::State>;
 }
 
-/// What the search found.
+/// The result of the search for a valid order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OrderVerdict<T> {
-    /// Some order explains everything.
+    /// The history is linearizable.
     Valid,
-    /// Nothing explains this operation.
+    /// No order is consistent with the reply of this operation.
     Invalid(T),
-    /// There are too many states to follow.
+    /// The search gave up, because there were too many states or open operations.
     Unknown,
 }
 
-/// More operations open at a time, or without an end, are not followed.
+/// The search gives up if more operations than this are open at a time, including those that never end.
 const BITS: usize = 256;
 
-/// Which of the operations that are still open, or will never end, have taken effect: a bit for the place of each.
+/// A set of open operations. Each has a bit while it is open.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct OpSet([u64; BITS / 64]);
 
@@ -80,11 +82,13 @@ impl OpSet {
     }
 }
 
-/// What the key holds, by number, and what has taken effect.
+/// The index of a model state, and the open operations that have taken effect.
 type SearchState = (u32, OpSet);
 
-/// Judges the operations of one key. One repeat of an operation explains nearly all; more are tried where it does not,
-/// since every one makes the search longer.
+/// Checks whether the operations of one key are linearizable.
+///
+/// One retry per operation accounts for nearly all histories. More are tried only if that fails, because each lengthens
+/// the search.
 pub fn check_order<T: Linearizable>(history: &[T]) -> OrderVerdict<T> {
     match search_order(history, 1) {
         OrderVerdict::Invalid(_) => search_order(history, usize::MAX),
@@ -96,7 +100,7 @@ fn search_order<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerd
     const BEGINS: u8 = 0;
     const ENDS: u8 = 1;
     const RETRY_ENDS: u8 = 2;
-    // What is done once more ends with the operation that it is part of.
+    // A retry ends with the operation that it belongs to.
     let (retries, retry_ends_us): (Vec<T>, Vec<u64>) = history
         .iter()
         .filter_map(|one| Some(((one.retry()?, one.end_us()), one.retries_max().min(retries_max))))
@@ -138,12 +142,12 @@ fn search_order<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerd
     OrderVerdict::Valid
 }
 
-/// The operations of a history, and the states that were met, each with what every operation makes of it.
+/// The operations of a history, and the model states reached so far with their cached transitions.
 struct OrderSearch<'a, T: Linearizable> {
     operations: Vec<&'a T>,
-    /// Those that are open, each with its place.
+    /// The bit of each open operation, by its index.
     open: BTreeMap<usize, usize>,
-    /// The places of those whose fate is not known.
+    /// The open operations that are in doubt.
     in_doubt: OpSet,
     free: BTreeSet<usize>,
     states: Vec<T::State>,
@@ -151,14 +155,14 @@ struct OrderSearch<'a, T: Linearizable> {
     effects: Vec<Vec<Transition>>,
 }
 
-/// What an operation makes of a state.
+/// The cached effect of an operation on a state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transition {
-    /// Nobody has asked yet.
+    /// The effect has not been needed yet.
     NotComputed,
-    /// It cannot take effect there.
+    /// The operation cannot take effect in that state.
     None,
-    /// This state.
+    /// The operation leads to the state with this index.
     To(u32),
 }
 
@@ -177,7 +181,7 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
         search
     }
 
-    /// False if there is no place for it.
+    /// Opens an operation. Returns false if no bit is free.
     fn begin(&mut self, index: usize) -> bool {
         let Some(bit) = self.free.pop_first() else { return false };
         self.open.insert(index, bit);
@@ -188,7 +192,7 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
         true
     }
 
-    /// The place that it had. It is open until what follows from its end has been [explained](Self::explain).
+    /// Closes an operation and returns its bit, which stays in use until [`Self::linearize`] has processed the end.
     fn end(&mut self, index: usize) -> usize {
         let bit = self.open.remove(&index).expect("what ends has begun");
         self.free.insert(bit);
@@ -218,7 +222,8 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
         }
     }
 
-    /// What changed nothing and fits may as well have been now: that saves the search from asking when.
+    /// Applies at once every open operation that changes nothing and fits this state, so that the search need not try
+    /// other positions for it.
     fn apply_no_ops(&mut self, open: &[(usize, usize)], (state, mut done): SearchState) -> SearchState {
         for (index, bit) in open {
             if self.operations[*index].changed_nothing() && self.effect(state, *index) == Some(state) {
@@ -228,8 +233,8 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
         (state, done)
     }
 
-    /// The states in which the operation that ends has taken effect; none if nothing explains it. `None`: too many to
-    /// follow.
+    /// Returns the states in which the ending operation has taken effect: an empty set if there is no valid order, and
+    /// `None` if there are too many.
     fn linearize(&mut self, states: BTreeSet<SearchState>, ending: (usize, usize)) -> Option<BTreeSet<SearchState>> {
         let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
         let mut ended = MinimalStates { in_doubt: self.in_doubt, known: BTreeMap::new() };
@@ -258,10 +263,10 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
     }
 }
 
-/// States of which none has used more operations in doubt than another that is the same otherwise.
+/// A set of search states. It drops a state that has used more operations in doubt than an otherwise equal one.
 struct MinimalStates {
     in_doubt: OpSet,
-    /// For a state, and what has taken effect for certain: what else has.
+    /// By model state and certain operations applied: the minimal sets of operations in doubt that were applied too.
     known: BTreeMap<SearchState, Vec<OpSet>>,
 }
 

@@ -1,46 +1,48 @@
-//! Checkers: what clients of a cluster must never see, whatever went wrong.
+//! Checkers for registers (keys with a single writer) and counters.
 //!
-//! Pure functions of a history; each is itself tested on histories known to be bad.
+//! Each is a pure function of a history, and is itself tested on histories that are known to be bad.
 
-/// What a client asked for is done or given up by all nodes within this time, with the longest pause of a node.
+/// All nodes complete or abandon a request within this time, even with the longest pause of a node.
 const SETTLED_US: u64 = 20_000_000;
 
-/// What was asked of a key.
+/// A request on a register or a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RegisterAction {
     /// Store this number.
     Write(u64),
-    /// Delete, as write number so and so.
+    /// Delete the key. The number is the position in the sequence of its writes.
     Delete(u64),
-    /// Read.
+    /// Read the key.
     Read,
     /// Add one.
     Increment,
 }
 
-/// What came of it.
+/// The result of a request on a register or a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RegisterOutcome {
-    /// Not known: no answer, or one that says so.
+    /// The write may or may not have been applied: there was no reply, or an error.
     InDoubt,
-    /// Done.
+    /// The write was applied.
     Acknowledged,
-    /// A read's answer.
+    /// The value that a read returned, or `None` for a miss.
     Saw(Option<u64>),
-    /// A read that was not answered, or not by enough replicas.
+    /// The read got no reply, or too few replicas answered.
     ReadFailed,
 }
 
-/// One operation of one client.
+/// A recorded operation on a register or a counter.
 pub type RegisterOp = super::Operation<RegisterAction, RegisterOutcome>;
 
-/// A promise broken.
+/// The description of a violated consistency guarantee.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation(pub String);
 
-/// Every read of a register sees the newest write that was acknowledged before the read began, or a later one, or one
-/// whose fate is not known. So no acknowledged write is lost, none comes back, and reads are never stale. Of a write in doubt
-/// that was given up before the newest one began nothing must be seen any more: what was overwritten or deleted stays so.
+/// Checks that every read of a register returns the newest write acknowledged before the read began, a later write, or
+/// a write in doubt.
+///
+/// So no acknowledged write is lost and no read is stale. A write in doubt that was abandoned before the newest write
+/// began must not be visible: what was overwritten or deleted stays so.
 pub fn check_registers(history: &[RegisterOp], registers: usize) -> Vec<Violation> {
     (0..registers).flat_map(|key| check_register(history, key)).collect()
 }
@@ -88,7 +90,7 @@ fn check_register(history: &[RegisterOp], key: usize) -> Vec<Violation> {
     violations
 }
 
-/// Two reads of a register, one begun after the other ended, never go back, unless to a write whose fate is not known.
+/// Checks that of two reads that do not overlap, the later never returns an older write. Writes in doubt are ignored.
 pub fn check_monotonic(history: &[RegisterOp], registers: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for key in 0..registers {
@@ -120,7 +122,7 @@ pub fn check_monotonic(history: &[RegisterOp], registers: usize) -> Vec<Violatio
     violations
 }
 
-/// A counter ends between the increments that were acknowledged and those that were tried.
+/// Checks that a counter's final value lies between the number of acknowledged and of attempted increments.
 pub fn check_counter(history: &[RegisterOp], key: usize, final_value: u64) -> Vec<Violation> {
     let increments =
         || history.iter().filter(|operation| operation.key == key && operation.action == RegisterAction::Increment);

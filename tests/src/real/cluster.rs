@@ -14,49 +14,51 @@ use super::node::NodeProcess;
 /// How many nodes.
 pub const NODES: usize = 3;
 
-/// How long a start or a return may take until every node sees all of them whole.
+/// How long after a start or restart every node may take to see all members alive and synced.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Ports of one node from the ports of the one before it.
+/// The distance between the ports of consecutive nodes.
 const PORTS_PER_NODE: u16 = 10;
 
-/// Before a command: the kernel ends it with the thread that starts it, even while it is stopped.
+/// A command prefix that makes the kernel kill the process when the thread that started it exits, even if it is
+/// stopped.
 pub const KILL_WITH_PARENT: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
 
-/// Where nodes live.
+/// How the nodes of a cluster reach each other.
 #[derive(Clone, Copy, Debug)]
 pub enum Networking<'a> {
-    /// On one address.
+    /// All nodes listen on 127.0.0.1.
     Loopback,
-    /// Each node's peer port on [`peer_address`], told to the others as [`relay_address`].
+    /// Each node listens for peers on [`peer_address`] and advertises [`relay_address`].
     Relayed,
-    /// Each in its namespace.
+    /// Each node runs in its own network namespace.
     Namespaces(&'a NetNamespaces),
 }
 
-/// Where node number `node` listens for the others when a relay is between them.
+/// Returns the address on which a node behind the relay listens for peers.
 pub fn peer_address(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 77, 1 + node as u8)
 }
 
-/// Where the others think it is.
+/// Returns the address that a node behind the relay advertises.
 pub fn relay_address(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 78, 1 + node as u8)
 }
 
-/// A cluster.
+/// A cluster of `memring serve` processes.
 #[derive(Debug)]
 pub struct RealCluster {
-    /// Its nodes.
+    /// The nodes, running or not.
     pub nodes: Vec<NodeProcess>,
-    /// Where their logs are.
+    /// The directory of the nodes' logs.
     pub logs: PathBuf,
-    /// Their peer ports; with [`Place::Relayed`] also those of the relay.
+    /// Their peer ports; with [`Networking::Relayed`] also those of the relay.
     pub peer_ports: Vec<u16>,
 }
 
 impl RealCluster {
-    /// Nodes of these programs, told only where they are and whom to join, and `more`. None runs yet.
+    /// Prepares a node for each program, with its addresses, the nodes to join, and the extra arguments. None is
+    /// started.
     pub fn new(
         programs: [&str; NODES],
         networking: Networking<'_>,
@@ -92,7 +94,7 @@ impl RealCluster {
         Ok(Self { nodes, logs: logs.to_owned(), peer_ports })
     }
 
-    /// One more node on loopback, which joins the others. It does not run yet.
+    /// Prepares one more node on loopback that joins the others. It is not started.
     pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut NodeProcess, String> {
         let after = self.nodes.iter().map(|node| node.client.port()).max().unwrap_or_default();
         let is_free = |port: &u16| (*port..port + 3).all(|port| is_free_on(Ipv4Addr::LOCALHOST, port));
@@ -106,7 +108,7 @@ impl RealCluster {
         Ok(self.nodes.last_mut().expect("it was just added"))
     }
 
-    /// Starts all and waits until they are whole.
+    /// Starts all nodes and waits until the cluster is healthy.
     pub fn start(&mut self) -> Result<(), String> {
         for node in &mut self.nodes {
             node.start()?;
@@ -114,12 +116,12 @@ impl RealCluster {
         self.wait_healthy()
     }
 
-    /// Where clients find the nodes.
+    /// Returns the nodes' client addresses.
     pub fn clients(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.client).collect()
     }
 
-    /// Waits until every node sees all of them alive and holding all that they should.
+    /// Waits until every node sees all members alive and synced.
     pub fn wait_healthy(&mut self) -> Result<(), String> {
         wait_for(HEALTHY_WITHIN, || {
             if let Some(node) = self.nodes.iter_mut().find_map(|node| node.has_exited().then(|| node.name.clone())) {
@@ -131,18 +133,18 @@ impl RealCluster {
     }
 }
 
-/// Where a node listens.
+/// The addresses of one node.
 struct NodeAddresses {
     client: IpAddr,
     peer: IpAddr,
-    /// Where the others think it is.
+    /// The address that peers connect to.
     advertised: IpAddr,
-    /// The clients'; those of peers and admin follow it.
+    /// The client port. The peer and admin ports follow it.
     port: u16,
 }
 
 impl NodeAddresses {
-    /// A node of this program, started by `command`, which may be empty.
+    /// Prepares a node that runs `program`. `command` is a prefix for its command line, and may be empty.
     fn node(
         &self,
         number: usize,
@@ -180,7 +182,7 @@ fn advertised_address(networking: Networking<'_>, node: usize) -> IpAddr {
     }
 }
 
-/// Whether a node sees so many alive and whole, by its admin port.
+/// Checks on a node's admin port that it sees exactly `count` members, all alive and synced.
 pub(super) fn sees_all_healthy(node: &NodeProcess, count: usize) -> Result<(), String> {
     let (_, body) = node.admin("/api/cluster")?;
     let view: serde_json::Value = serde_json::from_str(&body).map_err(|error| format!("{}: {error}", node.name))?;
@@ -193,7 +195,7 @@ pub(super) fn sees_all_healthy(node: &NodeProcess, count: usize) -> Result<(), S
     Err(format!("{} sees {}", node.name, seen.collect::<Vec<_>>().join(", ")))
 }
 
-/// A port from which on those of all nodes are free, below those that systems give away.
+/// Returns a base port, below the ephemeral range, from which the ports of all nodes are free.
 fn free_base_port(random: &mut StdRng) -> Result<u16, String> {
     let is_free = |port: u16| {
         let mut hosts = vec![Ipv4Addr::LOCALHOST];

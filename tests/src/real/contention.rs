@@ -1,5 +1,6 @@
-//! Clients of keys that everyone changes at once through every node, by every command that changes or reads one; the same
-//! commands as in the simulator. A key gives way to a new one soon, so that a search for an order of its history ends.
+//! Clients that change the same keys concurrently, through every node and with every command that the simulator uses.
+//!
+//! Keys are soon replaced by new ones, so that the linearizability search of each history stays short.
 
 use bytes::Bytes;
 use memring_protocol::text::{MetaLine, Response};
@@ -14,22 +15,23 @@ use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome};
 use crate::sim::contention::{classic, meta, meta_outcome, random_action};
 use crate::sim::meta::MetaReply;
 
-/// Clients.
+/// The number of contending clients.
 pub const CONTENDERS: usize = 5;
 
 /// Keys in use at a time.
 const KEYS: usize = 2;
 
-/// A key gives way to a new one after so many operations …
+/// A key is replaced after this many operations.
 const OPERATIONS_PER_KEY: usize = 60;
 
-/// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
+/// A key is replaced after this many operations in doubt. Each may take effect at any later time, which widens the
+/// search.
 const IN_DOUBT_PER_KEY: usize = 2;
 
-/// So many tokens of a key are remembered, to be compared with.
+/// How many recent cas tokens of a key are kept for `cas` requests.
 const TOKENS_PER_KEY: usize = 3;
 
-/// How long a client waits before it tries a node again that did not take its connection.
+/// How long a client waits after a failed connection attempt.
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 
 #[derive(Debug, Default)]
@@ -44,11 +46,11 @@ struct ContendedKey {
 struct KeyPool {
     keys: Vec<ContendedKey>,
     created: usize,
-    /// Values that were stored have numbers up to this.
+    /// The highest number used as a value so far.
     numbers: u64,
 }
 
-/// The keys, shared by all rivals.
+/// The keys that all contending clients share.
 #[derive(Debug)]
 pub struct ContendedKeys(Mutex<KeyPool>);
 
@@ -60,12 +62,12 @@ impl Default for ContendedKeys {
 }
 
 impl ContendedKeys {
-    /// How many keys there have been; they are numbered from 0.
+    /// Returns how many keys have been used. They are numbered from 0.
     pub fn keys(&self) -> usize {
         self.0.lock().created
     }
 
-    /// The history of one rival, who works until the scene is over.
+    /// Runs one client until the scenario stops, and returns its history.
     pub fn run(&self, ctx: &ClientContext, contender: usize) -> Vec<KeyOp> {
         let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ contender as u64);
         let mut conns: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
@@ -125,7 +127,7 @@ impl ContendedKeys {
     }
 }
 
-/// Readers use meta commands alone: `gets` does not say whether an item ends.
+/// Sends one request. Reads always use meta commands, because `gets` does not report a TTL.
 fn request(conn: &mut Wire, key: &str, action: KeyAction, is_meta: bool) -> std::io::Result<WireReply> {
     let reads = matches!(action, KeyAction::Read | KeyAction::ReadAndTouch);
     let line = if is_meta || reads { meta(key, action) } else { classic(key, action) };

@@ -1,4 +1,4 @@
-//! What the clients of a real cluster share: where the nodes are, which may be asked, and when it is over.
+//! State shared by the clients of a real cluster: the nodes' addresses, the write rate, and the stop flag.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -6,34 +6,34 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use super::clock::now_us;
 use crate::check::evictable::Memory;
 
-/// The keys written last that are remembered, to be read soon.
+/// How many recently written keys are remembered, so that they are read soon.
 const RECENT: usize = 512;
 
-/// How a read is answered that too few copies answer.
+/// How nodes answer a read when too few replicas respond.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnmetReply {
-    /// As a miss, which is the default: a miss may be no news.
+    /// With a miss, which is the default. A miss then proves nothing.
     Miss,
-    /// As an error: a miss says that nothing is there.
+    /// With an error. A miss then means that the key is absent.
     Error,
 }
 
-/// A scene.
+/// The settings and counters that all clients of a scenario share.
 #[derive(Debug)]
 pub struct ClientContext {
-    /// Where clients find the nodes.
+    /// The nodes' client addresses.
     pub clients: Vec<SocketAddr>,
-    /// What a miss says.
+    /// How unmet reads are answered.
     pub unmet: UnmetReply,
     /// Whether keys may be evicted.
     pub memory: Memory,
-    /// From which all choices follow.
+    /// The seed of all random choices.
     pub seed: u64,
     /// Writes of registers that were acknowledged.
     pub acknowledged: AtomicU64,
-    /// Those whose fate is not known.
+    /// Writes of registers that are in doubt.
     pub in_doubt: AtomicU64,
-    /// Writes a second of all clients together; 0 for as many as they can.
+    /// Writes per second of all clients together; 0 for no limit.
     pace: u64,
     begin_us: u64,
     is_done: AtomicBool,
@@ -42,7 +42,7 @@ pub struct ClientContext {
 }
 
 impl ClientContext {
-    /// A scene with nodes at these addresses.
+    /// Creates the context for nodes at these addresses.
     pub fn new(clients: Vec<SocketAddr>, unmet: UnmetReply, seed: u64) -> Self {
         let recent = (0..RECENT).map(|_| AtomicUsize::new(0)).collect();
         let [acknowledged, in_doubt] = [(); 2].map(|()| AtomicU64::new(0));
@@ -63,38 +63,38 @@ impl ClientContext {
         }
     }
 
-    /// With free or with full memory.
+    /// Sets whether keys may be evicted.
     pub fn with_memory(self, memory: Memory) -> Self {
         Self { memory, ..self }
     }
 
-    /// Clients write no more than so often a second.
+    /// Limits the writes per second of all clients together.
     pub fn paced(self, writes_per_s: u64) -> Self {
         Self { pace: writes_per_s, ..self }
     }
 
-    /// Whether a client that has done so many writes is to wait, if there are so many clients.
+    /// Whether one of `clients` clients must wait after `writes` writes to keep the rate.
     pub(crate) fn is_ahead(&self, writes: u64, clients: u64) -> bool {
         self.pace > 0 && writes * clients * 1_000_000 > (now_us() - self.begin_us) * self.pace
     }
 
-    /// Clients end what they are at, and stop.
+    /// Makes the clients finish their current requests and stop.
     pub fn stop(&self) {
         self.is_done.store(true, Ordering::Relaxed);
     }
 
-    /// Whether they are to.
+    /// Whether the clients must stop.
     pub fn is_done(&self) -> bool {
         self.is_done.load(Ordering::Relaxed)
     }
 
-    /// A key has been written.
+    /// Remembers a key as recently written.
     pub(crate) fn record_write(&self, key: usize) {
         let at = self.recent_at.fetch_add(1, Ordering::Relaxed) % RECENT;
         self.recent[at].store(key, Ordering::Relaxed);
     }
 
-    /// One that was written of late.
+    /// Returns one of the recently written keys.
     pub(crate) fn recent_key(&self, choice: usize) -> usize {
         self.recent[choice % RECENT].load(Ordering::Relaxed)
     }

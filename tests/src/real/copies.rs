@@ -1,4 +1,5 @@
-//! Are the copies equal? With three nodes and three copies each holds every item: what each lists and serves by itself.
+//! Compares the copies of a real cluster. With three nodes and three replicas, every node must list and serve the same
+//! items.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,20 +18,20 @@ pub const EQUAL_WITHIN: Duration = Duration::from_secs(10);
 /// How much longer that may take in a full cache: until the next regular comparison.
 const COMPARED_WITHIN: Duration = Duration::from_secs(35);
 
-/// How often that is looked at.
+/// How often the copies are compared.
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
-/// Reads that are under way at a time.
+/// How many reads are pipelined.
 const PIPELINE: usize = 256;
 
-/// Copies that have become equal.
+/// How the copies became equal.
 #[derive(Debug)]
 pub struct Convergence {
-    /// Seconds that it took, from when it was first looked at.
+    /// Seconds from the first comparison until they were equal.
     pub seconds: f64,
-    /// Items of each node.
+    /// The number of items on the first node.
     pub items: usize,
-    /// Those that differed at the first look.
+    /// The items that differed in the first comparison.
     pub differed: Vec<String>,
 }
 
@@ -59,7 +60,7 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Convergence, S
 
 type ItemListing = BTreeMap<String, String>;
 
-/// What a node itself holds: by key its expiry, cas token and size.
+/// Lists a node's own items: expiry, cas token and size by key.
 fn listing(node: SocketAddr) -> Result<ItemListing, String> {
     let lines = Wire::connect(node).and_then(|mut conn| conn.lines("lru_crawler metadump all"));
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
@@ -70,7 +71,7 @@ fn listing(node: SocketAddr) -> Result<ItemListing, String> {
         let fields: Vec<&str> = args.filter(|word| names.iter().any(|name| word.starts_with(name))).collect();
         (fields.len() == names.len()).then(|| (key, fields.join(" ")))
     };
-    // It begins with OK.
+    // The first line is OK.
     lines.iter().skip(1).map(|line| row(line).ok_or_else(|| format!("{node} lists {line:?}"))).collect()
 }
 
@@ -81,7 +82,7 @@ fn differing(one: &ItemListing, other: &ItemListing, memory: Memory) -> Vec<Stri
     differs.map(|key| format!("{key}: {:?} and {:?}", one.get(key), other.get(key))).collect()
 }
 
-/// Registers and counters whose values the nodes, each reading its own copy, do not serve alike.
+/// Counts the registers and counters for which the nodes' own copies differ.
 pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize, String> {
     let mut all = Vec::new();
     for node in nodes {

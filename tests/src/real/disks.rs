@@ -1,6 +1,8 @@
-//! Three real nodes with two copies, and most values on disk. One is stopped, and then killed, for ten seconds each.
+//! Three real nodes with two replicas and most values on disk. One node is stopped, and later killed, for ten seconds
+//! each.
 //!
-//! Clients must hardly miss anything, nothing old may come back from its file, and it must hardly fetch what is in there.
+//! Clients must miss almost nothing, no old value may reappear from the node's file, and it must fetch almost nothing
+//! that the file holds.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,10 +28,10 @@ const CHANGED: usize = 25;
 
 const DOWNTIME: Duration = Duration::from_secs(10);
 
-/// Two copies mean level one: a write is on both after this time.
+/// Two replicas imply level one: a write has reached both after this time.
 const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
-/// See the top of the file.
+/// Runs the scenario `disks`: a node with values on disk is stopped, then killed, and restores them.
 pub fn disks(options: &FaultOptions) -> Result<(), String> {
     let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
     let mut cluster = RealCluster::new(

@@ -1,4 +1,4 @@
-//! What was seen against what was promised: the checkers' verdicts, counted by kind, with the history around each.
+//! Runs the checkers on the histories of real clients, counts violations by kind, and shows the operations around each.
 
 use std::fmt;
 
@@ -10,22 +10,22 @@ use crate::check::registers::{
     RegisterAction, RegisterOp, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
 };
 
-/// Details of so many violations are told.
+/// How many violations are printed in detail.
 const DETAILS_MAX: usize = 8;
 
-/// Operations told around one.
+/// How many operations are printed around a violation.
 const NEIGHBOURS_MAX: usize = 16;
 
-/// What a run showed.
+/// The results of checking the histories of a run.
 #[derive(Debug, Default)]
 pub struct HistoryReport {
     /// Reads of registers and counters that were answered.
     pub reads: usize,
-    /// Sets and deletes that were acknowledged, …
+    /// Sets and deletes that were acknowledged.
     pub writes: usize,
-    /// … and those in doubt.
+    /// Sets and deletes in doubt.
     pub in_doubt: usize,
-    /// Reads that missed what was acknowledged, where a miss may also say that too few copies answered.
+    /// Reads that missed an acknowledged write while a miss could also mean that too few replicas answered.
     pub misses: u64,
     /// Reads that missed what was acknowledged.
     pub lost: usize,
@@ -35,26 +35,27 @@ pub struct HistoryReport {
     pub resurrected: usize,
     /// Reads that went back in time.
     pub backward: usize,
-    /// Values that nobody has written.
+    /// Values that no client wrote.
     pub torn: usize,
-    /// Answers that cannot be true.
+    /// Replies that cannot be correct.
     pub unexpected: usize,
     /// Counters outside their bounds.
     pub miscounted: usize,
-    /// Contested keys.
+    /// The number of contended keys.
     pub contended: usize,
-    /// Operations on them.
+    /// The number of operations on contended keys.
     pub contended_ops: usize,
-    /// Those with a history that no order explains.
+    /// Contended keys whose history is not linearizable.
     pub non_linearizable: usize,
-    /// Those with too many doubts to be judged.
+    /// Contended keys with too many operations in doubt to be checked.
     pub unchecked: usize,
-    /// The first violations.
+    /// Descriptions of the violations.
     pub details: Vec<String>,
 }
 
 impl HistoryReport {
-    /// Judges all that clients saw. With free memory, from `calm_us` on a miss says that nothing is there.
+    /// Checks everything that the clients observed. With free memory, a miss from `stable_us` on claims that the key is
+    /// absent.
     pub fn check(
         seen: Vec<ClientLog>,
         contended: &[Contested],
@@ -87,13 +88,13 @@ impl HistoryReport {
         report
     }
 
-    /// Promises broken; misses that unmet reads may explain are not among them.
+    /// Returns the number of violations. Misses that unmet reads may explain are not included.
     pub fn violations(&self) -> usize {
         let of_registers = self.lost + self.stale + self.resurrected + self.backward + self.torn;
         of_registers + self.unexpected + self.miscounted + self.non_linearizable
     }
 
-    /// The first of them.
+    /// Formats the first violations, one per line.
     pub fn first_details(&self) -> String {
         self.details.iter().take(DETAILS_MAX).map(|detail| format!("  {detail}\n")).collect()
     }
@@ -176,7 +177,7 @@ fn newest_before(writes: &[RegisterOp], start_us: u64) -> Option<&RegisterOp> {
     })
 }
 
-/// The operations before and after one.
+/// Formats the operations before and after `one`.
 fn around(history: &[RegisterOp], one: &RegisterOp) -> String {
     let at = history.iter().position(|other| std::ptr::eq(other, one)).unwrap_or_default();
     let near = history.iter().skip(at.saturating_sub(NEIGHBOURS_MAX * 3 / 4)).take(NEIGHBOURS_MAX);

@@ -1,4 +1,4 @@
-//! The loop of kills: nodes at the defaults, killed and started again one after the other, and frozen for a while in between.
+//! The scenario `kills`: nodes with default settings are killed and restarted one after another, and frozen in between.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,27 +13,27 @@ use super::copies::create_counters;
 use super::monitor::Monitor;
 use super::scenarios::{FaultOptions, between, print_speed, verify, with_clients};
 
-/// A loop of kills has so many at least, …
+/// The smallest number of kills in a run.
 const KILLS_MIN: u64 = 5;
 
-/// … and one for so many of the writes that are asked for.
+/// A run has at least one kill per this many requested writes.
 const WRITES_PER_KILL: u64 = 50_000;
 
-/// Writes a second in the loop of kills, so that a history of many kills can be searched. Without a limit two cores do twice
-/// as many.
+/// The write rate, limited so that a history of many kills can be searched. Without a limit, two cores reach twice as
+/// much.
 const KILLS_WRITES_PER_S: u64 = 30_000;
 
-/// No run takes longer.
+/// The timeout of a run.
 const RUN_MAX: Duration = Duration::from_secs(45 * 60);
 
-/// What has been done to nodes in the loop of kills.
+/// The faults injected so far.
 #[derive(Debug, Default)]
 struct KillCounts {
     rounds: u64,
     kills: u64,
-    /// Of a node that had not yet copied everything from the others.
+    /// Kills of a node that had not yet copied everything from the others.
     during_recovery: u64,
-    /// With another one frozen meanwhile, so that there was no majority.
+    /// Kills while another node was frozen, so that there was no majority.
     without_majority: u64,
     freezes: u64,
     longest_return_s: f64,
@@ -48,7 +48,8 @@ impl KillCounts {
         node.resume()
     }
 
-    /// Kills a node, and waits until it is whole again. No other one dies meanwhile: that is more than is promised for.
+    /// Kills a node, restarts it, and waits until the cluster is healthy. No other node dies meanwhile, which would
+    /// exceed the guarantees.
     fn kill(&mut self, cluster: &mut RealCluster, monitor: &mut Monitor, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
@@ -79,7 +80,7 @@ impl KillCounts {
     }
 }
 
-/// Nodes at the defaults, killed and started again one after the other, and stopped for a while in between.
+/// Runs the scenario `kills`: nodes are killed and restarted one after another, and frozen in between.
 pub fn kills(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.cluster("kills", Networking::Loopback, UnmetReply::Miss)?;
     let ctx = options.context(&cluster, UnmetReply::Miss).paced(KILLS_WRITES_PER_S);

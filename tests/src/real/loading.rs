@@ -1,6 +1,7 @@
-//! Values that many clients miss at once, on real nodes: one client loads them for all.
+//! Tests `get_or_load` on real nodes: when many clients miss a value at once, one loads it for all.
 //!
-//! First by processes, then by clients that share nothing, where more can be seen.
+//! The clients first run in separate processes, then as independent clients in this process, where more can be
+//! observed.
 
 use std::convert::Infallible;
 use std::io::{self, BufRead, BufReader, Write};
@@ -22,7 +23,7 @@ use super::routing::{error_text, runtime, started};
 const CLIENTS: usize = 4;
 const TASKS_PER_CLIENT: usize = 250;
 
-/// How long a loader takes: long enough that all have missed the value by then.
+/// How long a loader takes: long enough for all tasks to miss the value.
 const LOAD: Duration = Duration::from_millis(300);
 
 /// A thousand misses of one key call the loader once, and twice at most if a node dies meanwhile. While a value is renewed, the
@@ -73,7 +74,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
     typed(&runtime, &clients, minute)
 }
 
-/// Has processes ask for a key at once, and something done meanwhile.
+/// Makes several processes request a key at once, runs `meanwhile`, and checks the number of loads.
 fn processes_load(
     seeds: &[String],
     key: &str,
@@ -109,7 +110,7 @@ fn processes_load(
     if allowed.contains(&loads) { Ok(()) } else { Err(format!("{key}: {loads} loads")) }
 }
 
-/// One of the processes of `processes_load`. Started by anybody else it does nothing.
+/// The body of each child process of `processes_load`. It does nothing if `seeds` is empty.
 pub fn one_process(seeds: &str, key: &str) -> Result<(), String> {
     if seeds.is_empty() {
         return Ok(());
@@ -132,18 +133,18 @@ fn io_text(error: io::Error) -> String {
     error.to_string()
 }
 
-/// The test that is one of the processes.
+/// The test that each child process runs.
 const ONE_PROCESS: &str = "client::one_process_of_those_that_miss_a_value";
-/// The variable that tells it the nodes.
+/// The environment variable that passes the nodes' addresses to a child process.
 pub const SEEDS: &str = "MEMRING_LOADING_SEEDS";
-/// The variable that tells it the key.
+/// The environment variable that passes the key to a child process.
 pub const KEY: &str = "MEMRING_LOADING_KEY";
 
-/// What it says.
+/// The lines that a child process prints.
 const READY: &str = "ready to miss";
 const LOADS: &str = "loads: ";
 
-/// Values of a type are loaded once too, also where an earlier version of the program has left something else.
+/// Checks that typed values are loaded once too, even if the key holds a value of another type.
 fn typed(runtime: &Runtime, clients: &[Client], loading: Loading) -> Result<(), String> {
     runtime.block_on(clients[0].set("of-another-version", r#"{"four":2}"#, 0, 60)).map_err(error_text)?;
     for (key, expected) in [("typed", 1), ("of-another-version", 1), ("typed", 0), ("of-another-version", 0)] {
@@ -166,7 +167,8 @@ fn check(what: &str, allowed: &[usize], loads: usize, values: Vec<Bytes>, expect
     }
 }
 
-/// All tasks of all clients ask for a key that has `value` when it is loaded now: the number of loads, and what each got.
+/// Requests a key from all tasks of all clients, with a loader that yields `value`. Returns the number of loads and
+/// each task's result.
 async fn get_everywhere(
     clients: &[Client],
     key: &'static str,
@@ -184,7 +186,7 @@ async fn get_everywhere(
     in_all_tasks(clients, get).await
 }
 
-/// The same for values of a type.
+/// Like `get_everywhere`, for typed values.
 async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Loading) -> (usize, Vec<Vec<u32>>) {
     let get = |client: Client, loads: Arc<AtomicUsize>| async move {
         let load = async || {
@@ -197,7 +199,7 @@ async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Lo
     in_all_tasks(clients, get).await
 }
 
-/// Asks in all tasks of all clients.
+/// Runs `get` in all tasks of all clients, and returns the number of loads and the results.
 async fn in_all_tasks<T: Send + 'static, F: Future<Output = Result<T, Infallible>> + Send + 'static>(
     clients: &[Client],
     get: impl Fn(Client, Arc<AtomicUsize>) -> F,

@@ -1,4 +1,5 @@
-//! One of three nodes is cut off: the others serve every command, and it answers none as if it knew.
+//! The scenario `minority`: one of three nodes is cut off. The others must serve every command, and it must never claim
+//! a result that it cannot know.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +13,7 @@ use super::namespaces::NetNamespaces;
 use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
-/// The one that is cut off.
+/// The node that is cut off.
 const ISOLATED: usize = 2;
 
 /// Items that the others store and delete meanwhile.
@@ -21,22 +22,22 @@ const ITEMS: usize = 4_000;
 /// How long the others may take to serve every command.
 const SERVED_WITHIN: Duration = Duration::from_secs(10);
 
-/// When the lone node is asked, counted from the cut: while it may not have noticed, and when it surely has.
+/// When the isolated node is queried, counted from the cut: before it may have noticed, and after it surely has.
 const QUERY_AFTER: [Duration; 3] = [Duration::ZERO, Duration::from_secs(2), Duration::from_secs(6)];
 
-/// What a node that does not know may say.
+/// The replies allowed from a node that is cut off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AllowedReply {
-    /// An error of the server: it changes nothing that it knows of.
+    /// Only a server error.
     Error,
-    /// That, or a miss: the truth is at the source.
+    /// A server error or a miss, which sends the client to the source of the data.
     Miss,
-    /// It is about the node itself, or its own copy.
+    /// Any reply, because the command concerns the node itself or its own copy.
     Local,
 }
 
-/// A command: what is sent, with `{k}` for a key and `{t}` for its cas token; what it is answered where all is well, of a key
-/// that holds 1 or (the second) of none; and what a node may say that does not know.
+/// A command to test: the request, with `{k}` for a key and `{t}` for its cas token; how its reply ends; the reply of a
+/// healthy cluster if the key holds 1, and if it is absent; and the replies allowed from an isolated node.
 struct Case(&'static str, Framing, &'static str, &'static str, AllowedReply);
 
 use AllowedReply::{Error, Local, Miss};
@@ -79,7 +80,7 @@ const COMMANDS: &[Case] = &[
     Case("ma {k} v", Single, "VA 1", "NF", Error),
     Case("ma {k} MD v", Single, "VA 1", "NF", Error),
     Case("ma {k} N30 J5 v", Single, "VA 1", "VA 1", Error),
-    // What one copy decides for itself: the only level at which a lone node serves.
+    // One copy decides these: level one is the only level at which an isolated node serves.
     Case("mg {k} v Lone", Single, "VA 1", "EN", Local),
     Case("ms {k} 1 Lone\r\n2", Single, "HD", "HD", Local),
     Case("mn", Single, "MN", "MN", Local),
@@ -88,7 +89,8 @@ const COMMANDS: &[Case] = &[
     Case("stats", UntilEnd, "STAT ", "STAT ", Local),
 ];
 
-/// Tells both sides' answers, and how soon all copies are equal after the heal.
+/// Cuts a node off, checks and prints the replies of both sides, and measures how soon the copies are equal after the
+/// heal.
 pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
@@ -131,7 +133,7 @@ fn cut_off(namespaces: &NetNamespaces) -> Result<(), String> {
     (0..ISOLATED).try_for_each(|node| namespaces.cut(node, ISOLATED))
 }
 
-/// The majority changes what the lone node is asked for, and is then asked every command itself.
+/// Changes on the majority's side the keys that the isolated node is queried for, then tests every command there.
 fn use_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
     let seconds = change_keys(majority, cut_us)?;
     println!("minority: the other two had changed every key {seconds:.1} s after the cut");
@@ -142,7 +144,7 @@ fn error_text(error: io::Error) -> String {
     error.to_string()
 }
 
-/// Stores items; with `deleted` also deletes so many of those that were there.
+/// Stores the items, except the first `deleted`, which it deletes.
 fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
     let mut conn = Wire::connect(node).map_err(error_text)?;
     let mut requests: Vec<(String, &str)> = (0..deleted).map(|item| (format!("md item-{item}"), "HD")).collect();
@@ -160,14 +162,14 @@ fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// The keys that a command is tried on at the lone node: what they held, and what the majority then did to them.
+/// What the majority does after the cut to each of the keys on which the isolated node is queried.
 const KEY_STATES: [&str; 4] = ["kept", "changed", "deleted", "created"];
 
 fn case_key(command: usize, case: &str) -> String {
     format!("case-{command}-{case}")
 }
 
-/// Stores what is there before the cut; the cas tokens by command and case.
+/// Stores the items that exist before the cut. Returns their cas tokens by command and key state.
 fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
     let mut conn = Wire::connect(node).map_err(error_text)?;
     let mut tokens = Vec::new();
@@ -181,14 +183,15 @@ fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
     Ok(tokens)
 }
 
-/// Stores 1; its cas token.
+/// Stores the value 1 and returns its cas token.
 fn store_one(conn: &mut Wire, key: &str) -> Result<u64, String> {
     let reply = conn.request(&format!("ms {key} 1 c\r\n1"), Single).map_err(error_text)?;
     let token = reply.line.strip_prefix("HD c").and_then(|token| token.parse().ok());
     token.ok_or_else(|| format!("a set of {key} was answered {}", reply.line))
 }
 
-/// The majority changes, deletes and creates the keys; whatever is in doubt is asked for again. Seconds since the cut.
+/// Changes, deletes and creates the keys on the majority's side, retrying requests in doubt. Returns the seconds since
+/// the cut.
 fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
     for command in 0..COMMANDS.len() {
         for case in &KEY_STATES[1..] {
@@ -204,7 +207,7 @@ fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
     Ok(seconds_since(cut_us))
 }
 
-/// Tries until it is served; how often it was not.
+/// Retries `attempt` until it succeeds, and returns how often it failed.
 fn retry_until_served(
     node: SocketAddr,
     cut_us: u64,
@@ -223,7 +226,8 @@ fn retry_until_served(
     }
 }
 
-/// Asks the lone node every command, all at the same time, for an answer may take as long as the node tries.
+/// Sends every command to the isolated node. They run concurrently, because a reply may take as long as the node
+/// retries.
 fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<String>]) -> Result<(), String> {
     let query = |command: usize| -> io::Result<Vec<String>> {
         let Case(request, ends, ..) = &COMMANDS[command];
@@ -244,7 +248,7 @@ fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet
     })
 }
 
-/// Tells what the lone node said; what of it is false.
+/// Prints the isolated node's replies and returns those that are not allowed.
 fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
     let mut wrong = Vec::new();
     for (Case(request, _, _, _, allowed), replies) in COMMANDS.iter().zip(answers) {
@@ -261,7 +265,7 @@ fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
     wrong
 }
 
-/// Every command on both nodes of the majority, of a key that holds something and of one that does not.
+/// Tests every command on both nodes of the majority, with a present and an absent key.
 fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
     let (mut wrong, mut total, mut refused) = (Vec::new(), 0, 0);
     for (number, node) in majority.iter().enumerate() {
@@ -294,7 +298,8 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
     Ok(wrong)
 }
 
-/// A flush, last of all: one in doubt may come true later and leave nothing to compare.
+/// Tests `flush_all` on both sides. It comes last, because a flush in doubt may take effect later and leave nothing to
+/// compare.
 fn flush(cluster: &mut RealCluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
     let nodes = cluster.clients();
     cut_off(namespaces)?;

@@ -1,20 +1,16 @@
-//! Real clusters: three `memring serve` processes, what is done to them, clients at work meanwhile, and what these saw.
+//! Fault tests on real clusters: three `memring serve` processes, injected faults, and clients whose histories are
+//! checked.
 //!
-//! The checkers are those of the simulator. Clocks are real: an operation lasts from before its request was sent until its
-//! answer was read, on one monotonic clock of one process. `scripts/faults.sh` runs it all.
+//! The checkers are those of the simulator. An operation lasts from just before its request is sent until its reply is
+//! read, on the monotonic clock of one process. `scripts/faults.sh` runs the scenarios.
 //!
 //! ```text
-//! node        one process                       cluster   three of them, on loopback or each on an address of its own
-//! namespaces  addresses of their own, nft       relay     delay, reorder, duplication between peers
-//! wire        one connection of a client        clock     time
-//! scene       what the clients share            registers keys with one writer, read by all; counters
-//! contest     keys that everyone changes        history   is what they saw what was promised?
-//! copies      are the copies equal?             minority  what a node that is cut off answers
-//! gauges      what nodes show of themselves     kills     the loop of kills
-//! upgrade     one release after the other       stories   the other runs
-//! restarts    planned ones, of an only copy         straight  the client library: homes, a kill, memcached
-//! own_writes  two copies: read back at once          securing  to TLS and back, node by node
-//! pressure    full memory                       reconfiguration  new names; another number of copies
+//! processes  node, cluster, monitor (limits of memory and hints), clock
+//! network    namespaces (cuts and loss, by nft), relay (delay, reordering, duplication)
+//! clients    wire (one connection), context (shared state), registers, contention, pressure (keeps memory full)
+//! checks     history (runs the checkers), copies (compares the replicas)
+//! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
+//!            tls_migration, reconfiguration; routing and loading test the client library
 //! ```
 
 pub mod clock;

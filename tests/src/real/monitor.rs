@@ -1,4 +1,4 @@
-//! The figures that nodes show of themselves, looked at while a story goes on, and their limits.
+//! Samples the nodes' statistics during a scenario and checks them against limits.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use super::cluster::{NODES, RealCluster};
 
 pub(super) const MIB: u64 = 1024 * 1024;
 
-/// Resident memory a node may have at `-m 64m`, the default: its items and what belongs to them, hints up to their limit of
-/// 64 MB, and the program with its connections and queues.
+/// The resident memory allowed at the default `-m 64m`: items with their overhead, up to 64 MB of hints, and the
+/// program with its connections and queues.
 const RESIDENT_BYTES_MAX: u64 = (64 + 64 + 32) * MIB;
 
-/// Hints a node may keep by default.
+/// The default limit of a node's hints.
 const HINT_BYTES_MAX: u64 = 64 * MIB;
 
-/// How often nodes' gauges are read.
+/// How often the nodes are sampled.
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 
-/// What nodes' gauges have shown since the first look.
+/// The peaks and totals of the nodes' statistics since the first sample.
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
     pub(super) resident_bytes: u64,
@@ -27,7 +27,7 @@ pub(super) struct Monitor {
     refounded: [RunningTotal; NODES],
 }
 
-/// A counter that starts again with its process.
+/// The total of a counter that resets when its process restarts.
 #[derive(Clone, Copy, Debug, Default)]
 struct RunningTotal {
     last: u64,
@@ -42,7 +42,7 @@ impl RunningTotal {
 }
 
 impl Monitor {
-    /// Of a cluster that has just begun: what its start has counted is not counted here.
+    /// Starts to monitor a new cluster. Counts from its startup are excluded.
     pub(super) fn new(cluster: &RealCluster) -> Self {
         let mut monitor = Self::default();
         monitor.sample(cluster);
@@ -58,7 +58,7 @@ impl Monitor {
         }
     }
 
-    /// A node that does not answer now is looked at the next time.
+    /// Samples one node. If it does not answer, the next sample catches up.
     fn sample_node(&mut self, cluster: &RealCluster, number: usize) {
         let node = &cluster.nodes[number];
         self.resident_bytes = self.resident_bytes.max(node.resident_bytes());
@@ -70,7 +70,7 @@ impl Monitor {
         self.refounded[number].read(stat("partitions_refounded"));
     }
 
-    /// Looks again and again for so long.
+    /// Samples all nodes periodically for this time.
     pub(super) fn watch(&mut self, cluster: &RealCluster, time: Duration) {
         let deadline = Deadline::after(time);
         while !deadline.has_passed() {
@@ -79,12 +79,12 @@ impl Monitor {
         }
     }
 
-    /// Whether a node has gone beyond its limits.
+    /// Whether a node has exceeded the limit of resident memory or of hints.
     pub(super) fn exceeds_limits(&self) -> bool {
         self.resident_bytes > RESIDENT_BYTES_MAX || self.hint_bytes > HINT_BYTES_MAX
     }
 
-    /// The last look before a node's process ends.
+    /// Takes the last sample of a node before its process exits.
     pub(super) fn sample_before_exit(&mut self, cluster: &RealCluster, number: usize) {
         self.sample_node(cluster, number);
         self.unmet[number].last = 0;

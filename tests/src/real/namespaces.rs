@@ -1,7 +1,7 @@
-//! Network namespaces: one for each node, and a hub with a bridge where this program and its clients are.
+//! Network namespaces: one for each node, and a hub with a bridge, in which this program and its clients run.
 //!
-//! Rules of nft in the nodes' own namespaces drop what nodes send each other; clients in the hub reach every node all the
-//! time. Needs root, iproute2 and nftables. Names carry the number of the process that made them.
+//! nft rules in the nodes' namespaces drop packets between nodes, while clients in the hub always reach every node.
+//! Needs root, iproute2 and nftables. The names contain the id of the process that created them.
 
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use super::cluster::{KILL_WITH_PARENT, NODES};
 
-/// Where the kernel's namespaces have their names.
+/// The directory of named network namespaces.
 const NETNS_DIR: &str = "/run/netns";
 
 /// The namespaces of one process.
@@ -19,12 +19,12 @@ pub struct NetNamespaces {
     owner_pid: u32,
 }
 
-/// Removes them in the end.
+/// Owns the namespaces and removes them on drop.
 #[derive(Debug)]
 pub struct NamespaceGuard(NetNamespaces);
 
 impl NamespaceGuard {
-    /// Makes them, after removing those of processes that are gone.
+    /// Creates the namespaces, after removing those of processes that have exited.
     pub fn create() -> Result<Self, String> {
         remove_stale();
         let guard = Self(NetNamespaces::of_process(std::process::id()));
@@ -32,7 +32,7 @@ impl NamespaceGuard {
         Ok(guard)
     }
 
-    /// How a program is started in the hub, to end with this thread.
+    /// Returns a command prefix that runs a program in the hub and kills it when this thread exits.
     pub fn in_hub(&self) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.0.hub()]).args(KILL_WITH_PARENT);
@@ -47,7 +47,7 @@ impl Drop for NamespaceGuard {
 }
 
 impl NetNamespaces {
-    /// Those that process `made_by` has made.
+    /// Refers to the namespaces that the process with this id has created.
     pub fn of_process(of_process: u32) -> Self {
         Self { owner_pid: of_process }
     }
@@ -57,23 +57,23 @@ impl NetNamespaces {
         Ipv4Addr::new(10, 78, 0, 1 + node as u8)
     }
 
-    /// What stands before a command that is to run in a node's namespace.
+    /// Returns the command prefix that runs a program in a node's namespace.
     pub fn exec_prefix(&self, node: usize) -> Vec<String> {
         ["ip", "netns", "exec", &self.name(node)].map(str::to_owned).to_vec()
     }
 
-    /// Nothing that `from` sends arrives at `to`.
+    /// Drops all packets from `from` to `to`.
     pub fn cut_one_way(&self, from: usize, to: usize) -> Result<(), String> {
         self.drop_arrivals(to, &[from], "")
     }
 
-    /// Two nodes hear nothing of each other.
+    /// Drops all packets between two nodes.
     pub fn cut(&self, one: usize, other: usize) -> Result<(), String> {
         self.cut_one_way(one, other)?;
         self.cut_one_way(other, one)
     }
 
-    /// So many of a hundred packets between any two nodes are lost.
+    /// Drops this percentage of the packets between any two nodes.
     pub fn drop_packets(&self, percent: u8) -> Result<(), String> {
         for node in 0..NODES {
             let others: Vec<usize> = (0..NODES).filter(|other| *other != node).collect();
@@ -82,7 +82,7 @@ impl NetNamespaces {
         Ok(())
     }
 
-    /// Everything arrives again. Packets that were dropped since the last time.
+    /// Removes all rules. Returns the number of packets dropped since the last call.
     pub fn heal(&self) -> Result<u64, String> {
         let mut dropped = 0;
         for node in 0..NODES {
@@ -105,7 +105,7 @@ impl NetNamespaces {
         self.nft(at, &rules).map(|_| ())
     }
 
-    /// What nft says to some commands.
+    /// Runs nft commands in a node's namespace and returns their output.
     fn nft(&self, node: usize, commands: &str) -> Result<String, String> {
         let describe = |error: std::io::Error| format!("nft: {error}");
         let args = self.exec_prefix(node);
@@ -113,7 +113,7 @@ impl NetNamespaces {
         command.args(&args[1..]).args(["nft", "-f", "-"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(describe)?;
-        // Dropped at once: nft waits for the end.
+        // Closes stdin at once, because nft reads it to the end.
         process.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(commands.as_bytes())).map_err(describe)?;
         let done = process.wait_with_output().map_err(describe)?;
         if done.status.success() {
@@ -161,7 +161,7 @@ impl NetNamespaces {
     }
 }
 
-/// What a killed run could not remove.
+/// Removes the namespaces that a killed run left behind.
 fn remove_stale() {
     let Ok(names) = std::fs::read_dir(NETNS_DIR) else { return };
     for name in names.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {

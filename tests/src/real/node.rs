@@ -1,4 +1,4 @@
-//! One memring process: started, killed, stopped for a while and started again, by its own process id.
+//! One server process, which tests start, kill, freeze and restart.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -14,20 +14,20 @@ use super::wire::Wire;
 /// How long an HTTP request to a node may take.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a node that is told to stop may take.
+/// How long a node may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A process and where it listens.
+/// A server process and its addresses.
 #[derive(Debug)]
 pub struct NodeProcess {
     /// Its name on the ring.
     pub name: String,
-    /// Where clients find it.
+    /// Its client address.
     pub client: SocketAddr,
     admin: SocketAddr,
-    /// What it is started with, the program first.
+    /// The command line, program first.
     command: Vec<String>,
-    /// Options that it has besides, or instead of the same ones.
+    /// Options that are added to the command line, replacing those of the same name.
     overrides: Vec<String>,
     log: PathBuf,
     process: Option<Child>,
@@ -40,7 +40,7 @@ impl NodeProcess {
         Self { name, client, admin, command, overrides: Vec::new(), log, process: None }
     }
 
-    /// Starts it. It ends with the thread that calls this, at the latest.
+    /// Starts the process. It is killed at the latest when the calling thread exits.
     pub fn start(&mut self) -> Result<(), String> {
         let describe = |error: std::io::Error| format!("{}: {error}", self.command.join(" "));
         let log = OpenOptions::new().create(true).append(true).open(&self.log).map_err(describe)?;
@@ -59,16 +59,17 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// SIGKILL: no goodbye to anyone, and nothing kept.
+    /// Sends SIGKILL and waits for the process.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // One that has ended already is what was wanted.
+            // An error means that it has already exited.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 
-    /// SIGTERM, and waits until it has stopped: no longer than a node may wait for others, and some.
+    /// Sends SIGTERM and waits until the process exits. The timeout exceeds the time that a node may wait for its
+    /// peers.
     pub fn stop(&mut self) -> Result<(), String> {
         self.signal("TERM")?;
         let stopped =
@@ -78,7 +79,7 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// From its next start on it runs another program.
+    /// Replaces the program `from` by `to`, from the next start on.
     pub fn replace_program(&mut self, from: &str, to: &str) {
         let program = self.command.iter_mut().find(|word| *word == from).expect("it runs the program that is replaced");
         to.clone_into(program);
@@ -89,27 +90,27 @@ impl NodeProcess {
         self.command.iter().any(|word| word == program)
     }
 
-    /// From its next start on it has these options besides, or instead of the same ones.
+    /// Sets options that are added from the next start on, replacing those of the same name.
     pub fn set_overrides(&mut self, overrides: Vec<String>) {
         self.overrides = overrides;
     }
 
-    /// It has these options in every start from now on.
+    /// Adds options to the command line of all later starts.
     pub fn add_options(&mut self, options: impl IntoIterator<Item = String>) {
         self.command.extend(options);
     }
 
-    /// SIGTERM: it stops when it may.
+    /// Sends SIGTERM without waiting.
     pub fn terminate(&self) -> Result<(), String> {
         self.signal("TERM")
     }
 
-    /// SIGSTOP: it does nothing until it is told to [`go on`](Self::go_on).
+    /// Sends SIGSTOP. The process does nothing until [`Self::resume`].
     pub fn freeze(&self) -> Result<(), String> {
         self.signal("STOP")
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub fn resume(&self) -> Result<(), String> {
         self.signal("CONT")
     }
@@ -120,7 +121,7 @@ impl NodeProcess {
         if done.is_ok_and(|status| status.success()) { Ok(()) } else { Err(format!("kill -{signal} {id} failed")) }
     }
 
-    /// Whether it runs; one that has ended by itself is an error of the run.
+    /// Whether the process was started and has exited since.
     pub fn has_exited(&mut self) -> bool {
         self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_some()))
     }
@@ -139,7 +140,7 @@ impl NodeProcess {
         kilobytes.unwrap_or(0) * 1024
     }
 
-    /// What it answers to a GET: status and body.
+    /// Sends a GET to the admin port and returns the status and the body.
     pub fn admin(&self, path: &str) -> Result<(u16, String), String> {
         let describe = |error: std::io::Error| format!("{} {path}: {error}", self.name);
         let mut stream = TcpStream::connect_timeout(&self.admin, ADMIN_TIMEOUT).map_err(describe)?;
@@ -153,7 +154,7 @@ impl NodeProcess {
         Ok((status.ok_or_else(|| format!("{} {path}: {head}", self.name))?, body.to_owned()))
     }
 
-    /// The numbers of its `stats`.
+    /// Returns the numeric values of `stats`.
     pub fn stats(&self) -> Result<BTreeMap<String, u64>, String> {
         let describe = |error: std::io::Error| format!("{} stats: {error}", self.name);
         let lines = Wire::connect(self.client).and_then(|mut conn| conn.lines("stats")).map_err(describe)?;

@@ -1,5 +1,5 @@
-//! Six real nodes with two copies, so at level one: a client on one connection writes and reads back at once, and must find what it
-//! wrote.
+//! Six real nodes with two replicas, and so at level one. A client that writes and at once reads on the same connection
+//! must find its write.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,16 +9,16 @@ use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire, WireReply};
 
-/// More nodes than a ring needs: most know a key's homes and are none.
+/// Nodes added to the first three, so that most nodes are not replicas of a given key.
 const MORE_NODES: usize = 3;
 
-/// Each key is written so often.
+/// How often each key is written.
 const WRITES_PER_KEY: u64 = 5;
 
-/// Through each other node a share of the writes.
+/// Every node but the first gets the number of writes divided by this.
 const OTHERS_SHARE: u64 = 10;
 
-/// What reads found that should not be.
+/// The reads that did not return the client's own write.
 #[derive(Default)]
 struct Anomalies {
     misses: u64,
@@ -74,7 +74,7 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> 
             }
             20 => {
                 expect(&conn.request(&format!("touch {key} 1000"), Framing::Single)?, "TOUCHED")?;
-                // The one that is asked for first is the first of the reply.
+                // The first key of the request comes first in the reply.
                 let found = conn.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::UntilEnd)?;
                 anomalies.check(&found, Some(&value), &format!("{key} after touch"));
             }

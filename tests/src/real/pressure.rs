@@ -35,7 +35,8 @@ pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
     })
 }
 
-/// Reads keys of the working set and stores those that it misses, until the scene is over. Errors are part of the faults.
+/// Reads keys of the working set and stores those that miss, until the scenario stops. Errors are expected during
+/// faults.
 pub(super) fn keep_full(ctx: &ClientContext) {
     let (mut random, value) = (StdRng::seed_from_u64(ctx.seed), "x".repeat(VALUE_BYTES));
     for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_done()) {

@@ -1,7 +1,7 @@
-//! Real nodes with a full cache are replaced under new names, and their ring goes from two copies to three and back.
+//! Real nodes with a full cache are replaced under new names, and their ring goes from two replicas to three and back.
 //!
-//! A client reads through all nodes in turn and stores what it misses. Nine reads of ten go to a hot set, which fits the cache with
-//! three copies too. The others go to new keys, which keep the nodes evicting.
+//! A client reads through all nodes and stores what it misses. Nine reads of ten go to a hot set, which fits the cache
+//! even with three replicas. The others go to new keys, which keep the nodes evicting.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ const MEMORY: &str = "12m";
 /// Items that fill the cache at the start, also with two copies.
 const FILLERS: usize = 12_000;
 
-/// Reads before the hit rate of the calm cluster is measured, and in that measurement.
+/// Reads that warm the cache up. Half as many then measure the baseline hit rate.
 const BASELINE_READS: u64 = 20_000;
 
 const STEP_WITHIN: Duration = Duration::from_secs(90);
@@ -62,7 +62,7 @@ struct BackgroundLoad {
     is_done: AtomicBool,
 }
 
-/// Replaces all nodes in turn: starts a new one, and stops an old one.
+/// Replaces all nodes one by one: starts a new node, then stops an old one.
 pub fn replace(options: &FaultOptions) -> Result<(), String> {
     under_load("replace", "3", options, |cluster, load, baseline| {
         for old in 0..NODES {
@@ -76,7 +76,7 @@ pub fn replace(options: &FaultOptions) -> Result<(), String> {
     })
 }
 
-/// Restarts all nodes in turn with three copies, and again with two.
+/// Restarts all nodes one by one with three replicas, and again with two.
 pub fn copies(options: &FaultOptions) -> Result<(), String> {
     under_load("copies", "2", options, |cluster, load, baseline| {
         for replicas in [3, 2] {
@@ -98,7 +98,7 @@ pub fn copies(options: &FaultOptions) -> Result<(), String> {
     })
 }
 
-/// Runs `steps` on a full cluster under load. They get the hit rate of the calm cluster.
+/// Runs `steps` on a full cluster under load, and passes them the baseline hit rate.
 fn under_load(
     name: &str,
     replicas: &str,
@@ -196,7 +196,7 @@ impl BackgroundLoad {
         Ok(())
     }
 
-    /// Judges what the client has seen since the last call.
+    /// Checks the client's hit rate and errors since the last call.
     fn check(&self, step: &str, baseline: f64) -> Result<(), String> {
         let counts = std::mem::take(&mut *self.counts.lock());
         let ReadCounts { reads, interrupted, errors, .. } = &counts;

@@ -1,8 +1,8 @@
-//! Clients of registers and counters: each register has one writer, everyone reads it through any node.
+//! Clients of registers and counters. Each register has one writer, and all clients read it through any node.
 //!
-//! A value says its key, its number and its writer and ends with a checksum; its flags follow from its number. So a value
-//! made of two is seen. Requests go out in pipelines with at most one write of a key in each, so that a register's writes
-//! follow one another.
+//! A value holds its key, its write number and its writer, and ends with a checksum. Its flags derive from the number.
+//! So a torn value is detected. A pipeline has at most one write per key, so that the writes of a register are
+//! sequential.
 
 use std::io;
 
@@ -16,28 +16,28 @@ use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
-/// Registers: with their values some four megabytes.
+/// The number of registers. With their values they take about 4 MB.
 pub const REGISTERS: usize = 24_000;
 
-/// Some of them, the first, are written and read far more often.
+/// The first this many registers are written and read far more often.
 const HOT: usize = 240;
 
-/// Counters, numbered behind the registers.
+/// The number of counters. Their key indexes follow those of the registers.
 pub const COUNTERS: usize = 6;
 
-/// Requests that one client has under way at a time.
+/// How many requests a client pipelines.
 const PIPELINE: usize = 64;
 
-/// Clients.
+/// The number of clients.
 pub const CLIENTS: usize = 9;
 
-/// A client moves to another node after so many pipelines.
+/// A client moves to another node after this many pipelines.
 const PIPELINES_PER_NODE: usize = 300;
 
-/// How long a client waits before it tries a node again that did not take its connection.
+/// How long a client waits after a failed connection attempt.
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 
-/// How long a client waits that is ahead of its pace.
+/// How long a client waits when it is ahead of the write rate.
 const THROTTLE_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 
 /// The name of a key.
@@ -45,14 +45,14 @@ pub fn key_name(key: usize) -> String {
     if key < REGISTERS { format!("register-{key}") } else { format!("counter-{}", key - REGISTERS) }
 }
 
-/// What a client did and saw.
+/// What one client did and observed.
 #[derive(Debug, Default)]
 pub struct ClientLog {
-    /// Of registers and counters.
+    /// The operations on registers and counters.
     pub history: Vec<RegisterOp>,
     /// Values that no write has stored.
     pub torn: Vec<String>,
-    /// Answers that cannot be true, or that the command does not have.
+    /// Replies that cannot be correct, or that are not valid for the command.
     pub unexpected: Vec<String>,
 }
 
@@ -63,27 +63,27 @@ struct PlannedOp {
     is_meta: bool,
 }
 
-/// One client.
+/// A client that writes its own registers, reads all of them, and increments counters.
 pub struct RegisterClient<'a> {
     ctx: &'a ClientContext,
     number: usize,
     random: StdRng,
     node: usize,
     conn: Option<Wire>,
-    /// By register of this client: the number of its last write, and whether something must be there.
+    /// For each register of this client: the number of its last write, and whether the key must be present.
     written: Vec<(u64, bool)>,
     log: ClientLog,
 }
 
 impl<'a> RegisterClient<'a> {
-    /// Client number so and so of [`CLIENTS`].
+    /// Creates the client with this index, which is below [`CLIENTS`].
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
         let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
         Self { ctx, number, random, node, conn: None, written, log: ClientLog::default() }
     }
 
-    /// Works until the scene is over.
+    /// Sends requests until the scenario stops.
     pub fn run(mut self) -> ClientLog {
         let (mut pipelines, mut writes) = (0, 0);
         while !self.ctx.is_done() {
@@ -280,7 +280,7 @@ fn put_request(requests: &mut Vec<u8>, op: &PlannedOp, writer: usize) {
     requests.extend_from_slice(line.as_bytes());
 }
 
-/// What write number `number` of a register stores.
+/// Returns the value that write `number` of a register stores.
 pub fn value_of(key: usize, number: u64, writer: usize) -> String {
     let length = if number % 211 == 210 { 6_000 } else { 20 + (number as usize * 37 + key) % 160 };
     let mut value = format!("{key}.{number}.{writer}.");
@@ -294,7 +294,7 @@ fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// What a reader of a register saw; or how the value is torn.
+/// Decodes the reply to a read. Returns an error if the value is torn.
 fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
     let Some(block) = &reply.block else {
         let is_miss = matches!(reply.line.as_str(), "END" | "EN");
@@ -314,7 +314,7 @@ fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String
     }
 }
 
-/// What a reader of a register or counter saw.
+/// Returns the outcome of a read of a register or counter, or an error if the value is torn.
 pub fn outcome_of_read(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
     if reply.is_in_doubt() { Ok(RegisterOutcome::ReadFailed) } else { read_outcome(key, reply) }
 }

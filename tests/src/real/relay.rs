@@ -1,8 +1,9 @@
-//! A relay between the peer ports of nodes: delays everything, doubles and reorders datagrams, and can go silent.
+//! A relay between the nodes' peer ports. It delays all traffic, duplicates and reorders datagrams, and can block a
+//! node.
 //!
-//! Each node listens on an address of its own and tells the others the relay's address for it, where the relay takes
-//! connections and datagrams and passes them on. Bytes of a connection keep their order, datagrams need not. Which datagram
-//! meets what follows from the seed and the order of arrival. Must not know what is said.
+//! Each node listens on its own address and advertises the relay's address for it. The relay accepts connections and
+//! datagrams there and forwards them. The bytes of a connection keep their order; datagrams need not. The seed and the
+//! order of arrival decide what happens to each datagram.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,59 +22,59 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::{peer_address, relay_address};
 
-/// Bytes read at once; a connection has so many of them under way at most: [`CHUNKS_MAX`].
+/// The size of one read. A connection has at most [`CHUNKS_MAX`] chunks in flight.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Chunks of one direction of a connection that are being delayed at a time; the sender waits for room.
+/// The most chunks that one direction of a connection delays at a time. Beyond that, the sender waits.
 const CHUNKS_MAX: usize = 64;
 
-/// Datagrams that are being delayed at a time; what comes above is lost.
+/// The most datagrams that are delayed at a time. Further ones are dropped.
 const DATAGRAMS_MAX: u64 = 4096;
 
 /// The largest datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
 
-/// What happens on the way.
+/// The delays and faults that the relay injects.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RelayConditions {
-    /// Everything takes so long at least …
+    /// The minimum delay.
     pub delay: Duration,
-    /// … and up to so much longer, each chunk and datagram for itself.
+    /// The largest additional delay, drawn for each chunk and datagram.
     pub jitter: Duration,
-    /// Of a hundred datagrams so many arrive twice, …
+    /// The percentage of datagrams that arrive twice.
     pub duplicated_percent: u8,
-    /// … and so many are held back for long, behind those that come later.
+    /// The percentage of datagrams that are held back, so that later ones overtake them.
     pub held_back_percent: u8,
 }
 
 /// How long a datagram is held back.
 const HELD_BACK: Duration = Duration::from_millis(150);
 
-/// What the relay has done, and whether it passes things on.
+/// The relay's counters, and which nodes it blocks.
 #[derive(Debug)]
 pub struct RelayState {
-    /// Nothing is passed on to this node, of connections and datagrams.
+    /// For each node, whether its incoming connections and datagrams are blocked.
     silent: Vec<AtomicBool>,
-    /// Bytes of connections.
+    /// Bytes forwarded on connections.
     pub bytes: AtomicU64,
-    /// Datagrams passed on, …
+    /// Datagrams forwarded.
     pub datagrams: AtomicU64,
-    /// … those passed on twice, …
+    /// Datagrams forwarded twice.
     pub duplicated: AtomicU64,
-    /// … and those held back.
+    /// Datagrams held back.
     pub held_back: AtomicU64,
     in_flight: AtomicU64,
 }
 
 impl RelayState {
-    /// A switch for so many nodes, all of which are reached.
+    /// Creates the state for this many nodes, none of them blocked.
     pub fn new(nodes: usize) -> Self {
         let [bytes, datagrams, duplicated, held_back, in_flight] = [(); 5].map(|()| AtomicU64::new(0));
         let silent = (0..nodes).map(|_| AtomicBool::new(false)).collect();
         Self { silent, bytes, datagrams, duplicated, held_back, in_flight }
     }
 
-    /// Nothing arrives at the node any more, or everything again. What it sends goes on arriving.
+    /// Blocks or unblocks the traffic to a node. What it sends still arrives.
     pub fn silence(&self, node: usize, silent: bool) {
         self.silent[node].store(silent, Ordering::Relaxed);
     }
@@ -85,7 +86,7 @@ impl RelayState {
     }
 }
 
-/// Relays until `is_over`; fails if the relay's addresses cannot be had. Tells `ready` once they are.
+/// Relays until `is_done` is set. Calls `ready` once the relay's addresses are bound, and fails if they cannot be.
 pub fn run(
     ports: &[u16],
     conditions: RelayConditions,
@@ -120,7 +121,7 @@ pub fn run(
     })
 }
 
-/// Connections to one node.
+/// Forwards the connections to one node.
 struct TcpRoute {
     node: usize,
     to: SocketAddr,
@@ -141,7 +142,7 @@ impl TcpRoute {
             let (conditions, node, to) = (self.conditions, self.node, self.to);
             let (seed, relay) = (self.seed ^ (count << 8), Arc::clone(&self.relay));
             tokio::spawn(async move {
-                // The dialler sees a connection that ends at once if the node is not there.
+                // If the node is down, the dialler sees its connection close at once.
                 let Ok(far) = TcpStream::connect(to).await else { return };
                 let no_wait = [near.set_nodelay(true), far.set_nodelay(true)];
                 if no_wait.iter().any(Result::is_err) {
@@ -150,7 +151,7 @@ impl TcpRoute {
                 let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
                 let inbound = TcpPipe { conditions, seed, node: Some(node), relay };
                 let outbound = TcpPipe { seed: !seed, node: None, ..inbound.clone() };
-                // Whichever direction ends first ends both: a peer that is gone is gone for good.
+                // Whichever direction closes first closes both.
                 tokio::select! {
                     () = inbound.forward(near_in, far_out) => {}
                     () = outbound.forward(far_in, near_out) => {}
@@ -165,7 +166,7 @@ impl TcpRoute {
 struct TcpPipe {
     conditions: RelayConditions,
     seed: u64,
-    /// The node that it leads to, if that can be silenced.
+    /// The receiving node, if it can be blocked.
     node: Option<usize>,
     relay: Arc<RelayState>,
 }
@@ -194,7 +195,7 @@ impl TcpPipe {
                 relay.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
             }
         };
-        // An end of the stream overtakes what is being delayed, as a reset does.
+        // The end of the stream overtakes delayed chunks, as a reset does.
         tokio::select! {
             () = reading => {}
             () = writing => {}
@@ -202,7 +203,7 @@ impl TcpPipe {
     }
 }
 
-/// Datagrams to one node.
+/// Forwards the datagrams to one node.
 struct UdpRoute {
     node: usize,
     to: SocketAddr,
@@ -215,7 +216,7 @@ impl UdpRoute {
     async fn forward(self, mut random: StdRng, relay: Arc<RelayState>) {
         let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
         loop {
-            // A node that is not there answers so; its datagram is lost.
+            // An error reports an earlier datagram to a node that is down. That datagram is lost.
             let Ok((length, from)) = self.sockets[self.node].recv_from(&mut datagram).await else { continue };
             let Some(&sender) = self.known.get(&from) else { continue };
             if relay.silent[self.node].load(Ordering::Relaxed) {
@@ -233,7 +234,7 @@ impl UdpRoute {
                     relay.in_flight.fetch_sub(1, Ordering::Relaxed);
                     continue;
                 }
-                // It comes from where the receiver thinks that the sender is.
+                // Send it from the sender's advertised address.
                 let (socket, to) = (Arc::clone(&self.sockets[sender]), self.to);
                 let (bytes, relay) = (datagram[..length].to_vec(), Arc::clone(&relay));
                 tokio::spawn(async move {

@@ -1,5 +1,5 @@
-//! A rolling restart of three real nodes with one copy of each item, as an orchestrator does it: SIGTERM, wait for the end, start,
-//! wait for `/startupz`. Nearly all items must be there afterwards, and reads must not wait for the node that is away.
+//! A rolling restart of three real nodes with one replica, as an orchestrator does it: SIGTERM, wait for the exit,
+//! start, wait for `/startupz`. Nearly all items must survive, and reads must not wait for the node that is down.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 
-/// Items of [`VALUE_BYTES`].
+/// The number of items, each of [`VALUE_BYTES`].
 const ITEMS: usize = 200_000;
 
 const VALUE_BYTES: usize = 1024;
@@ -20,16 +20,17 @@ const PIPELINE: usize = 500;
 /// How long a node may take to take its share back.
 const RETURNS_WITHIN: Duration = Duration::from_secs(60);
 
-/// A node that cannot lend waits for at least so long; the others are found to have failed later than that.
+/// A node that cannot hand over its share waits at least this long. Its frozen peers are declared failed later than
+/// that.
 const MIN_STOP_WAIT: Duration = Duration::from_millis(500);
 
-/// And ends so soon when it is told again.
+/// How soon a node must exit after a second SIGTERM.
 const FORCED_STOP_WITHIN: Duration = Duration::from_secs(3);
 
 /// The share of items in thousandths that must be there after each node has been restarted.
 const KEPT_PERMILLE: usize = 900;
 
-/// Restarts each node in turn, and counts what is left.
+/// Restarts the nodes one by one, and counts the items that are left.
 pub fn restarts(options: &FaultOptions) -> Result<(), String> {
     let mut random = options.random("restarts");
     let more = ["--replicas", "1", "--memory-limit", "512m"];
@@ -71,7 +72,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
     second_signal(&mut cluster)
 }
 
-/// A node that cannot lend, for nobody answers, waits; told again, it stops at once.
+/// Checks that a node whose peers do not answer waits to hand over its share, and exits at once on a second SIGTERM.
 fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
     cluster.nodes[1].freeze()?;
     cluster.nodes[2].freeze()?;
@@ -102,7 +103,7 @@ fn fill(node: SocketAddr) -> std::io::Result<()> {
     Ok(())
 }
 
-/// How many items are there.
+/// Counts the items that can be read through a node.
 fn kept(node: SocketAddr) -> std::io::Result<usize> {
     let mut conn = Wire::connect(node)?;
     let mut found = 0;

@@ -1,7 +1,7 @@
-//! The client library on real nodes: do its gets go straight to homes, before and after a node was added; what does a kill cost
-//! its reads; and does it work with memcached.
+//! Tests the client library on real nodes: gets go directly to replicas, also after a node is added; reads survive a
+//! kill; and every call works with memcached.
 //!
-//! What goes straight is told by the servers: `reads_forwarded` counts keys that a node was asked for and is no home of.
+//! The servers measure the routing: `reads_forwarded` counts keys requested from a node that is not their replica.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
@@ -19,27 +19,27 @@ use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::node::NodeProcess;
 
-/// Keys of all runs.
+/// The number of keys in each test.
 const KEYS: usize = 2000;
 
 /// Gets of each key in a round.
 const GETS_PER_KEY: usize = 10;
 
-/// Tasks that ask at a time.
+/// The number of concurrent tasks.
 const TASKS: usize = 64;
 
-/// Of a thousand gets, those that may meet a node that is no home.
+/// How many of a thousand gets may reach a node that is not a replica.
 const FORWARDED_PERMILLE_MAX: u64 = 10;
 
-/// How long the reads go on before a node is killed, and after it.
+/// How long reads run before a node is killed, and after.
 const AROUND_A_KILL: Duration = Duration::from_secs(3);
 
-/// How long a client may take to know of a new node.
+/// How long a client may take to learn of a new node.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
-/// Gets at level one go straight to a home: on three nodes with two copies, where one node of three is none, and on four.
+/// Checks that gets at level one go directly to a replica, with two replicas on three nodes and then on four.
 pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
-    // Two copies are read and written at level one.
+    // Two replicas are read and written at level one.
     let more = ["--replicas", "2"];
     let mut cluster = started(binary, &more, &logs.join("straight"))?;
     let runtime = runtime()?;
@@ -63,7 +63,7 @@ pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
     if gets == 0 { Err("the new node was never asked".to_owned()) } else { Ok(()) }
 }
 
-/// Reads every key some times, and asks the nodes how many they had to forward.
+/// Reads every key several times, and checks how many reads the nodes had to forward.
 fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealCluster) -> Result<(), String> {
     let counts = || -> Result<(u64, u64), String> {
         let mut sums = (0, 0);
@@ -136,7 +136,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
     }
 }
 
-/// What readers saw.
+/// The results of the reading tasks.
 #[derive(Debug, Default)]
 struct ReadTally {
     count: usize,
@@ -183,7 +183,7 @@ async fn read_until(client: &Client, is_done: &Arc<AtomicBool>) -> ReadTally {
     all
 }
 
-/// Every call against memcached servers, whose keys are spread by either hash.
+/// Tests every call against memcached servers, with keys distributed by each of the two hashes.
 pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
     std::fs::create_dir_all(logs).map_err(|error| error.to_string())?;
     let mut servers = Vec::new();
@@ -221,7 +221,7 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Every call once, in a way that tells whether it did what it says. The inner error names the one that did not.
+/// Makes every call once and checks its effect. The inner error names the call that failed the check.
 async fn call_everything(client: &Client) -> Result<Result<(), &'static str>, Error> {
     let check = |holds: bool, what: &'static str| if holds { Ok(()) } else { Err(what) };
     let all = async {
@@ -313,7 +313,7 @@ async fn fill(client: &Client) -> Result<(), String> {
     Ok(())
 }
 
-/// Gets all keys some times, [`TASKS`] at a time, and by multi-gets once.
+/// Gets all keys several times, [`TASKS`] at a time, and once by a multi-get.
 async fn read_all(client: &Client) -> Result<(), String> {
     let mut tasks = JoinSet::new();
     for task in 0..TASKS {

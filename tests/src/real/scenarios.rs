@@ -1,4 +1,4 @@
-//! The runs: what is done to three real nodes while clients work, and what must hold in the end.
+//! The runner of fault scenarios on three real nodes, the checks that end each, and the short scenarios.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,25 +23,25 @@ use super::relay::{self, RelayConditions, RelayState};
 use crate::check::evictable::Memory;
 use crate::check::key_order::KeyOp as Contested;
 
-/// How long a calm may take in which no read is unmet.
+/// How long a cluster may take after its last fault to answer every read at its level.
 const STABLE_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a run is told.
+/// The options of a run of scenarios.
 #[derive(Clone, Debug)]
 pub struct FaultOptions {
-    /// The program `memring`.
+    /// The path of the `memring` binary.
     pub binary: String,
-    /// Another release of it, and how many nodes run that, from the first on.
+    /// The binary of another release, and how many nodes run it, counted from the first.
     pub older: Option<(String, usize)>,
-    /// From which all choices follow; real processes and clocks do not repeat themselves, however.
+    /// The seed of all random choices. Real processes and clocks still make each run differ.
     pub seed: u64,
-    /// Writes to be acknowledged in the loop of kills.
+    /// How many writes must be acknowledged in the scenario `kills`.
     pub writes: u64,
     /// How long each of the shorter faults lasts.
     pub fault: Duration,
     /// Whether the working set fits into the nodes.
     pub memory: Memory,
-    /// Where logs go, a folder for each run.
+    /// The directory for logs. Each scenario has a subdirectory.
     pub logs: PathBuf,
 }
 
@@ -73,7 +73,7 @@ impl FaultOptions {
         ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory)
     }
 
-    /// What each node runs.
+    /// Returns the binary that each node runs.
     fn programs(&self) -> [&str; NODES] {
         std::array::from_fn(|node| match &self.older {
             Some((older, count)) if node < *count => older.as_str(),
@@ -87,14 +87,14 @@ impl FaultOptions {
     }
 }
 
-/// What clients saw.
+/// The histories of all clients of a scenario.
 pub(super) struct Histories {
     seen: Vec<ClientLog>,
     contended: Vec<Contested>,
     keys: usize,
 }
 
-/// Lets clients work while `faults` happen.
+/// Runs the clients while `faults` runs, and returns their histories with its result.
 pub(super) fn with_clients<T>(
     ctx: &ClientContext,
     faults: impl FnOnce() -> Result<T, String>,
@@ -118,7 +118,7 @@ pub(super) fn with_clients<T>(
     })
 }
 
-/// Judges a run after its last fault.
+/// Checks a scenario after its last fault: equal copies, the clients' histories, and the nodes' limits.
 pub(super) fn verify(
     name: &str,
     cluster: &mut RealCluster,
@@ -193,7 +193,8 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
     Duration::from_millis(random.random_range(from_ms..to_ms))
 }
 
-/// Nodes at the defaults without any fault: how fast, and how many doubts there are when the machine is full.
+/// Runs the scenario `no_faults`: default settings and no fault. It measures the write rate and the writes in doubt on
+/// a saturated machine.
 pub fn no_faults(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Networking::Loopback, UnmetReply::Miss)?;
     let ctx = options.context(&cluster, UnmetReply::Miss);
@@ -207,8 +208,8 @@ pub fn no_faults(options: &FaultOptions) -> Result<(), String> {
     verify("calm", &mut cluster, &ctx, histories, monitor)
 }
 
-/// Nodes at level one, which promises less: if no read is found to be stale there, and all contested keys to have an order, nothing
-/// would be found. What one node has taken is some milliseconds on its way to the others.
+/// Runs the scenario `level_one`, which tests the checkers. At level one, with replication delayed by some
+/// milliseconds, they must find stale reads and histories that are not linearizable.
 pub fn level_one(options: &FaultOptions) -> Result<(), String> {
     let conditions = RelayConditions {
         delay: Duration::from_millis(2),
@@ -248,14 +249,14 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
     println!("{name}: {acknowledged} writes acknowledged in {seconds:.1} s, {rate:.0} a second; {in_doubt} in doubt");
 }
 
-/// One node cut off: what both sides answer, and how soon all is equal again.
+/// Runs the scenario `minority`: one node is cut off, and the replies of both sides are checked.
 pub fn minority(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Networking::Namespaces(namespaces), UnmetReply::Miss)?;
     let logs = cluster.logs.clone();
     minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
-/// Links that fail in part: one way, between two of three, and for one packet in ten.
+/// Runs the scenario `partitions`: a one-way cut, a cut between two of three nodes, and 10 % packet loss.
 pub fn partitions(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     namespaces.heal()?;
     let mut cluster = options.cluster("partitions", Networking::Namespaces(namespaces), UnmetReply::Error)?;
@@ -291,7 +292,8 @@ pub fn partitions(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<
     verify("partitions", &mut cluster, &ctx, histories, monitor)
 }
 
-/// A relay between the nodes: late, jittery, doubled, reordered; and silent towards one node for a while.
+/// Runs the scenario `relay`: peer traffic is delayed, duplicated and reordered, and blocked towards one node for a
+/// while.
 pub fn relayed(options: &FaultOptions) -> Result<(), String> {
     let conditions = RelayConditions {
         delay: Duration::from_millis(2),
@@ -305,7 +307,7 @@ pub fn relayed(options: &FaultOptions) -> Result<(), String> {
     })
 }
 
-/// A cluster whose nodes reach each other through a relay.
+/// Runs a scenario on a cluster whose nodes reach each other through a relay.
 fn behind_relay(
     options: &FaultOptions,
     name: &str,

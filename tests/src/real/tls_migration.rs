@@ -1,7 +1,7 @@
-//! A cluster at work moves to TLS node by node, gets other certificates and keys, and moves back. No request may fail but at the
-//! node that restarts, and nearly all of the cache must stay.
+//! A cluster under load moves to TLS node by node, rotates its certificates and keys, and moves back. Requests may fail
+//! only at the node that restarts, and nearly all of the cache must survive.
 //!
-//! Half of the clients have no TLS, and a port for them. Must not know what certificates say.
+//! Half of the clients use plaintext, on a port of their own.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,42 +19,42 @@ use super::cluster::{NODES, Networking, RealCluster, sees_all_healthy};
 use super::scenarios::FaultOptions;
 use crate::check::evictable::Memory;
 
-/// Values that are there from the start.
+/// The number of keys stored at the start.
 const KEYS: usize = 2_000;
 
-/// One of so many requests writes.
+/// One in this many requests is a write.
 const REQUESTS_PER_WRITE: usize = 4;
 
-/// Then a client connects anew: there are always some that shake hands.
+/// A client reconnects after this many requests, so that handshakes are always in progress.
 const REQUESTS_PER_CONNECTION: usize = 25;
 
-/// How long a client waits after a request: what is looked at is not speed.
+/// How long a client waits after a request. This test does not measure speed.
 const REQUEST_PAUSE: Duration = Duration::from_millis(2);
 
-/// How long a node may take until all see each other whole.
+/// How long after a restart all nodes may take to see each other alive and synced.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
-/// From the port without TLS to the one with it.
+/// The distance from the plaintext port to the TLS port.
 const TLS_PORT_OFFSET: u16 = 3;
 
-/// With free memory, so many of a hundred reads find what was stored.
+/// With free memory, at least this percentage of reads must hit.
 const HITS_PERCENT: u64 = 99;
 
-/// What a node's clients can have of it now.
+/// The states of a node for its clients: down, serving plaintext, or serving TLS too.
 const DOWN: u8 = 0;
 const PLAINTEXT: u8 = 1;
 const TLS: u8 = 2;
 
-/// How a node talks to others.
+/// How a node connects to its peers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PeerSecurity {
     Plain,
-    /// With TLS to those who have it.
+    /// TLS with peers that support it, plaintext with the others.
     Either,
     Secure,
 }
 
-/// What clients see, and what they may.
+/// The nodes' states and the clients' results.
 #[derive(Default)]
 struct MigrationLoad {
     nodes: [AtomicU8; NODES],
@@ -188,7 +188,7 @@ impl Migration<'_> {
         args
     }
 
-    /// By the command that operators have.
+    /// Rotates the certificates and keys with `memring certs rotate`.
     fn rotate(&self) -> Result<(), String> {
         let node = self.cluster.nodes[0].client;
         let server = SocketAddr::new(node.ip(), node.port() + TLS_PORT_OFFSET).to_string();
@@ -210,7 +210,7 @@ async fn connect(to: SocketAddr, access: &Access) -> Result<Connection, memring_
     Connection::open_by(&to.to_string(), Limits::default(), access).await
 }
 
-/// The same by the client port, which needs no TLS here.
+/// Like `sees_all_healthy`, but through the plaintext client port.
 fn has_healthy_ring(node: SocketAddr) -> Result<(), String> {
     let reply = runtime()?.block_on(async { connect(node, &Access::default()).await?.ring().await });
     let ring = reply.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;
@@ -236,7 +236,7 @@ async fn fill(node: SocketAddr) -> Result<(), memring_client::Error> {
 }
 
 impl MigrationLoad {
-    /// A client with and one without TLS at each node, until it is over.
+    /// Runs a plaintext and a TLS client against each node until the scenario stops.
     async fn run_clients(&self, nodes: &[SocketAddr], tls: &Tls) {
         let [one, two, three] = [0, 1, 2].map(|node| async move {
             let open = self.client(node, PLAINTEXT, nodes[node], Access::default());
@@ -260,7 +260,7 @@ impl MigrationLoad {
         }
     }
 
-    /// Some requests on a connection of their own.
+    /// Opens a connection and sends some requests on it.
     async fn use_connection(
         &self,
         at: SocketAddr,
@@ -274,7 +274,7 @@ impl MigrationLoad {
                 break;
             }
             *number += 1;
-            // Every key comes, in an order without a pattern.
+            // A prime stride visits every key in a scattered order.
             let (key, value) = (key(*number * 7919 % KEYS), value(*number * 7919 % KEYS));
             if number.is_multiple_of(REQUESTS_PER_WRITE) {
                 connection.set(key.as_bytes(), value.as_bytes(), 0, 0).await?;

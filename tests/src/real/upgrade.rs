@@ -1,5 +1,4 @@
-//! A rolling upgrade: nodes of one release are replaced by nodes of another, one after the other, with clients at work; and
-//! back again.
+//! A rolling upgrade under load: nodes of one release are replaced one by one by nodes of another, and back.
 
 use std::process::Command;
 use std::time::Duration;
@@ -11,13 +10,13 @@ use super::copies::create_counters;
 use super::monitor::Monitor;
 use super::scenarios::{FaultOptions, print_speed, verify, with_clients};
 
-/// Writes a second, so that the history can be searched.
+/// The write rate, limited so that the history can be searched.
 const WRITES_PER_S: u64 = 10_000;
 
 /// How long the cluster works with each mixture of releases.
 const MIXED_FOR: Duration = Duration::from_secs(2);
 
-/// Upgrades in both orders of nodes, and the way back: every pair of neighbours mixes, each way.
+/// Upgrades in both orders of nodes, then downgrades, so that every pair of neighbours mixes releases both ways.
 pub fn upgrade(options: &FaultOptions) -> Result<(), String> {
     let Some((older, _)) = &options.older else { return Err("--older PATH names the release before".to_owned()) };
     let first_to_last: Vec<usize> = (0..NODES).collect();

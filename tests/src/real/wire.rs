@@ -1,31 +1,32 @@
-//! One connection of a client: requests out, replies in order, each as its lines and blocks. Must not know what they mean.
+//! A blocking client connection that sends requests and reads replies as lines and data blocks, without interpreting
+//! them.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long a client waits for an answer before it gives up: longer than any node tries, and than any pause of a node.
+/// How long a client waits for a reply: longer than any node retries, and than any pause of a node.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// No line of these tests is longer.
+/// The longest line that these tests expect.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
-/// How a reply ends.
+/// How the end of a reply is recognised.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Framing {
-    /// After one line, and its block if it has one.
+    /// The reply is one line, and its data block if it has one.
     Single,
-    /// With the line END, or an error.
+    /// The reply ends with the line END, or with an error.
     UntilEnd,
 }
 
-/// A reply: its first line, and the block behind it.
+/// The first line of a reply, and its data block.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WireReply {
-    /// Without CR LF.
+    /// The line without CR LF.
     pub line: String,
     /// The block, if the line announced one.
     pub block: Option<Vec<u8>>,
@@ -37,18 +38,18 @@ impl WireReply {
         self.line.split(' ')
     }
 
-    /// Whether it is an error of the server: nobody knows what became of the command.
+    /// Whether the reply is a server error, which leaves the command in doubt.
     pub fn is_in_doubt(&self) -> bool {
         self.line.starts_with("SERVER_ERROR")
     }
 }
 
-/// A connection.
+/// A blocking connection to a node's client port.
 #[derive(Debug)]
 pub struct Wire(BufReader<TcpStream>);
 
 impl Wire {
-    /// Connects.
+    /// Connects with timeouts for connecting, reading and writing.
     pub fn connect(to: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
@@ -68,7 +69,7 @@ impl Wire {
         self.read(framing)
     }
 
-    /// The next reply. Of several values the first.
+    /// Reads the next reply. If it has several values, returns the first.
     pub fn read(&mut self, framing: Framing) -> io::Result<WireReply> {
         let first = self.read_one()?;
         if framing == Framing::UntilEnd && has_more(&first) {
@@ -77,7 +78,7 @@ impl Wire {
         Ok(first)
     }
 
-    /// All lines of a reply up to END, which is left out.
+    /// Sends a request and returns the lines of its reply, without the final END.
     pub fn lines(&mut self, request: &str) -> io::Result<Vec<String>> {
         self.send(format!("{request}\r\n").as_bytes())?;
         let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! The cluster: nodes, their threads' machines, and the queue of what happens next.
+//! The simulated cluster: its nodes, the state machines of their threads, and the event queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -39,51 +39,52 @@ const WALL_MS: u64 = 1_767_225_600_000;
 
 const MILLION: i64 = 1_000_000;
 
-/// The control thread's place among a node's threads.
+/// The thread index that stands for a node's control thread.
 const CONTROL: usize = usize::MAX;
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 10_240, get_line_bytes_max: 8 << 20 };
 
-/// Items that are looked at together where nodes are compared.
+/// The page size for listing a node's items.
 const PAGE_ITEMS: usize = 1000;
 
-/// How often a node that is to stop looks whether it may, in microseconds; and how long it serves once it has said goodbye.
+/// How often a stopping node checks whether it may exit, and how long it serves after announcing its stop, in
+/// microseconds.
 const STOP_POLL_US: u64 = 20_000;
 const LINGER_US: u64 = 100_000;
 
 /// How often a node reads its wall clock, in microseconds.
 const CLOCK_READ_US: u64 = 1_000_000;
 
-/// How often a node that is alone looks the names of `--join` up.
+/// How often a node that is alone resolves the names of `--join`.
 const LOOK_UP_EVERY_US: u64 = 5_000_000;
 
-/// Operations of [`Cluster::ask`] are numbered from here on, apart from those of workloads.
+/// The first operation number of [`Cluster::call`], above those of the workloads.
 const CALL_IDS_FROM: u64 = 1 << 62;
 
-/// What all nodes of a cluster are told.
+/// The settings of a simulated cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// How many nodes there can be.
+    /// The number of hosts, each of which can run one node.
     pub nodes: usize,
-    /// Worker threads of each.
+    /// Worker threads per node.
     pub workers: usize,
-    /// N.
+    /// The number of replicas.
     pub replicas: u8,
     /// `--expect`.
     pub expect: Option<usize>,
-    /// When the names of `--join` begin to stand for the nodes: each looks them up within the five seconds after that.
+    /// When the names of `--join` begin to resolve. Each node looks them up within the following five seconds.
     pub names_after: Duration,
     /// `-m`, in bytes.
     pub memory_limit_bytes: usize,
     /// `--hint-memory`, in bytes.
     pub hint_memory_bytes: usize,
-    /// `--hint-disk` in bytes, for nodes that have a disk; none has one if 0.
+    /// `--hint-disk` in bytes, for nodes that have a disk. With 0, none has one.
     pub hint_disk_bytes: u64,
     /// Segments of each node's disk for values, if they have one.
     pub value_segments: Option<u32>,
     /// Whether members save their items at a planned stop.
     pub has_data_dir: bool,
-    /// What else they are told.
+    /// Makes further changes to each node's settings.
     pub adjust: fn(&mut Settings),
 }
 
@@ -112,31 +113,32 @@ struct SimProcess {
     workers: Vec<Worker>,
     started_us: u64,
     time: ClusterTime,
-    /// How much faster than time its monotonic clock goes, in millionths.
+    /// How much faster than true time its monotonic clock runs, in parts per million.
     drift_ppm: i64,
 }
 
 impl SimProcess {
-    /// Its monotonic clock.
+    /// Reads its monotonic clock.
     fn mono(&self, now_us: u64) -> Mono {
         let elapsed = (now_us - self.started_us) as i64;
         Mono((elapsed + elapsed * self.drift_ppm / MILLION) as u64)
     }
 
-    /// When its monotonic clock will have reached `at`.
+    /// Returns the simulated time at which its monotonic clock reaches `at`.
     fn reaches(&self, at: Mono) -> u64 {
         let elapsed = at.0 as i64 * MILLION / (MILLION + self.drift_ppm);
         self.started_us + elapsed as u64 + u64::from(self.drift_ppm != 0)
     }
 }
 
+/// A machine that can run one node. `generation` counts the processes started on it.
 struct SimHost {
     generation: u64,
     running: Option<SimProcess>,
     paused: bool,
-    /// Frozen: what reaches it is lost, not only late.
+    /// Whether messages to the node are lost, not only delayed, while it is paused.
     frozen: bool,
-    /// When it will be looked after next, to keep one timer event a node.
+    /// The time of its next `Wake` event. Only one such event per node counts.
     wakes_us: u64,
 }
 
@@ -163,18 +165,18 @@ enum SimEvent {
     Pressure,
 }
 
-/// An answer to a client.
+/// A node's reply to a client.
 #[derive(Clone, Debug)]
 pub struct ClientReply {
     /// The node that answered.
     pub node: usize,
-    /// What it was asked, by [`Cluster::request`].
+    /// The operation number passed to [`Cluster::request`].
     pub operation: u64,
-    /// What it said.
+    /// The reply.
     pub response: Response,
 }
 
-/// A cluster in virtual time.
+/// A simulated cluster in virtual time.
 pub struct Cluster {
     options: ClusterOptions,
     now_us: u64,
@@ -183,7 +185,7 @@ pub struct Cluster {
     hosts: Vec<SimHost>,
     links: BTreeMap<ThreadAddr, LinkId>,
     link_owners: BTreeMap<LinkId, ThreadAddr>,
-    /// The network, for faults to play with.
+    /// The network, into which tests inject faults.
     pub network: SimNetwork,
     random: StdRng,
     answers: Vec<ClientReply>,
@@ -192,17 +194,17 @@ pub struct Cluster {
     comparisons: u64,
     sent_bytes: u64,
     sent_frames: u64,
-    /// Packets of gossip and their bytes.
+    /// The number of gossip packets and their bytes.
     gossip: (u64, u64),
-    /// How often each version of a key has come to a node, once somebody wants to know.
+    /// How often each version of a key has reached each node, after [`Cluster::count_arrivals`].
     arrivals: Option<BTreeMap<(Key, Version, usize), u32>>,
-    /// How far each node's wall clock is off, in milliseconds. A node that runs notices within a second.
+    /// Each node's wall clock offset in milliseconds. A running node notices a change within a second.
     pub skew_ms: Vec<i64>,
-    /// Which nodes know of no milliseconds in frames, as those of earlier releases.
+    /// Which nodes behave like earlier releases, whose frames carry expiry times in seconds.
     pub is_old_release: Vec<bool>,
-    /// How much faster than time each node's monotonic clock goes, in millionths, from its next start on.
+    /// How much faster than true time each node's monotonic clock runs, in parts per million, from its next start on.
     pub drift_ppm: Vec<i64>,
-    /// Which network each node is in, from its next start on: a part of its address.
+    /// Each node's subnet, the third byte of its address, from its next start on.
     pub subnets: Vec<u8>,
     /// Each node's `-m` in bytes, from its next start on.
     pub memory_bytes: Vec<usize>,
@@ -212,17 +214,17 @@ pub struct Cluster {
     pub weights: Vec<u32>,
     /// Each node's `--replicas`, if it is given one, from its next start on.
     pub given_replicas: Vec<Option<u8>>,
-    /// What nodes keep from one life to the next; without one a node is told of none, from its next start on.
+    /// Each node's disk for hints, which survives restarts. With `None` it runs without one, from its next start on.
     pub disks: Vec<Option<SimHintDisk>>,
-    /// Their snapshots.
+    /// Each node's snapshot.
     pub data_dirs: Vec<DataDir>,
-    /// Their files for values.
+    /// Each node's file for values.
     pub value_files: Vec<Arc<SimValueFile>>,
-    /// The number in each place's name: two places may run processes of one name.
+    /// The number in the node name of each host. Two hosts may run processes of one name.
     pub names: Vec<usize>,
-    /// Places that no client reaches.
+    /// Hosts that no client can reach.
     pub unreachable: BTreeSet<usize>,
-    /// Processes that ended by themselves, since another one had their name: their places, and when.
+    /// The hosts and times of processes that exited because another process had their name.
     pub lost_name: Vec<(usize, u64)>,
 }
 
@@ -238,7 +240,7 @@ fn node_at(address: SocketAddr) -> Option<usize> {
 }
 
 impl Cluster {
-    /// A cluster of which no node runs yet.
+    /// Creates a cluster in which no node runs yet.
     pub fn new(options: ClusterOptions, seed: u64) -> Self {
         let host = || SimHost { generation: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
         Self {
@@ -276,12 +278,12 @@ impl Cluster {
         }
     }
 
-    /// A cluster whose nodes all run, synced, as one ring.
+    /// Creates a cluster and runs it until all nodes form one synced ring.
     pub fn started(options: ClusterOptions, seed: u64) -> Self {
         Self::started_with(options, Memory::Free, seed)
     }
 
-    /// The same, with free or with full memory.
+    /// Like [`Cluster::started`], with free or with full memory.
     pub fn started_with(options: ClusterOptions, memory: Memory, seed: u64) -> Self {
         let mut cluster = Self::new(options, seed);
         MemoryPressure::prepare(&mut cluster, memory, seed);
@@ -319,17 +321,17 @@ impl Cluster {
         self.now_us
     }
 
-    /// What all nodes are told.
+    /// Returns the settings of the cluster.
     pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
 
-    /// How many nodes there can be.
+    /// Returns the number of hosts.
     pub fn size(&self) -> usize {
         self.hosts.len()
     }
 
-    /// Where peers reach a node.
+    /// Returns a node's peer address.
     pub fn address_of(&self, node: usize) -> SocketAddr {
         address(node, self.subnets[node])
     }
@@ -363,7 +365,7 @@ impl Cluster {
         self.wake(node, now_us);
     }
 
-    /// What a node's wall clock shows.
+    /// Reads a node's wall clock.
     pub fn wall_clock(&self, node: usize) -> UnixMillis {
         UnixMillis((WALL_MS + self.now_us / 1000).saturating_add_signed(self.skew_ms[node]))
     }
@@ -406,7 +408,7 @@ impl Cluster {
         settings
     }
 
-    /// Kills a node: its memory is gone, and its peers' links are reset if they hear it.
+    /// Kills a node. Its memory is lost, and the links of peers that can hear it are reset.
     pub fn crash(&mut self, node: usize) {
         if let Some(disk) = &mut self.disks[node] {
             disk.crash();
@@ -414,7 +416,7 @@ impl Cluster {
         self.exit(node);
     }
 
-    /// Has a node leave all values on its disk.
+    /// Makes a node move all its values to disk.
     pub fn move_to_disk(&mut self, node: usize) {
         let now = self.node_now(node);
         if let Some(SimProcess { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
@@ -423,7 +425,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a node that was told to stop: what it would lose goes to its disk first, if it has one.
+    /// Shuts a node down cleanly: it first saves hints, items and values, if it has disks for them.
     pub fn shut_down(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
         self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
@@ -458,13 +460,13 @@ impl Cluster {
         }
     }
 
-    /// Takes a node's machine from under it: it keeps its memory, its links are reset, and what reaches it is lost.
+    /// Suspends a node's machine. It keeps its memory, its links are reset, and messages to it are lost.
     pub fn freeze(&mut self, node: usize) {
         (self.hosts[node].paused, self.hosts[node].frozen) = (true, true);
         self.reset_links_to(node);
     }
 
-    /// Gives it back: none of its own links has outlived that.
+    /// Resumes a frozen node. All of its own links are reset.
     pub fn thaw(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
         let threads: Vec<ThreadAddr> = self
@@ -482,18 +484,18 @@ impl Cluster {
         self.resume(node);
     }
 
-    /// Stops a node as SIGSTOP does: it keeps its memory, and what reaches it waits.
+    /// Pauses a node as SIGSTOP does. It keeps its memory, and frames to it wait.
     pub fn pause(&mut self, node: usize) {
         self.hosts[node].paused = true;
     }
 
-    /// Lets a paused node go on.
+    /// Resumes a paused node.
     pub fn resume(&mut self, node: usize) {
         self.hosts[node].paused = false;
         self.wake(node, self.now_us);
     }
 
-    /// Tells a node that it will be stopped: it says so to the others.
+    /// Makes a node announce to its peers that it is stopping.
     pub fn stop(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
         self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
@@ -503,8 +505,8 @@ impl Cluster {
         });
     }
 
-    /// Tells a node to stop as SIGTERM does: it goes on until its copies are safe, for so long at most, says goodbye, and
-    /// ends.
+    /// Stops a node as SIGTERM does. It runs until its copies are safe, for `wait` at most, announces its stop, and
+    /// exits.
     pub fn terminate(&mut self, node: usize, wait: Duration) {
         let generation = self.hosts[node].generation;
         self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
@@ -544,7 +546,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a node to leave the ring.
+    /// Makes a node leave the ring.
     pub fn drain(&mut self, node: usize) {
         let generation = self.hosts[node].generation;
         self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
@@ -554,7 +556,7 @@ impl Cluster {
         });
     }
 
-    /// Calls the control of a node as its admin port does; `None` if the node does not run.
+    /// Calls a node's `Control` as its admin port does. Returns `None` if the node is not running.
     pub fn operate<T>(
         &mut self,
         node: usize,
@@ -569,7 +571,8 @@ impl Cluster {
         result
     }
 
-    /// Asks a node one thing and waits for its answer; `None` if none comes within five seconds.
+    /// Sends one command to a node and runs the cluster until the reply arrives. Returns `None` if that takes over five
+    /// seconds.
     pub fn call(&mut self, node: usize, line: &str) -> Option<Response> {
         self.calls += 1;
         let operation = CALL_IDS_FROM + self.calls;
@@ -587,13 +590,13 @@ impl Cluster {
         }
     }
 
-    /// How many operations a node has under way: none when all is quiet.
+    /// Returns how many operations a node has in flight.
     pub fn operations(&self, node: usize) -> usize {
         let workers = self.hosts[node].running.iter().flat_map(|running| &running.workers);
         workers.map(Worker::operations).sum()
     }
 
-    /// What a running node takes for the time.
+    /// Returns a node's cluster time.
     pub fn cluster_time(&self, node: usize) -> UnixMillis {
         self.node_now(node).cluster
     }
@@ -603,7 +606,7 @@ impl Cluster {
         UnixMillis(WALL_MS + self.now_us / 1000)
     }
 
-    /// The homes of a key, as `viewer` sees them: the first orders its writes while nobody else has had to.
+    /// Returns the replicas of a key as `viewer` sees them. The first is the leader, unless another has taken over.
     pub fn replicas_of(&self, viewer: usize, key: &str) -> Vec<usize> {
         let key = Key::copy_from(key.as_bytes()).expect("a legal key");
         let topology = self.shared(viewer).expect("the viewer runs").topology();
@@ -619,7 +622,7 @@ impl Cluster {
         layout.replicas(key.partition()).iter().map(host_of).collect()
     }
 
-    /// How many partitions have homes, of these nodes, whose copies differ.
+    /// Counts the partitions whose digests differ between these nodes.
     pub fn differing(&self, nodes: &[usize]) -> usize {
         let differs = |partition: &Partition| {
             let mut digests = nodes.iter().filter_map(|node| self.shared(*node)?.digest(*partition));
@@ -629,7 +632,7 @@ impl Cluster {
         Partition::all().filter(differs).count()
     }
 
-    /// How many keys have homes, of these nodes, that do not hold the same item.
+    /// Counts the keys whose replicas, among these nodes, do not hold the same item.
     pub fn differing_items(&self, nodes: &[usize]) -> usize {
         let held: BTreeMap<usize, BTreeMap<Bytes, _>> = nodes.iter().map(|node| (*node, self.items(*node))).collect();
         let keys: BTreeSet<&Bytes> = held.values().flat_map(BTreeMap::keys).collect();
@@ -643,7 +646,7 @@ impl Cluster {
         keys.iter().filter(differs).count()
     }
 
-    /// What a node holds of live items: of each its token, its end and its marks.
+    /// Returns the cas token, expiry and marks of each live item of a node.
     fn items(&self, node: usize) -> BTreeMap<Bytes, (u64, Expiry, ItemMarks)> {
         let (mut items, mut cursor) = (BTreeMap::new(), Some(DumpCursor::default()));
         let Some(running) = &self.hosts[node].running else { return items };
@@ -655,7 +658,7 @@ impl Cluster {
         items
     }
 
-    /// When a node's own copy of an item ends; `None` if it has none.
+    /// Returns the expiry of a node's own copy of an item, or `None` if it has none.
     pub fn expiry(&self, node: usize, key: &str) -> Option<Expiry> {
         self.items(node).get(key.as_bytes()).map(|(_, expiry, _)| *expiry)
     }
@@ -671,7 +674,7 @@ impl Cluster {
         }
     }
 
-    /// One of a running node's figures, as `stats` names it.
+    /// Returns one of a running node's statistics by its name in `stats`.
     pub fn stat(&mut self, node: usize, name: &str) -> Option<u64> {
         let Some(Response::Stats(lines)) = self.call(node, "stats") else { return None };
         lines.iter().find(|(line, _)| line == name).and_then(|(_, value)| value.parse().ok())
@@ -687,7 +690,7 @@ impl Cluster {
         self.is_running(node) && !self.hosts[node].paused
     }
 
-    /// What all threads of a running node share.
+    /// Returns the state shared by the threads of a running node.
     pub fn shared(&self, node: usize) -> Option<&Arc<Shared>> {
         self.hosts[node].running.as_ref().map(|running| &running.shared)
     }
@@ -697,7 +700,7 @@ impl Cluster {
         self.shared(node).map(|shared| cluster_view(shared))
     }
 
-    /// Whether these nodes run as one ring, each sees all others alive, and all are synced.
+    /// Whether these nodes form one ring, each sees all others alive, and all are synced.
     pub fn is_healthy(&self, nodes: &[usize]) -> bool {
         let views: Vec<Option<ClusterView>> = nodes.iter().map(|node| self.view(*node)).collect();
         let Some(Some(first)) = views.first() else { return false };
@@ -712,7 +715,7 @@ impl Cluster {
         })
     }
 
-    /// Sends a client's command to a node; the answer comes by [`Cluster::take_answers`], if it comes.
+    /// Sends a client's command to a node. Its reply, if any, is returned by [`Cluster::take_answers`].
     pub fn request(&mut self, node: usize, operation: u64, command: &Command<'_>) -> bool {
         if !self.is_up(node) || self.unreachable.contains(&node) {
             return false;
@@ -727,8 +730,8 @@ impl Cluster {
         true
     }
 
-    /// Sends many clients' commands to one worker of a node as it would take them from its sockets at once: what they ask of
-    /// peers goes out together. Operations are numbered from `first` on.
+    /// Passes several clients' commands to one worker in one loop iteration, so that their requests to peers are
+    /// batched. Operations are numbered from `first` on.
     pub fn request_together(&mut self, node: usize, first: u64, lines: &[String]) -> bool {
         if !self.is_up(node) {
             return false;
@@ -766,28 +769,28 @@ impl Cluster {
         self.sent_bytes
     }
 
-    /// How many frames that was.
+    /// How many frames nodes have sent to each other so far.
     pub fn sent_frames(&self) -> u64 {
         self.sent_frames
     }
 
-    /// How many packets of gossip nodes have sent to each other so far, and how many bytes of it.
+    /// How many gossip packets nodes have sent to each other so far, and their bytes.
     pub fn gossip(&self) -> (u64, u64) {
         self.gossip
     }
 
-    /// Counts from now on how often each version of a key comes to a node.
+    /// Starts to count how often each version of a key reaches each node.
     pub fn count_arrivals(&mut self) {
         self.arrivals = Some(BTreeMap::new());
     }
 
-    /// The counts since [`Cluster::note_arrivals`].
+    /// The counts since [`Cluster::count_arrivals`].
     pub fn arrivals(&self) -> impl Iterator<Item = (&Key, Version, usize, u32)> {
         let counted = self.arrivals.iter().flatten();
         counted.map(|((key, version, node), count)| (key, *version, *node, *count))
     }
 
-    /// As [`Cluster::request`], with the command as a client would send it, but for the last CR LF.
+    /// Like [`Cluster::request`], with the command as text without the last CR LF.
     pub fn request_line(&mut self, node: usize, operation: u64, line: &str) -> bool {
         if let Some(pressure) = &mut self.pressure {
             pressure.on_request(line);
@@ -799,24 +802,24 @@ impl Cluster {
         self.request(node, operation, &command)
     }
 
-    /// What clients were answered since the last call.
+    /// Takes the replies to clients since the last call.
     pub fn take_answers(&mut self) -> Vec<ClientReply> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Those of them to operations with these numbers.
+    /// Takes the replies to the operations with these numbers.
     pub fn take_answers_to(&mut self, operations: std::ops::Range<u64>) -> Vec<ClientReply> {
         self.answers.extract_if(.., |answer| operations.contains(&answer.operation)).collect()
     }
 
-    /// Lets time pass.
+    /// Runs the cluster for this time.
     pub fn run_for(&mut self, time: Duration) {
         let until = self.now_us + time.as_micros() as u64;
         while self.step(until) {}
         self.now_us = until;
     }
 
-    /// Lets time pass until `done`, at most so long; false if it never was.
+    /// Runs the cluster until `done` holds, for `time` at most. Returns false on timeout.
     pub fn run_until(&mut self, time: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
         let until = self.now_us + time.as_micros() as u64;
         let mut check_at = self.now_us;
@@ -834,7 +837,7 @@ impl Cluster {
         }
     }
 
-    /// The next event up to `until`; false if there is none.
+    /// Processes the next event if it is due by `until`. Returns false otherwise.
     pub fn step(&mut self, until: u64) -> bool {
         let Some(((at, _), _)) = self.queue.first_key_value() else { return false };
         if *at > until {
@@ -1017,7 +1020,7 @@ impl Cluster {
         );
     }
 
-    /// Whether a node takes a frame from a link that names this ring. If it takes none, it ends the link.
+    /// Whether a node accepts a frame on a link that names this ring. If it accepts none, it closes the link.
     fn admits_ring(&mut self, node: usize, from: ThreadAddr, ring: Option<LinkRing>, frame: &BytesMut) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
         match self.shared(node).map_or(Admission::Full, |shared| shared.addresses().admits_ring(&name, Some(at), ring))
@@ -1037,7 +1040,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a node takes the link of this thread's process; if not, it ends the link, as the server does.
+    /// Whether a node accepts links from this thread's process. If not, it closes the link, as the server does.
     fn admits(&mut self, node: usize, from: ThreadAddr) -> bool {
         let (name, at) = (self.name(from.node), self.address_of(from.node));
         if self.shared(node).is_none_or(|shared| shared.addresses().admits(&name, Some(at))) {
@@ -1085,7 +1088,8 @@ impl Cluster {
         self.perform(thread.node, thread.thread, effects);
     }
 
-    /// A node's clocks: cluster time is its wall clock at the start, and monotonic time since, until it is told better.
+    /// Reads a node's clocks. Cluster time is its wall clock at the start plus monotonic time, until `Effect::Time`
+    /// corrects it.
     fn node_now(&self, node: usize) -> Now {
         let Some(running) = &self.hosts[node].running else {
             return Now { mono: Mono(0), cluster: self.true_time() };
@@ -1179,7 +1183,7 @@ impl Cluster {
         let link = self.link(from, to);
         let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
-            // Refused, if the refusal finds its way back.
+            // The connection is refused, if the network delivers the refusal.
             if delivery != Delivery::Dropped {
                 let delay = self.network.delay();
                 self.push(delay, SimEvent::LinkLost { to: from, peer: to });
@@ -1191,7 +1195,7 @@ impl Cluster {
         match delivery {
             Delivery::Arrives(mut delays) => {
                 if matches!(message, Message::Request(_, Request::Write(_))) {
-                    // A TCP stream gives nothing twice, and a write is the one frame that could not bear it.
+                    // TCP never delivers twice, and a write is the only frame that is not idempotent.
                     delays.truncate(1);
                 }
                 for delay in delays {
@@ -1207,7 +1211,7 @@ impl Cluster {
         }
     }
 
-    /// How one node tells another when items end.
+    /// Returns the precision of expiry times in frames between two nodes.
     fn expiry_precision(&self, from: usize, to: usize) -> ExpiryFormat {
         if self.is_old_release[from] || self.is_old_release[to] {
             ExpiryFormat::Seconds
@@ -1246,7 +1250,7 @@ impl Cluster {
     }
 }
 
-/// What a client is told: no tokens but by `gets`, and of blocks the values, so that checkers need not read them.
+/// Converts a response to what a client receives: cas tokens only for `gets`, and encoded blocks parsed into values.
 fn as_received(response: Response) -> Response {
     match response {
         Response::Blocks(blocks) => values_of(blocks),
@@ -1288,7 +1292,8 @@ enum ThreadMachine<'a> {
     Worker(&'a mut Worker),
 }
 
-/// A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix flushes either.
+/// Encodes a message. A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix
+/// flushes either.
 fn encode(message: &Message, precision: ExpiryFormat) -> BytesMut {
     let plain = if precision == ExpiryFormat::Milliseconds { None } else { message.without_eviction_fields() };
     let message = plain.as_ref().unwrap_or(message);

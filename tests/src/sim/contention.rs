@@ -1,7 +1,7 @@
-//! Clients of keys that everyone changes at once, by every command that changes or reads one, each through a node of its own
-//! choice and as a classic or a meta command. Says what they were told: see `key_order`.
+//! Simulated clients that change the same keys concurrently, with every classic and meta command and through any node.
+//! `key_order` checks their history.
 //!
-//! No item of theirs lives to its end: a simulation is over sooner.
+//! No item expires, because every TTL is longer than a simulation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,25 +14,26 @@ use super::cluster::Cluster;
 use super::meta::MetaReply;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, affix, expires, flags_of};
 
-/// How long a client waits before it counts its operation as in doubt; longer than any node tries.
+/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
 const TIMEOUT_US: u64 = 6_000_000;
 
 /// Keys in use at a time.
 const KEYS: usize = 3;
 
-/// A key gives way to a new one after so many operations …
+/// A key is replaced after this many operations.
 const OPERATIONS_PER_KEY: usize = 60;
 
-/// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
+/// A key is replaced after this many operations in doubt. Each may take effect at any later time, which widens the
+/// search.
 const IN_DOUBT_PER_KEY: usize = 2;
 
-/// So many tokens of a key are remembered, to be compared with.
+/// How many recent cas tokens of a key are kept for `cas` requests.
 const TOKENS_PER_KEY: usize = 3;
 
-/// Operations are numbered from here on, apart from those of other clients.
+/// The first operation number, above those of other clients.
 const NUMBERED_FROM: u64 = 1 << 40;
 
-/// No item is stored to end earlier.
+/// The TTL of items that have one, in seconds.
 const TTL: &str = "8000";
 
 #[derive(Default)]
@@ -43,14 +44,14 @@ struct ActiveKey {
     tokens: Vec<u64>,
 }
 
-/// Clients at work.
+/// Clients that contend for a few keys, and their history.
 pub struct KeyWorkload {
     random: StdRng,
     next: u64,
     keys: Vec<ActiveKey>,
     keys_created: usize,
     open: BTreeMap<u64, KeyOp>,
-    /// All ended operations.
+    /// All finished operations.
     pub history: Vec<KeyOp>,
 }
 
@@ -62,18 +63,18 @@ impl KeyWorkload {
         Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
 
-    /// How many keys there have been; they are numbered from 0.
+    /// Returns how many keys have been used. They are numbered from 0.
     pub fn keys(&self) -> usize {
         self.keys_created
     }
 
-    /// Several clients at once ask for one key.
+    /// Starts several concurrent operations on one key.
     pub fn issue(&mut self, cluster: &mut Cluster) {
         let all: Vec<usize> = (0..cluster.size()).collect();
         self.issue_through(cluster, &all);
     }
 
-    /// The same, each through one of these nodes.
+    /// Like [`Self::issue`], each through one of these nodes.
     pub fn issue_through(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
         let key = self.random.random_range(0..self.keys.len());
         for _ in 0..self.random.random_range(1..5) {
@@ -84,7 +85,7 @@ impl KeyWorkload {
         }
     }
 
-    /// Lets open operations end.
+    /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
         let until = cluster.now_us() + TIMEOUT_US + 1_000_000;
         while !self.open.is_empty() && cluster.now_us() < until {
@@ -93,7 +94,7 @@ impl KeyWorkload {
         }
     }
 
-    /// Reads every key there has been through every node, and waits for the answers.
+    /// Reads every key used so far through every node, and waits for the replies.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
         for key in 0..self.keys_created {
             for node in 0..cluster.size() {
@@ -123,7 +124,7 @@ impl KeyWorkload {
         }
     }
 
-    /// Takes what was answered.
+    /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
         for answer in cluster.take_answers_to(NUMBERED_FROM..2 * NUMBERED_FROM) {
             let Some(mut operation) = self.open.remove(&(answer.operation - NUMBERED_FROM)) else { continue };
@@ -161,7 +162,7 @@ impl KeyWorkload {
     }
 }
 
-/// What a client asks next: it would write this number, and may know a token.
+/// Chooses a client's next request. A write stores `number`, and a `cas` needs a known `token`.
 pub(crate) fn random_action(random: &mut StdRng, number: u64, token: Option<u64>) -> KeyAction {
     match (random.random_range(0..100), token) {
         (0..30, _) => KeyAction::Read,

@@ -13,12 +13,12 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// At a planned stop.
+    /// Saves the node's items, as at a planned stop.
     pub(super) fn save(&mut self, now: Now, shared: &Shared, control: &mut Control) {
         self.sections = control.seal(now).map(|saved| SectionWriter::new(shared, saved).collect()).unwrap_or_default();
     }
 
-    /// At a start. As in the server, the sections are read from the last to the second, and only once.
+    /// Loads the items at a start. As in the server, the sections are read from the last to the second, and only once.
     pub(super) fn load(&mut self, shared: &Shared) {
         let sections = std::mem::take(&mut self.sections);
         let Some((first, others)) = sections.split_first() else { return };

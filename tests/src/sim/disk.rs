@@ -1,6 +1,4 @@
-//! A node's disk in the simulator: segments of hints that outlive the node, sometimes not whole.
-//!
-//! Must not know what hints mean.
+//! A node's simulated disk for hints. Its segments survive restarts, and a crash may damage them.
 
 use std::collections::BTreeMap;
 
@@ -12,23 +10,23 @@ use rand::{RngExt, SeedableRng};
 /// How long a call takes, in microseconds.
 const LATENCY_US: std::ops::Range<u64> = 20..8_000;
 
-/// A disk.
+/// A simulated disk that holds segments of hints.
 pub struct SimHintDisk {
     random: StdRng,
     files: BTreeMap<SegmentId, Vec<u8>>,
-    /// The segment that was written last, and how much: a crash may find a part of it missing.
+    /// The segment and length of the last append, of which a crash may lose a part.
     last: Option<(SegmentId, usize)>,
-    /// Whether nothing can be written.
+    /// Whether appends fail.
     pub fails: bool,
 }
 
 impl SimHintDisk {
-    /// An empty one.
+    /// Creates an empty disk.
     pub fn new(seed: u64) -> Self {
         Self { random: StdRng::seed_from_u64(seed), files: BTreeMap::new(), last: None, fails: false }
     }
 
-    /// What comes of a call, and how many microseconds that takes.
+    /// Performs a call, and returns its latency in microseconds and its result.
     pub(super) fn perform(&mut self, call: HintDiskCall) -> (u64, HintDiskResult) {
         let answer = match call {
             HintDiskCall::List => {
@@ -55,7 +53,7 @@ impl SimHintDisk {
         (self.random.random_range(LATENCY_US), answer)
     }
 
-    /// The machine is gone at once: of what was written last a part may be missing, and now and then a bit is another.
+    /// Simulates a crash: a part of the last append may be lost, and sometimes a bit flips.
     pub(super) fn crash(&mut self) {
         if let Some((id, length)) = self.last.take()
             && let Some(file) = self.files.get_mut(&id)
@@ -68,7 +66,7 @@ impl SimHintDisk {
         }
     }
 
-    /// Changes a bit of some segment; false if there is none.
+    /// Flips a bit in a random segment. Returns false if all are empty.
     pub fn flip_bit(&mut self) -> bool {
         let count = self.files.values().filter(|file| !file.is_empty()).count();
         if count == 0 {

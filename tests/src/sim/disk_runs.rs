@@ -1,4 +1,4 @@
-//! Runs of whole clusters through faults, while nodes leave all values on disk time and again, and find them there after restarts.
+//! Whole clusters run through faults while nodes repeatedly move all values to disk, and restore them after restarts.
 
 use std::time::Duration;
 
@@ -15,19 +15,20 @@ use super::value_disk::DiskFault;
 use super::workload::RegisterWorkload;
 use crate::check::registers::{RegisterOutcome, check_monotonic, check_registers};
 
-/// What a long run of seeds has met on bad disks.
+/// The cases that a long run of seeds on faulty disks must cover.
 pub const COVERAGE: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk", "values moved", "bytes restored"];
 
 const FAULTS: [DiskFault; 4] = [DiskFault::Slow, DiskFault::Torn, DiskFault::Lost, DiskFault::Full];
 
-/// With disks that have room and no fault: all promises hold.
+/// Runs one seed on disks with free space and no faults. All guarantees must hold.
 pub fn run_on_disks(seed: u64) -> SimReport {
     let (mut cluster, state, mut clients) =
         run_moving_to_disk(seed, 1024, MixedClients::new(seed, memory_of(seed)), |_, _| {});
     verify(seed, &mut cluster, &state, &mut clients)
 }
 
-/// With small disks that have faults, all at a time too. Any read may miss, but none sees what was overwritten or deleted.
+/// Runs one seed on small, faulty disks, possibly all at once. Any read may miss, but none may return an overwritten or
+/// deleted value.
 pub fn run_on_bad_disks(seed: u64) -> SimReport {
     let (mut coverage, mut clients) = (Coverage::new(), MixedClients::new(seed, memory_of(seed)));
     // No counters: one that is lost counts no further.

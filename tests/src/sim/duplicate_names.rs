@@ -1,7 +1,7 @@
-//! Two processes of one name: a cloned machine, a pod that returns beside its replacement, a supervisor that does not know.
+//! Two processes with one node name: a cloned machine, a pod that returns beside its replacement, or a confused
+//! supervisor.
 //!
-//! Exactly one of them lives on, and clients lose nothing that was acknowledged, whatever the network does meanwhile. Must not
-//! know how nodes settle it.
+//! Exactly one of them must survive, and clients must lose no acknowledged write, whatever the network does meanwhile.
 
 use std::time::Duration;
 
@@ -14,31 +14,31 @@ use super::pressure::{MemoryPressure, memory_of};
 use super::runs::{FinalState, MixedClients, SimReport, verify};
 use crate::check::registers::Violation;
 
-/// How long a name may have two processes that run, or none, after all else is well.
+/// How long after the last fault a name may have two running processes, or none.
 const SETTLED_WITHIN: Duration = Duration::from_secs(20);
 
-/// How long until the ring is whole again.
+/// How long the ring may take to become healthy again.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(90);
 
-/// A supervisor starts a process again after so long.
+/// A supervisor restarts a process after this time.
 const RESTARTS_AFTER: Duration = Duration::from_secs(1);
 
 /// How a name comes to have two processes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DuplicateCause {
-    /// The second one starts beside one that is well; a supervisor starts it again each time it ends.
+    /// The second starts beside a healthy holder, and a supervisor restarts it whenever it exits.
     Beside,
-    /// The holder is stopped for longer than it takes to lose the name, and wakes.
+    /// The holder is paused for longer than it takes to lose the name, and resumes.
     Woken,
-    /// The holder's machine is stopped: its links are gone when it wakes.
+    /// The holder's machine is frozen, so its links are reset when it resumes.
     Thawed,
-    /// The holder is stopped for about as long as it takes to lose the name.
+    /// The holder is paused for about as long as it takes to lose the name.
     Dozed,
     /// The holder has crashed, and two start at the same time.
     Together,
-    /// The second one does not hear the holder, nor perhaps the holder it.
+    /// The link between the second and the holder is cut in one or both directions.
     Deaf,
-    /// Nobody hears the holder for a while, clients neither: those of a node that is cut off alone read at level one what it has.
+    /// The holder is cut off for a while, also from clients, whose reads at level one would return its outdated copy.
     Isolated,
 }
 
@@ -52,7 +52,7 @@ const CAUSES: [DuplicateCause; 7] = [
     DuplicateCause::Isolated,
 ];
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 9] =
     ["beside", "woken", "thawed", "dozed", "together", "deaf", "isolated", "the first lives on", "the second lives on"];
 
@@ -62,11 +62,11 @@ impl DuplicateCause {
     }
 }
 
-/// A whole ring, a second process of one of its names, and clients at work all the time.
+/// Starts a second process with the name of a member of a healthy ring, under client load.
 pub fn one_name_twice(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6e61_6d65);
     let members = [3, 3, 4, 5][random.random_range(0..4)];
-    // The last place is the second process's.
+    // The last host runs the second process.
     let options = ClusterOptions { nodes: members + 1, expect: Some(members), ..ClusterOptions::default() };
     let mut cluster = Cluster::new(options, seed);
     MemoryPressure::prepare(&mut cluster, memory_of(seed), seed);
@@ -78,7 +78,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     MemoryPressure::begin(&mut cluster);
     let mut clients = MixedClients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
-    // Clocks of machines that are cloned differ.
+    // The clocks of cloned machines differ.
     cluster.skew_ms[second] = [0, 0, -60_000, 60_000][random.random_range(0..4)];
     let mut run = DuplicateNameRun { cluster, clients, random, first, second };
     run.run_for(500);
@@ -94,7 +94,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     let survivor = if run.cluster.is_running(first) { first } else { second };
     let survivors: Vec<usize> = all.iter().map(|node| if *node == first { survivor } else { *node }).collect();
     run.until_healthy(&survivors, cause);
-    // The very same that a case of real nodes does: one other member at a time is away.
+    // As in the test with real nodes, pause one member at a time.
     run.pause_each(&survivors);
     run.until_healthy(&survivors, cause);
     let which = if survivor == first { "the first lives on" } else { "the second lives on" };
@@ -133,7 +133,7 @@ impl DuplicateNameRun {
                     self.cluster.start(second);
                     self.run_for(RESTARTS_AFTER.as_millis() as u64);
                     if self.cluster.is_running(second) {
-                        // It has not heard yet that it is one too many.
+                        // It has not yet learned that its name is taken.
                         return;
                     }
                 }
@@ -186,7 +186,7 @@ impl DuplicateNameRun {
         }
     }
 
-    /// Until one of the two is left, and stays.
+    /// Runs until exactly one of the two processes is left.
     fn settle(&mut self) -> Vec<Violation> {
         let left = |cluster: &Cluster, pair: (usize, usize)| {
             [pair.0, pair.1].into_iter().filter(|node| cluster.is_running(*node)).count()

@@ -1,9 +1,8 @@
-//! What operators do to a cluster, and what happens to it every month: nodes are killed, stopped, restarted in turn, added,
-//! taken away, absent for minutes or gone for good. Each of these while something else is wrong too, with clients at work
-//! all the time.
+//! Operational events: nodes are killed, paused, restarted one by one, added, drained, down for minutes or lost. Each
+//! event overlaps with another fault, and clients run throughout.
 //!
-//! They stay within what the cluster promises to survive: fewer than a majority of the copies of anything lose their memory
-//! until all copies are whole again. Must not know what clients do meanwhile.
+//! The faults stay within the cluster's guarantees: fewer than a majority of any key's replicas lose their memory
+//! before all copies are complete again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,62 +16,63 @@ use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::{FinalState, MixedClients, SimReport, verify};
 
-/// A cluster of which every node is a home of half the keys.
+/// A cluster size at which every node is a replica of half the keys.
 const SIX: usize = 6;
 
-/// A large one.
+/// A large cluster.
 const THIRTY: usize = 30;
 
-/// One of which each node uses only a few others.
+/// A cluster size at which each node uses only a few others.
 const HUNDRED: usize = 100;
 
-/// A node that is gone for good is removed after this time, in the stories that tell of one.
+/// `--remove-after` in the scenarios that lose a node for good.
 const REMOVE_AFTER: Duration = Duration::from_secs(20);
 
-/// The other thing that goes wrong lasts no longer: well before a missing home is given up after 30 s.
+/// How long the side fault lasts: well below the 30 s after which a missing replica is given up.
 const LASTS_MS: std::ops::Range<u64> = 300..9_000;
 
-/// It begins within this time of the event.
+/// The side fault begins within this time of the event.
 const BEGINS_MAX_MS: u64 = 4_000;
 
-/// The most that a node which is told to stop waits for other copies.
+/// The longest that a stopping node waits for other copies.
 const STOP_WAIT: Duration = Duration::from_secs(60);
 
-/// How often is looked whether it has stopped.
+/// How often the scenario checks whether a node has stopped.
 const STOP_POLL: Duration = Duration::from_millis(50);
 
 /// How long an orchestrator needs to start a node's process again.
 const STARTS_WITHIN_MS: std::ops::Range<u64> = 100..3_000;
 
-/// How long it may take, after anything that a story tells, until the ring is whole.
+/// How long after any event the ring may take to become healthy.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(120);
 
-/// How many are restarted in turn: all of a small cluster, these of a large one.
+/// The most nodes in a rolling restart: all of a small cluster, and this many of a large one.
 const ROLLED_MAX: usize = 6;
 
-/// How long a node is away in an outage: ten minutes; one minute where many nodes are simulated all the time.
+/// How long an outage lasts, by cluster size: ten minutes, or one where many nodes make the simulation slow.
 const OUTAGE: [(usize, Duration); 3] =
     [(SIX, Duration::from_secs(600)), (THIRTY, Duration::from_secs(60)), (HUNDRED, Duration::from_secs(60))];
 
-/// Of an outage, clients are at work in one part of so many: they have written everything again and again by then.
+/// During an outage, clients idle this many seconds for each second that they run. They still overwrite every key many
+/// times.
 const OUTAGE_IDLE_PARTS: u32 = 20;
 
-/// What is told.
+/// The event that a scenario simulates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OperationalEvent {
     /// A node is killed, and starts again empty.
     Kill,
-    /// A node is stopped for up to half a minute, and goes on.
+    /// A node is paused for up to half a minute.
     Pause,
-    /// One node after the other is told to stop, waits until its copies are safe, and starts again empty.
+    /// One node after another gets SIGTERM, waits until its copies are safe, and restarts empty.
     Roll,
     /// Nodes join, one after the other or at once.
     ScaleOut,
     /// Nodes leave, one after the other.
     ScaleIn,
-    /// A node is away for minutes with its memory, and comes back with it.
+    /// A node is frozen for minutes and returns with its memory.
     Outage,
-    /// A node is killed and never seen again.
+    /// A node is killed and never returns.
     Loss,
 }
 
@@ -100,7 +100,7 @@ impl OperationalEvent {
     }
 }
 
-/// What else is wrong meanwhile.
+/// A fault that overlaps with an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SideFault {
     NoFault,
@@ -126,7 +126,7 @@ impl SideFault {
     }
 }
 
-/// What a long run of seeds has met, each at least once.
+/// The cases that a long run of seeds must cover, each at least once.
 pub const COVERAGE: [&str; 14] = [
     "kill",
     "pause",
@@ -144,17 +144,17 @@ pub const COVERAGE: [&str; 14] = [
     "freeze",
 ];
 
-/// Six nodes through two events.
+/// Runs six nodes through two events.
 pub fn six_nodes(seed: u64) -> SimReport {
     run_events(SIX, 2, seed)
 }
 
-/// Thirty nodes through one event.
+/// Runs thirty nodes through one event.
 pub fn thirty_nodes(seed: u64) -> SimReport {
     run_events(THIRTY, 1, seed)
 }
 
-/// A hundred nodes through one event.
+/// Runs a hundred nodes through one event.
 pub fn hundred_nodes(seed: u64) -> SimReport {
     run_events(HUNDRED, 1, seed)
 }
@@ -179,13 +179,13 @@ fn removed_soon(settings: &mut Settings) {
     settings.remove_after = Some(REMOVE_AFTER);
 }
 
-/// A cluster with its clients, and what is wrong with it.
+/// One run of a scenario: the cluster, its clients, and the planned side fault.
 pub(super) struct EventRun {
     pub(super) cluster: Cluster,
     clients: MixedClients,
     pub(super) random: StdRng,
     pub(super) members: BTreeSet<usize>,
-    /// What else goes wrong, from and until when, in microseconds.
+    /// The start and end of the side fault in microseconds, and the fault.
     fault: Option<(u64, u64, SideFault)>,
     fault_is_active: bool,
     pub(super) log: Vec<(u64, String)>,
@@ -193,7 +193,7 @@ pub(super) struct EventRun {
 }
 
 impl EventRun {
-    /// A whole ring with clients. Where nodes are to join, they are there but do not run yet.
+    /// Starts a healthy ring with clients. Hosts for nodes that will join stay idle.
     fn new(nodes: usize, events: &[OperationalEvent], mut random: StdRng, seed: u64) -> Self {
         let joiners = if events.contains(&OperationalEvent::ScaleOut) { 1 + nodes / 15 } else { 0 };
         let replicas = if nodes == SIX && random.random_bool(0.2) { 5 } else { 3 };
@@ -237,7 +237,7 @@ impl EventRun {
         run
     }
 
-    /// Checks all that the clients have seen, and what the nodes hold.
+    /// Checks the clients' histories and the nodes' copies.
     pub(super) fn verify(self, seed: u64, with_tombstones: bool) -> SimReport {
         let Self { mut cluster, mut clients, members, log, coverage, .. } = self;
         let state =
@@ -259,12 +259,12 @@ impl EventRun {
         self.log.push((self.cluster.now_us() / 1000, text));
     }
 
-    /// Chooses what else goes wrong, and when.
+    /// Chooses the side fault and its time.
     pub(super) fn plan_fault(&mut self) {
         self.plan_fault_within(Duration::from_millis(BEGINS_MAX_MS));
     }
 
-    /// The same, to begin within this time.
+    /// Chooses a side fault that begins within this time.
     pub(super) fn plan_fault_within(&mut self, time: Duration) {
         let node = self.any_member();
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
@@ -283,7 +283,7 @@ impl EventRun {
         self.fault = Some((begins, ends, fault));
     }
 
-    /// Lets clients work for so long; what else goes wrong begins and ends in its time.
+    /// Runs the clients for this time, and begins and ends the side fault when it is due.
     pub(super) fn run_for(&mut self, time: Duration) {
         let until = self.cluster.now_us() + time.as_micros() as u64;
         while self.cluster.now_us() < until {
@@ -318,7 +318,7 @@ impl EventRun {
             }
             SideFault::Bridge(node, other) => network.split(&[node], &[other]),
             SideFault::OneWay(node, other) => network.cut(other, node),
-            // Unless it is down already: then this is an event alone.
+            // If the node is already down, the event has no side fault.
             SideFault::Frozen(node) if self.cluster.is_up(node) => self.cluster.freeze(node),
             SideFault::Frozen(_) => self.fault = None,
         }
@@ -344,12 +344,12 @@ impl EventRun {
         self.log.push((self.cluster.now_us() / 1000, format!("{fault:?} ends")));
     }
 
-    /// Whether the other thing that is wrong, or will be, is about this node's process.
+    /// Whether the active or planned side fault freezes this node.
     pub(super) fn is_fault_target(&self, node: usize) -> bool {
         matches!(self.fault, Some((_, _, SideFault::Frozen(frozen))) if frozen == node)
     }
 
-    /// A member whose process nothing else happens to.
+    /// Chooses a member that the side fault does not freeze.
     pub(super) fn victim(&mut self) -> usize {
         loop {
             let node = self.any_member();
@@ -438,7 +438,7 @@ impl EventRun {
             self.log_step("drain", node);
             self.members.remove(&node);
             self.cluster.drain(node);
-            // It goes on answering until it is out.
+            // It keeps serving until it has left the ring.
             self.until_healthy();
             self.cluster.crash(node);
         }
@@ -453,7 +453,7 @@ impl EventRun {
         self.log_step("outage", node);
         self.cluster.freeze(node);
         let until = self.cluster.now_us() + downtime.as_micros() as u64;
-        // All of what else goes wrong falls into it.
+        // The whole side fault falls into this time.
         self.run_for(Duration::from_secs(15));
         while self.cluster.now_us() < until {
             self.run_for(Duration::from_secs(1));
@@ -473,7 +473,7 @@ impl EventRun {
         self.members.remove(&node);
     }
 
-    /// Clients work until all members are one ring again and whole.
+    /// Runs the clients until all members form one healthy ring.
     pub(super) fn until_healthy(&mut self) {
         let members = self.all();
         let until = self.cluster.now_us() + HEALTHY_WITHIN.as_micros() as u64;

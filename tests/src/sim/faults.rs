@@ -1,10 +1,8 @@
-//! What goes wrong in a simulated cluster, chosen by seed: faults that begin while others last.
+//! Overlapping faults in a simulated cluster, chosen by seed.
 //!
-//! They stay within what the cluster promises to survive. Of N copies of anything fewer than a majority lose their memory
-//! until all copies are whole again; and no fault lasts as long as the time after which a missing home is given up. All
-//! else may overlap: a partition while a node recovers, a crash while another node is slow, a join in a storm.
-//!
-//! Must not know what clients do meanwhile.
+//! They stay within the cluster's guarantees: fewer than a majority of a key's replicas lose their memory before all
+//! copies are complete again, and no fault lasts until a missing replica is given up. Anything else may overlap: a
+//! partition while a node recovers, a crash while another node is slow, a join on a degraded network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,34 +14,34 @@ use rand::rngs::StdRng;
 use super::cluster::Cluster;
 use super::network::{Coverage, NetConditions};
 
-/// Faults of one episode begin within this time …
+/// The faults of one episode begin within this time.
 const BEGINS_MAX_MS: u64 = 6_000;
 
-/// … and each ends within this time: well before a missing home is given up after 30 s.
+/// How long a fault lasts: well below the 30 s after which a missing replica is given up.
 const LASTS_MS: std::ops::Range<u64> = 300..9_000;
 
-/// How long a node that is told to stop may wait: longer than some of those that tell it do.
+/// How long a node may wait after SIGTERM. Some restarts kill it sooner.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
-/// A wall clock that jumps, jumps so far: farther than tombstones are kept.
+/// How far a wall clock jumps: farther than tombstones are kept.
 const JUMP_MS: i64 = 60 * 60_000;
 
-/// The weight of a node that was told of none …
+/// The default weight of a node.
 const USUAL_WEIGHT: u32 = 100;
 
-/// … and those that a node joins or comes back with.
+/// The weights with which a node joins or restarts.
 const WEIGHTS: [u32; 4] = [USUAL_WEIGHT, USUAL_WEIGHT, 40, 250];
 
-/// One thing that goes wrong, and then right again.
+/// A fault that begins and later ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterFault {
-    /// A node is killed, and starts again empty, its wall clock off by so many milliseconds.
+    /// A node is killed and restarts empty, with its wall clock off by this many milliseconds.
     Crash(usize, i64),
-    /// A node is killed, and starts again empty with so much weight: its share of the ring changes.
+    /// A node is killed and restarts empty with this weight, so that its share of the ring changes.
     Reweigh(usize, u32),
-    /// A node is told to stop, as for a restart, and starts again empty.
+    /// A node gets SIGTERM and restarts empty.
     Restart(usize),
-    /// A node is stopped for a while.
+    /// A node is paused for a while.
     Pause(usize),
     /// A node's machine is stopped for a while: it keeps its memory, and its links are reset.
     Freeze(usize),
@@ -53,17 +51,17 @@ pub enum ClusterFault {
     OneWay(usize, usize),
     /// Two nodes do not hear each other; both hear the others.
     Bridge(usize, usize),
-    /// All that a node says and is told takes so many microseconds longer.
+    /// All messages to and from a node take this many microseconds longer.
     Slow(usize, u64),
     /// The network gets worse.
     Storm,
     /// A node leaves the ring, and stops when it is out.
     Leave(usize),
-    /// A node that is not in the ring starts, and joins it with so much weight.
+    /// A node that is not in the ring starts, and joins it with this weight.
     Join(usize, u32),
 }
 
-/// What a long run of seeds has met, each at least once: the faults here, and what networks and full hint logs did.
+/// The cases that a long run of seeds must cover, each at least once: these faults, network faults, and full hint logs.
 pub const COVERAGE: [&str; 22] = [
     "crash",
     "crash, clock behind",
@@ -110,7 +108,7 @@ impl ClusterFault {
         }
     }
 
-    /// The node whose process it is about, if it is about one.
+    /// Returns the node whose process the fault affects, if any.
     fn process(self) -> Option<usize> {
         match self {
             Self::Crash(node, _) | Self::Reweigh(node, _) | Self::Join(node, _) => Some(node),
@@ -120,27 +118,27 @@ impl ClusterFault {
     }
 }
 
-/// Lets clients work for some time.
+/// Runs the clients for the given time.
 pub type ClientRunner<'a> = dyn FnMut(&mut Cluster, Duration) + 'a;
 
-/// A cluster's faults, and which nodes are to be its members.
+/// Injects faults into a cluster, and tracks which nodes should be its members.
 pub struct FaultInjector {
     members: BTreeSet<usize>,
-    /// N.
+    /// The number of replicas.
     replicas: usize,
     active: Vec<ClusterFault>,
     /// Nodes that have lost their memory in this episode.
     emptied: BTreeSet<usize>,
-    /// Copies that each node gave up when the ring was new and nobody had any.
+    /// The partitions that each node re-founded when the ring was new and no copies existed.
     refounded_at_start: Vec<u64>,
     /// All faults so far, each with the times when it began and ended, in milliseconds.
     pub log: Vec<(u64, u64, ClusterFault)>,
-    /// Those that have begun: not all that is planned can.
+    /// Counts of the faults that began. Not every planned fault can.
     pub coverage: Coverage,
 }
 
 impl FaultInjector {
-    /// None yet, in a cluster with these members, and with so many copies.
+    /// Creates an injector for a cluster with these members and this many replicas.
     pub fn new(cluster: &mut Cluster, members: Vec<usize>, replicas: usize) -> Self {
         let mut refounded_at_start = vec![0; cluster.size()];
         members.iter().for_each(|node| refounded_at_start[*node] = refounded(cluster, *node));
@@ -155,12 +153,12 @@ impl FaultInjector {
         }
     }
 
-    /// The nodes that are to be members.
+    /// Returns the nodes that should be members.
     pub fn members(&self) -> Vec<usize> {
         self.members.iter().copied().collect()
     }
 
-    /// One to four faults that may overlap, and then peace, until all copies are whole.
+    /// Injects one to four faults that may overlap, then runs until all copies are complete.
     pub fn run_episode(&mut self, cluster: &mut Cluster, random: &mut StdRng, run_clients: &mut ClientRunner<'_>) {
         self.emptied.clear();
         let plan = self.plan(random, cluster.size());
@@ -217,7 +215,7 @@ impl FaultInjector {
             11 => ClusterFault::Bridge(node, other),
             12 | 13 => ClusterFault::Slow(node, random.random_range(1_000..300_000)),
             14 if !self.members.contains(&node) => ClusterFault::Join(node, weight),
-            // Three copies want three members.
+            // Three replicas need three members.
             14..=17 if nodes > 3 => match (0..nodes).find(|node| !self.members.contains(node)) {
                 Some(absent) => ClusterFault::Join(absent, weight),
                 None => ClusterFault::Leave(node),
@@ -226,7 +224,7 @@ impl FaultInjector {
         }
     }
 
-    /// Does nothing if the node is troubled otherwise.
+    /// Begins a fault, unless another one affects the same process or it would exceed the guarantees.
     fn begin(&mut self, cluster: &mut Cluster, fault: ClusterFault) {
         let busy = |node: usize| self.active.iter().any(|active| active.process() == Some(node));
         if fault.process().is_some_and(busy) || self.active.contains(&fault) {
@@ -281,8 +279,8 @@ impl FaultInjector {
         self.apply(cluster);
     }
 
-    /// Whether a minority of the copies would not be all that lose their memory, were these emptied too and the ring of so
-    /// many members: one that has fewer than N has as many copies.
+    /// Whether more than a minority of the replicas would have lost their memory if `also` were emptied too, in a ring
+    /// of this many members. A ring smaller than N has one replica per member.
     fn exceeds_guarantee(&self, also: &[usize], members: usize) -> bool {
         let emptied: BTreeSet<usize> = self.emptied.iter().chain(also).copied().collect();
         let copies = self.replicas.min(members);
@@ -292,7 +290,7 @@ impl FaultInjector {
     fn end(&mut self, cluster: &mut Cluster, fault: ClusterFault) {
         let Some(index) = self.active.iter().position(|active| *active == fault) else { return };
         match fault {
-            // These go on.
+            // These have no end.
             ClusterFault::Leave(_) | ClusterFault::Join(..) => return,
             ClusterFault::Crash(node, skew_ms) => {
                 cluster.skew_ms[node] = skew_ms;
@@ -305,7 +303,7 @@ impl FaultInjector {
                 cluster.start(node);
             }
             ClusterFault::Restart(node) => {
-                // One that still waits has waited for as long as whoever told it to stop does.
+                // A node that is still waiting is killed, as an orchestrator does after its grace period.
                 if cluster.is_running(node) {
                     cluster.crash(node);
                 }
@@ -320,7 +318,7 @@ impl FaultInjector {
         self.apply(cluster);
     }
 
-    /// Gives the network the faults that last.
+    /// Applies the active faults to the network.
     fn apply(&self, cluster: &mut Cluster) {
         cluster.network.heal();
         cluster.network.conditions = NetConditions::good();
@@ -339,7 +337,7 @@ impl FaultInjector {
         }
     }
 
-    /// The next fault may take another node's memory: all copies must be whole before it.
+    /// Runs until all copies are complete, because the next episode may empty another node.
     fn recover(
         &mut self,
         cluster: &mut Cluster,
@@ -374,7 +372,7 @@ fn has_expected_weights(cluster: &Cluster, members: &[usize]) -> bool {
     view.is_some_and(|view| view.members.iter().map(|member| member.weight).eq(expected))
 }
 
-/// How many partitions a node has taken for complete though too few homes had them.
+/// Returns how many partitions a node has re-founded: declared complete though too few replicas had them.
 fn refounded(cluster: &mut Cluster, node: usize) -> u64 {
     cluster.stat(node, "partitions_refounded").expect("a whole cluster answers")
 }

@@ -1,7 +1,7 @@
-//! Clients of keys that go stale: readers of whom one is told to fetch the value anew, others who store, invalidate and
-//! delete, several at a time, each through a node of its own choice. Says what they were told: see `lease_order`.
+//! Simulated clients of leases: concurrent readers, of whom one must win the right to recache, and writers that store,
+//! invalidate and delete, each through any node. `lease_order` checks their history.
 //!
-//! No item of theirs lives to its end: a simulation is over sooner.
+//! No item expires, because every TTL is longer than a simulation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,19 +14,20 @@ use super::cluster::Cluster;
 use super::meta::MetaReply;
 use crate::check::lease_order::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease};
 
-/// How long a client waits before it counts its operation as in doubt; longer than any node tries.
+/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
 const TIMEOUT_US: u64 = 6_000_000;
 
 /// Keys in use at a time.
 const KEYS: usize = 4;
 
-/// A key gives way to a new one after so many operations …
+/// A key is replaced after this many operations.
 const OPERATIONS_PER_KEY: usize = 60;
 
-/// … or so many in doubt: each may take effect at any later time, so that explaining a history gets harder.
+/// A key is replaced after this many operations in doubt. Each may take effect at any later time, which widens the
+/// search.
 const IN_DOUBT_PER_KEY: usize = 2;
 
-/// So many tokens of a key are remembered, to be compared with.
+/// How many recent cas tokens of a key are kept for conditional stores.
 const TOKENS_PER_KEY: usize = 4;
 
 #[derive(Default)]
@@ -37,14 +38,14 @@ struct LeasedKey {
     tokens: Vec<u64>,
 }
 
-/// Clients at work.
+/// Clients of leases on a few keys, and their history.
 pub struct LeaseWorkload {
     random: StdRng,
     next: u64,
     keys: Vec<LeasedKey>,
     keys_created: usize,
     open: BTreeMap<u64, LeaseOp>,
-    /// All ended operations.
+    /// All finished operations.
     pub history: Vec<LeaseOp>,
 }
 
@@ -56,12 +57,12 @@ impl LeaseWorkload {
         Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
     }
 
-    /// How many keys there have been; they are numbered from 0.
+    /// Returns how many keys have been used. They are numbered from 0.
     pub fn keys(&self) -> usize {
         self.keys_created
     }
 
-    /// Lets clients work for so long.
+    /// Runs the clients for this time.
     pub fn run(&mut self, cluster: &mut Cluster, time: Duration) {
         let until = cluster.now_us() + time.as_micros() as u64;
         while cluster.now_us() < until {
@@ -77,7 +78,7 @@ impl LeaseWorkload {
         }
     }
 
-    /// Lets open operations end.
+    /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
         let until = cluster.now_us() + TIMEOUT_US + 1_000_000;
         while !self.open.is_empty() && cluster.now_us() < until {
@@ -86,7 +87,7 @@ impl LeaseWorkload {
         }
     }
 
-    /// Reads every key there has been through every node, and waits for the answers.
+    /// Reads every key used so far through every node, and waits for the replies.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
         for key in 0..self.keys_created {
             for node in 0..cluster.size() {
@@ -164,7 +165,8 @@ impl LeaseWorkload {
     }
 }
 
-/// What is sent. The times are beyond the end of the simulation, and what ends after 8,000 s ends before 90,000 s by every clock.
+/// Formats a request. The TTL of 8,000 s outlasts the simulation, and is below the recache threshold of 90,000 s on
+/// every clock.
 fn line(key: &str, action: LeaseAction) -> String {
     let ttl = |expires: bool| if expires { " T8000" } else { "" };
     let (first, value) = match action {
@@ -196,7 +198,7 @@ fn line(key: &str, action: LeaseAction) -> String {
     value.map_or(first.clone(), |value| format!("{first}\r\n{value}"))
 }
 
-/// A value of which a part, or a mixture of two, is no value.
+/// Returns the value for a number. A part of it, or a mixture of two, is not a valid value.
 fn value_of(number: u64) -> String {
     let word = format!("{number}.");
     format!("{}{word}", word.len()).repeat(1 + number as usize % 60)

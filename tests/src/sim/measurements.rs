@@ -1,6 +1,4 @@
-//! Stories told for many seeds, on all cores, and what they measured.
-//!
-//! Must not know what a story is about.
+//! Runs a scenario for many seeds on all cores, and collects what each measured.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,16 +6,16 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The inner loop runs a tenth of the seeds; `SIM_SEEDS`, set to whatever number, asks for all of them.
+/// Returns how many of `count` seeds to run: a tenth, or all if `SIM_SEEDS` is set to any value.
 pub fn seeds(count: u64) -> u64 {
     if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(10) }
 }
 
-/// Tells a story for each seed, on all cores, and gives what each came to, in the order of the seeds.
+/// Runs a scenario for each seed on all cores, and returns the results in the order of the seeds.
 ///
 /// # Panics
 ///
-/// When a story does: the seeds are named.
+/// Panics with the failed seeds if any run panics.
 pub fn for_seeds<T: Send>(count: u64, scenario: impl Fn(u64) -> T + Sync) -> Vec<T> {
     let count = seeds(count);
     let next = AtomicU64::new(0);
@@ -45,7 +43,7 @@ pub fn for_seeds<T: Send>(count: u64, scenario: impl Fn(u64) -> T + Sync) -> Vec
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Median, 99th percentile and longest of some times, none of which is an empty list.
+/// Returns the median, the 99th percentile and the maximum. `times` must not be empty.
 pub fn percentiles(mut times: Vec<Duration>) -> [Duration; 3] {
     times.sort_unstable();
     let last = times.len() - 1;

@@ -1,31 +1,31 @@
-//! Answers to meta commands as clients read them. Must not know what was asked.
+//! Parses replies to meta commands, as a client does.
 
 use bytes::Bytes;
 use memring_protocol::text::Response;
 
-/// An answer line, taken apart, and its value.
+/// A parsed reply to a meta command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetaReply {
-    /// `HD`, `VA`, `EN` ….
+    /// The status code, such as `HD`, `VA` or `EN`.
     pub code: String,
-    /// `c`.
+    /// `c`: the cas token.
     pub token: Option<u64>,
-    /// `f`.
+    /// `f`: the client flags.
     pub flags: Option<u32>,
-    /// `t`: seconds to live, -1 for an item that does not end.
+    /// `t`: the remaining TTL in seconds, or -1 for none.
     pub ttl_s: Option<i64>,
-    /// `W`.
+    /// `W`: this reader must recache the item.
     pub won: bool,
-    /// `X`.
+    /// `X`: the item is stale.
     pub stale: bool,
-    /// `Z`.
+    /// `Z`: another reader has already won.
     pub lost: bool,
     /// The value, if one was sent.
     pub value: Option<Bytes>,
 }
 
 impl MetaReply {
-    /// Reads a response; `None` if it is none to a meta command.
+    /// Parses a response. Returns `None` if it is not the reply to a meta command.
     pub fn parse(response: &Response) -> Option<Self> {
         let Response::Meta(line, value) = response else { return None };
         let line = std::str::from_utf8(line).expect("answers to these tests' commands are text");
@@ -42,7 +42,7 @@ impl MetaReply {
         Some(answer)
     }
 
-    /// A word with a number.
+    /// Parses a flag that carries a number.
     fn parse_flag(&mut self, word: &str) {
         match word.split_at_checked(1) {
             Some(("c", token)) => self.token = token.parse().ok(),

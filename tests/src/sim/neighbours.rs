@@ -1,7 +1,7 @@
 //! Two clusters with the same cluster name and node names, whose nodes restart at each other's addresses.
 //!
-//! The `--join` name of each is stale for up to 30 s. They must never merge, serve each other's items or flushes, or lose a node.
-//! Must not know how nodes tell rings apart.
+//! The `--join` name of each is stale for up to 30 s. They must never merge, serve each other's items or flushes, or
+//! lose a node.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
 use crate::check::registers::Violation;
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 4] =
     ["address of the other cluster", "address of a namesake", "--join led to the other ring", "foreign packets"];
 
@@ -83,7 +83,7 @@ pub fn exchange_addresses(seed: u64) -> SimReport {
     run.report
 }
 
-/// The place of each member of each cluster.
+/// The host of each member of each cluster.
 type HostTable = [[usize; MEMBERS]; 2];
 
 struct NeighbourRun {
@@ -91,9 +91,9 @@ struct NeighbourRun {
     random: StdRng,
     /// What DNS should answer, and since when.
     history: Vec<(u64, HostTable)>,
-    /// When each place looks its name up next.
+    /// When each host next resolves its `--join` name.
     lookups_us: [u64; ADDRESSES],
-    /// The cluster and member that last ran at each place.
+    /// The cluster and member that last ran on each host.
     last_owners: [Option<(usize, usize)>; ADDRESSES],
     rings: [String; 2],
     report: SimReport,

@@ -1,34 +1,34 @@
-//! The made-up network: how late a message comes, if it comes.
+//! The simulated network: it decides whether and when each message arrives.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// How often what went wrong.
+/// How often each kind of fault or rare case occurred.
 pub type Coverage = BTreeMap<&'static str, u64>;
 
-/// What the network does to messages at the moment.
+/// The current delays and fault rates of the network.
 #[derive(Clone, Debug)]
 pub struct NetConditions {
-    /// Shortest way, in microseconds.
+    /// The shortest one-way delay, in microseconds.
     pub delay_min_us: u64,
-    /// Longest ordinary way.
+    /// The longest ordinary one-way delay.
     pub delay_max_us: u64,
-    /// Chance of a much longer way.
+    /// The probability that a delay is fifty times as long.
     pub straggler: f64,
-    /// Chance that a packet of gossip is lost.
+    /// The probability that a gossip packet is lost.
     pub packet_loss: f64,
-    /// Chance that a frame is lost, its link with it.
+    /// The probability that a frame is lost and its link is reset.
     pub reset: f64,
-    /// Chance that a frame silently never arrives.
+    /// The probability that a frame is lost silently.
     pub frame_loss: f64,
-    /// Chance that a frame arrives twice.
+    /// The probability that a frame or packet arrives twice.
     pub duplicate: f64,
 }
 
 impl NetConditions {
-    /// A good day in one data centre.
+    /// A healthy network within one data centre.
     pub fn good() -> Self {
         Self {
             delay_min_us: 100,
@@ -41,7 +41,7 @@ impl NetConditions {
         }
     }
 
-    /// A bad day.
+    /// A network with long delays, loss, resets and duplicates.
     pub fn degraded() -> Self {
         Self {
             delay_min_us: 100,
@@ -55,35 +55,35 @@ impl NetConditions {
     }
 }
 
-/// What becomes of one message.
+/// What the network does with one message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Delivery {
-    /// It arrives after so many microseconds, once for each.
+    /// It arrives once after each of these delays, in microseconds.
     Arrives(Vec<u64>),
-    /// It never arrives, and nobody is told.
+    /// It is lost silently.
     Dropped,
-    /// It never arrives, and the sender's link is reset after so many microseconds.
+    /// It is lost, and the sender's link is reset after this many microseconds.
     Resets(u64),
 }
 
-/// Who hears whom.
+/// The simulated network, with its cuts and delays.
 pub struct SimNetwork {
-    /// How messages fare.
+    /// The delays and fault rates for all messages.
     pub conditions: NetConditions,
     cut: BTreeSet<(usize, usize)>,
-    /// Nodes whose every message takes so many microseconds longer.
+    /// The extra delay of all messages to and from a node, in microseconds.
     slow: BTreeMap<usize, u64>,
-    /// The same for messages from one node to one other.
+    /// The extra delay of messages from one node to another.
     slow_links: BTreeMap<(usize, usize), u64>,
     /// When the last frame from one node to another arrives.
     arrivals_us: BTreeMap<(usize, usize), u64>,
-    /// What has gone wrong so far, though nobody was cut off.
+    /// Counts of the lost, duplicated and reordered messages and the resets, apart from those of cuts.
     pub coverage: Coverage,
     random: StdRng,
 }
 
 impl SimNetwork {
-    /// A network in which everyone hears everyone.
+    /// Creates a network without faults.
     pub fn new(seed: u64) -> Self {
         Self {
             conditions: NetConditions::good(),
@@ -96,12 +96,12 @@ impl SimNetwork {
         }
     }
 
-    /// Node `to` does not hear node `from` any more.
+    /// Drops all messages from `from` to `to`.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.cut.insert((from, to));
     }
 
-    /// No node of one side hears one of the other.
+    /// Drops all messages between the two sides.
     pub fn split(&mut self, one: &[usize], other: &[usize]) {
         for from in one {
             for to in other {
@@ -111,17 +111,17 @@ impl SimNetwork {
         }
     }
 
-    /// What a node says, and what is said to it, takes so many microseconds longer.
+    /// Delays all messages to and from a node by this many microseconds.
     pub fn slow_down(&mut self, node: usize, extra_us: u64) {
         self.slow.insert(node, extra_us);
     }
 
-    /// What node `from` says to node `to` takes so many microseconds longer.
+    /// Delays all messages from `from` to `to` by this many microseconds.
     pub fn slow_link(&mut self, from: usize, to: usize, extra_us: u64) {
         self.slow_links.insert((from, to), extra_us);
     }
 
-    /// Everyone hears everyone again, and no node is slower than another.
+    /// Removes all cuts and extra delays.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.slow_links.clear();
@@ -133,7 +133,7 @@ impl SimNetwork {
         !self.cut.contains(&(from, to))
     }
 
-    /// What becomes of a gossip packet.
+    /// Decides the delivery of a gossip packet.
     pub fn packet(&mut self, from: usize, to: usize) -> Delivery {
         if !self.hears(from, to) || self.random.random_bool(self.conditions.packet_loss) {
             return Delivery::Dropped;
@@ -146,7 +146,7 @@ impl SimNetwork {
         Delivery::Arrives(vec![delay])
     }
 
-    /// What becomes of a frame.
+    /// Decides the delivery of a frame.
     pub fn frame(&mut self, from: usize, to: usize) -> Delivery {
         let conditions = self.conditions.clone();
         if !self.hears(from, to) {
@@ -168,7 +168,7 @@ impl SimNetwork {
         Delivery::Arrives(vec![delay])
     }
 
-    /// A frame from one node to another is on its way, and will be there at this moment.
+    /// Records when a frame will arrive, to count those that overtake an earlier one.
     pub(super) fn record_arrival(&mut self, from: usize, to: usize, at_us: u64) {
         let last_us = self.arrivals_us.entry((from, to)).or_default();
         let overtakes = at_us < *last_us;
@@ -188,7 +188,7 @@ impl SimNetwork {
         self.delay() + slower[0] + slower[1] + link_us
     }
 
-    /// One way's time, in microseconds.
+    /// Draws a one-way delay, in microseconds.
     pub fn delay(&mut self) -> u64 {
         let conditions = self.conditions.clone();
         let delay = self.random.random_range(conditions.delay_min_us..=conditions.delay_max_us);

@@ -20,7 +20,7 @@ use super::runs::SimReport;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 13] = [
     "quorum",
     "level one",
@@ -148,7 +148,7 @@ impl PlannedStopRun {
         *self.report.coverage.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
     }
 
-    /// Stops these nodes in turn. Returns whether all their items must come back.
+    /// Stops these nodes one by one. Returns whether all their items must come back.
     fn stop(&mut self, stopping: &[usize], is_all: bool) -> bool {
         // Below a quorum, a node that stays up serves what it has, whatever it has missed.
         let has_faults = is_all || self.mode == WriteMode::Quorum;
@@ -199,7 +199,7 @@ impl PlannedStopRun {
         assert!(self.cluster.run_until(10 * STOP_WAIT, have_exited), "{nodes:?} do not stop");
     }
 
-    /// Sends so many writes, each through any running node. It gives up after two that fail, because each takes seconds.
+    /// Sends this many writes, each through any running node. Gives up after two failures, because each takes seconds.
     fn write(&mut self, count: usize) {
         let running: Vec<usize> = (0..self.cluster.size()).filter(|node| self.cluster.is_up(*node)).collect();
         let gives_up_at = self.report.failed + 2;

@@ -1,4 +1,5 @@
-//! Clients that flush prefixes and write and read under them, while memory is full, values move to disk, and nodes are away.
+//! Clients that flush prefixes and write and read under them, while memory is full, values move to disk, and nodes are
+//! down.
 //!
 //! The disks have space for all that memory evicts, so a miss without a flush is a lost write.
 
@@ -16,7 +17,7 @@ use crate::check::evictable::Memory;
 use crate::check::flushes::{FlushAction, FlushOp, check_flushes};
 use crate::check::registers::Violation;
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 6] = [
     "flushes",
     "flushes while a node was away",
@@ -26,7 +27,7 @@ pub const COVERAGE: [&str; 6] = [
     "reads from disk",
 ];
 
-/// So short that flushes end during a run.
+/// Short enough for flushes to expire during a run.
 const RETENTION: Duration = Duration::from_secs(4);
 
 /// Prefixes of each other and of the groups. No flush covers the last group.
@@ -53,7 +54,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     let mut state = FinalState::of(&faults);
     clients.read_all(&mut cluster, &state.members);
     let mut violations = check_bounds(&mut cluster, &state.members);
-    // The flushed items must stay away when the tables have forgotten them.
+    // The flushed items must not reappear after the tables have dropped the flushes.
     let have_expired = |cluster: &Cluster| state.members.iter().all(|node| pending(cluster, *node) == 0);
     if !cluster.run_until(Duration::from_secs(60), have_expired) {
         violations.push(Violation("prefix flushes do not end in a calm cluster".to_owned()));
@@ -113,9 +114,9 @@ fn pending(cluster: &Cluster, node: usize) -> usize {
 struct FlushClients {
     random: StdRng,
     history: Vec<FlushOp>,
-    /// The chance that a request is a flush. With few, a flush has time to end before its prefix is flushed again.
+    /// The probability that a request is a flush. If it is low, a flush can expire before its prefix is flushed again.
     flush_probability: f64,
-    /// How often the largest table of the cluster has shrunk, and its last length.
+    /// How often all tables of the cluster have become empty, and the last length of the largest.
     expired: u64,
     longest_table: usize,
 }

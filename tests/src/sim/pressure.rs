@@ -1,7 +1,8 @@
-//! Full memory in a simulated cluster: a working set that does not fit, and evictions of the keys that the checkers watch.
+//! Full memory in a simulated cluster: a working set that does not fit, and evictions of the keys that the checkers
+//! watch.
 //!
-//! The watched keys are small and hot, so the eviction policy alone would spare them. They are evicted by chance instead, on any
-//! subset of their replicas, and so are other keys of their partitions.
+//! The watched keys are small and hot, so the eviction policy alone would spare them. They are evicted at random
+//! instead, on any subset of their replicas, and so are other keys of their partitions.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::LazyLock;
@@ -22,7 +23,7 @@ use crate::check::registers::Violation;
 /// The time between two steps, in microseconds.
 pub(super) const STEP_US: u64 = 20_000;
 
-/// The operation number of requests whose answers nobody takes.
+/// The operation number of requests whose replies are discarded.
 pub(super) const UNANSWERED: u64 = u64::MAX;
 
 /// `-m` of a node, and of the larger nodes of an unequal cluster.
@@ -30,10 +31,10 @@ const MEMORY_BYTES: [usize; 2] = [2 << 20, 4 << 20];
 
 const VALUE_BYTES: usize = 10_000;
 
-/// Evictions choose among so many keys that were used last.
+/// Evictions choose among this many most recently used keys.
 const RECENT_KEYS: usize = 8;
 
-/// So many keys of the working set are checked in the end, beside all watched keys.
+/// How many keys of the working set are checked at the end, in addition to all watched keys.
 const CHECKED_FILLERS: usize = 100;
 
 /// A key of each partition.
@@ -65,7 +66,7 @@ pub struct MemoryPressure {
     random: StdRng,
     /// The keys of the working set.
     fillers: usize,
-    /// The chance that a step evicts a watched key.
+    /// The probability that a step evicts a watched key.
     eviction_probability: f64,
     recent: VecDeque<String>,
     watched: BTreeSet<String>,
@@ -88,7 +89,7 @@ impl MemoryPressure {
         cluster.pressure = Some(Self { random, fillers, eviction_probability, recent, watched, is_on: false });
     }
 
-    /// Fills the memory of a whole cluster, if it was prepared, and keeps it full from then on.
+    /// Fills the memory of a healthy cluster, if it was prepared, and keeps it full from then on.
     pub fn begin(cluster: &mut Cluster) {
         let Some(mut pressure) = cluster.pressure.take() else { return };
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
@@ -107,7 +108,7 @@ impl MemoryPressure {
         cluster.pressure.iter_mut().for_each(|pressure| pressure.is_on = false);
     }
 
-    /// A client has sent this command.
+    /// Records the watched key, if any, in a client's command.
     pub(super) fn on_request(&mut self, line: &str) {
         let is_watched = |word: &&str| ["register-", "contest-", "lease"].iter().any(|name| word.contains(name));
         let Some(name) = line.split_ascii_whitespace().find(is_watched) else { return };
@@ -161,8 +162,8 @@ pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: 
     left.iter().map(describe).map(Violation).collect()
 }
 
-/// In a calm cluster a quorum read finds every item whose newest version a majority of its replicas holds, through every node.
-/// Returns the avoidable misses, and how many reads had to hit.
+/// Checks that in a stable cluster a quorum read, through any node, finds every item whose newest version a majority of
+/// its replicas holds. Returns the avoidable misses, and how many reads had to hit.
 pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
     let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
     let (mut misses, mut reads) = (Vec::new(), 0);

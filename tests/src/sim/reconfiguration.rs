@@ -14,7 +14,7 @@ use super::events::EventRun;
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
 
-/// `--stop-wait`. No stop in these scenarios may take so long.
+/// `--stop-wait`. No stop in these scenarios may take this long.
 const STOP_WAIT: Duration = Duration::from_secs(120);
 
 const POLL: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// The orders in which orchestrators replace nodes.
 pub const ORDERS: [&str; 3] = ["start, then stop", "stop, then start", "start all, then stop all"];
 
-/// What a long run of [`change_replicas`] has met.
+/// The cases that a long run of [`change_replicas`] must cover.
 pub const CHANGES: [&str; 4] = ["more replicas", "fewer replicas", "several steps", "crash during the change"];
 
 /// The checkers need one order of writes, also with two replicas. Only a planned stop may remove a member in time.
@@ -45,7 +45,7 @@ fn prepared(hosts: usize, members: usize, replicas: u8, seed: u64) -> Cluster {
     cluster
 }
 
-/// Replaces every node of a ring of two or three. The ring must keep its majority, and all promises.
+/// Replaces every node of a ring of two or three. The ring must keep its majority and all guarantees.
 pub fn replace_all(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_706c_6163);
     let (size, replicas) = [(3, 3), (3, 3), (3, 2), (2, 3)][random.random_range(0..4)];
@@ -85,7 +85,7 @@ fn add(run: &mut EventRun, node: usize) {
     run.start(node);
 }
 
-/// Sends SIGTERM to these nodes at once, and waits until they have ended.
+/// Sends SIGTERM to these nodes at once, and waits until they have exited.
 fn stop(run: &mut EventRun, nodes: &[usize]) {
     // A frozen process takes no signal.
     if nodes.iter().any(|node| run.is_fault_target(*node)) {

@@ -1,6 +1,7 @@
-//! Operators' ways out: a member that is down is removed and returns, a minority is forced to continue, a drain is cancelled.
+//! Operator actions: a member that is down is removed and returns, a minority is forced to continue, a drain is
+//! cancelled.
 //!
-//! Some seeds first suffer the usual faults, some operate in a storm, and clients work throughout. Must not know how members agree.
+//! Some seeds first run the usual faults, some use a degraded network, and clients run throughout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +24,13 @@ use super::runs::{self, FinalState, MixedClients, SimReport, verify};
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
-/// How long any step may take. A move waits 30 s for a member that is away.
+/// How long any step may take. A move waits 30 s for a member that is down.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Keys that are written before a majority is lost.
 const MARKERS: usize = 20;
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 8] = [
     "removed after a crash",
     "removed while cut off",
@@ -46,7 +47,7 @@ pub(super) fn is_refused_by_earlier_releases(request: &Request) -> bool {
     matches!(request, Request::Control(ControlRequest::Ring { message: RingMessage::CancelVote { .. }, .. }))
 }
 
-/// Asks the node `through` to remove these nodes.
+/// Requests the removal of these nodes from the node `through`.
 pub fn remove(
     cluster: &mut Cluster,
     through: usize,
@@ -70,12 +71,12 @@ pub fn is_seen(cluster: &Cluster, viewer: usize, node: usize, state: &str) -> bo
     cluster.view(viewer).is_some_and(|view| view.members.iter().any(|row| row.name == name && row.state == state))
 }
 
-/// Whether these nodes are a whole ring without other members.
+/// Whether these nodes form a healthy ring without other members.
 pub fn are_the_ring(cluster: &Cluster, nodes: &[usize]) -> bool {
     cluster.is_healthy(nodes) && cluster.view(nodes[0]).is_some_and(|view| view.members.len() == nodes.len())
 }
 
-/// One seed: one of the three operations.
+/// Runs one seed, which performs one of the three actions.
 pub fn operate_through_faults(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7265_6d6f_7665);
     let (mut cluster, mut faults) = runs::random_cluster(&mut random, seed, memory_of(seed), None);

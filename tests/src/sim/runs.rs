@@ -1,4 +1,4 @@
-//! Runs of whole clusters through faults, with clients at work all the time, and what is asked of them in the end.
+//! The main scenarios: whole clusters run through faults under client load, and the checks that end each run.
 
 use std::time::Duration;
 
@@ -18,15 +18,15 @@ use crate::check::key_order::{KeyOutcome, check_keys};
 use crate::check::lease_order::{LeaseOp as LeaseOperation, LeaseOutcome, check_leases};
 use crate::check::registers::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
 
-/// Longer than any operation lives.
+/// Longer than any operation stays in flight.
 const QUIET: Duration = Duration::from_secs(6);
 
-/// How long after the last fault all copies must be equal. Every key has been read through every node by then: what a home
-/// was told neither by its leader nor by a hint, it learns because it differs from another.
+/// How long after the last fault all copies must be equal. By then every key has been read through every node, so a
+/// replica that got a write neither from its leader nor from a hint is repaired because it differs from another.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
 
-/// The same where each value must be read from a disk first, one after the other: what finds a disk busy is asked for again fifteen
-/// seconds later.
+/// The same limit if each value must first be read from disk, one at a time. A request that finds a disk busy is
+/// retried fifteen seconds later.
 const CONVERGES_ON_DISKS_WITHIN: Duration = Duration::from_secs(60);
 
 /// How much longer that takes in a full cache: if a hint is dropped and its holder evicts the value, only the regular comparison of
@@ -36,44 +36,44 @@ const COMPARED_WITHIN: Duration = Duration::from_secs(35);
 /// A hint memory that a short fault fills.
 const FEW_HINTS_BYTES: usize = 600;
 
-/// A disk that such a memory's overflow fills.
+/// A disk size that the overflow of such a memory fills.
 const SMALL_DISK_BYTES: u64 = 2_000;
 
-/// Clocks do not differ more in speed, in millionths.
+/// The largest clock drift, in parts per million.
 const DRIFT_PPM_MAX: i64 = 500;
 
-/// How long clients contend for keys in each part of [`contest_through_splits`]; longer than it takes to find a split.
+/// How long clients contend for keys in each phase of [`run_contention`]: longer than it takes to detect a split.
 const PHASE: Duration = Duration::from_millis(1500);
 
-/// How often two homes take each other for dead.
+/// How often the links between two replicas are reset, so that each takes the other for dead.
 const LINK_RESETS: usize = 8;
 
-/// What a run showed.
+/// The results of one seed.
 #[derive(Debug)]
 pub struct SimReport {
-    /// Promises broken.
+    /// The violated guarantees.
     pub violations: Vec<Violation>,
-    /// Operations that were answered well.
+    /// Operations that succeeded.
     pub done: usize,
-    /// Operations that were not.
+    /// Operations that failed or are in doubt.
     pub failed: usize,
-    /// Keys whose histories were searched for an order.
+    /// Keys whose histories were searched for a valid order.
     pub searched: usize,
-    /// Those of them with too many operations in doubt to be judged.
+    /// Those of them with too many operations in doubt to be checked.
     pub unchecked: usize,
-    /// What went wrong.
+    /// How often each kind of fault occurred.
     pub coverage: Coverage,
 }
 
-/// A cluster after its last fault, for its checkers.
+/// What the final checks must know about a run.
 pub(super) struct FinalState {
-    /// Who is to be a member.
+    /// The nodes that should be members.
     pub members: Vec<usize>,
-    /// Whether tombstones count where copies are compared: each home forgets them when it may, ten minutes on.
+    /// Whether tombstones count when copies are compared. Each replica drops them independently, after ten minutes.
     pub with_tombstones: bool,
-    /// What has happened, for who looks for a bug.
+    /// A log of the faults, for debugging.
     pub log: String,
-    /// How often what went wrong.
+    /// How often each kind of fault occurred.
     pub coverage: Coverage,
 }
 
@@ -84,7 +84,7 @@ impl FinalState {
     }
 }
 
-/// A cluster of a size and with limits that `random` chooses.
+/// Starts a cluster with a random size and random limits.
 pub(super) fn random_cluster(
     random: &mut StdRng,
     seed: u64,
@@ -94,9 +94,9 @@ pub(super) fn random_cluster(
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
     let hint_memory_bytes = if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 };
-    // One may be there to join later.
+    // One host may be kept idle to join later.
     let members = nodes - usize::from(nodes > usize::from(replicas) && random.random_bool(0.5));
-    // Drawn apart, so that a seed tells the same story with a disk as without.
+    // A separate generator, so that a seed runs the same scenario with a disk as without.
     let mut disks = StdRng::seed_from_u64(seed ^ 0x6469_736b);
     let hint_disk_bytes = if disks.random_bool(0.3) { SMALL_DISK_BYTES } else { 1 << 20 };
     let options = ClusterOptions {
@@ -128,12 +128,12 @@ pub(super) fn random_cluster(
     (cluster, faults)
 }
 
-/// Runs a cluster through a handful of faults chosen by `seed`, with clients at work all the time.
+/// Runs a cluster through a handful of faults chosen by `seed`, under client load.
 pub fn run_faults(seed: u64) -> SimReport {
     run_faults_with(memory_of(seed), seed)
 }
 
-/// The same, with free or with full memory.
+/// Like [`run_faults`], with free or with full memory.
 pub fn run_faults_with(memory: Memory, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
     let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory, None);
@@ -143,7 +143,7 @@ pub fn run_faults_with(memory: Memory, seed: u64) -> SimReport {
     verify(seed, &mut cluster, &FinalState::of(&faults), &mut clients)
 }
 
-/// Clients of registers, counters and contested keys.
+/// Clients of registers, counters and contended keys.
 pub(super) struct MixedClients {
     random: StdRng,
     pub(super) workload: RegisterWorkload,
@@ -152,7 +152,7 @@ pub(super) struct MixedClients {
 
 impl MixedClients {
     pub(super) fn new(seed: u64, memory: Memory) -> Self {
-        // A counter that is evicted counts no further. Contested keys are incremented too.
+        // A counter that is evicted counts no further. Contended keys are incremented too.
         let (registers, counters) = if memory == Memory::Free { (5, 2) } else { (7, 0) };
         Self {
             random: StdRng::seed_from_u64(seed ^ 0x0061_736b),
@@ -177,7 +177,7 @@ impl MixedClients {
     }
 }
 
-/// The same with clients of leases.
+/// Like [`run_faults`], with clients of leases.
 pub fn run_leases(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006c_6561_7365);
     let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory_of(seed), None);
@@ -186,8 +186,9 @@ pub fn run_leases(seed: u64) -> SimReport {
     verify_leases(seed, &mut cluster, &FinalState::of(&faults), &mut leases)
 }
 
-/// Lets clients contest keys in a stable cluster, then through the majority's side of a split, then, with clients on both
-/// sides, while several homes at a time take themselves for the leader. Where a cluster is stable nothing is in doubt.
+/// Runs contending clients in a stable cluster, then through a split, then while several replicas at a time consider
+/// themselves the leader. In a stable cluster, and on the majority's side of a settled split, no operation may be in
+/// doubt.
 pub fn run_contention(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0073_706c_6974);
     let nodes = [3, 3, 5][random.random_range(0..3)];
@@ -247,7 +248,7 @@ fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut Std
     }
 }
 
-/// Operations from `first` on that were not answered where all had to be.
+/// Returns a violation for each operation in doubt from index `first` on.
 fn unanswered_ops(contention: &KeyWorkload, first: usize, what: &str) -> Vec<Violation> {
     let in_doubt = contention.history[first..].iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt);
     in_doubt.map(|operation| Violation(format!("{what} did not answer: {operation:?}"))).collect()
@@ -265,8 +266,7 @@ pub(super) fn run_episodes(
     }
 }
 
-/// What is asked of a cluster in the end: every answer its clients ever got, all they can read now, what each node keeps,
-/// and whether copies are equal.
+/// Runs the final checks: the clients' histories, a read of every key, each node's limits, and the equality of copies.
 pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clients: &mut MixedClients) -> SimReport {
     let MixedClients { workload, contention, .. } = clients;
     MemoryPressure::end(cluster);
@@ -311,7 +311,7 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
     MemoryPressure::end(cluster);
     leases.finish(cluster);
-    // The first readers settle who is leader, in each other's way: one that may have won meanwhile is not answered.
+    // The first readers race to settle who leads, and one that may have won a lease meanwhile gets no reply.
     leases.read_everything(cluster);
     // Two nodes that still avoid each other after lost links would go on taking partitions over from each other.
     cluster.run_for(TRIAL_MAX);
@@ -330,7 +330,8 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     SimReport { violations, done, failed, searched, unchecked, coverage }
 }
 
-/// What went wrong, with the hints that found no room on nodes that have not restarted since.
+/// Adds network faults, dropped hints and evictions to the coverage. Nodes count the last two only since their last
+/// start.
 fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
     let dropped = state.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
     let evictions = state.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
@@ -338,7 +339,7 @@ fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
     state.coverage.clone().into_iter().chain(cluster.network.coverage.clone()).chain(counted).collect()
 }
 
-/// Homes hold the same some time after the last fault.
+/// Checks that all replicas hold the same within this time.
 fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration) -> Vec<Violation> {
     if cluster.memory() == Memory::Full {
         return check_agreement(cluster, &state.members, within + COMPARED_WITHIN);
@@ -354,7 +355,7 @@ fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration
     vec![Violation(format!("{differing} {what} differ between their homes {within:?} after the last fault"))]
 }
 
-/// After some quiet no node has anything under way, and each keeps within its limits.
+/// Checks that after a quiet period no node has an operation in flight, and that each is within its limits.
 pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Violation> {
     cluster.run_for(QUIET);
     let left: Vec<usize> = members.iter().map(|node| cluster.operations(*node)).collect();

@@ -1,7 +1,5 @@
-//! Many seeds of one story on all cores: what a test of the simulator does. `SIM_SEED=x` replays one, and `SIM_FROM=x`
-//! leaves out those before it. `SIM_TRACE` tells its story: see `trace`.
-//!
-//! Must not know what a story tells.
+//! Runs one scenario for many seeds on all cores. `SIM_SEED=x` replays one seed, `SIM_FROM=x` skips those before it,
+//! and `SIM_TRACE` logs the run (see `trace`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,18 +7,18 @@ use super::network::Coverage;
 use super::runs::SimReport;
 use super::trace;
 
-/// The number that an environment variable says.
+/// Parses an environment variable as a number.
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
 #[must_use]
 pub fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// A long run says how far it is after so many.
+/// A long run prints its progress after this many seeds.
 const PROGRESS_EVERY: u64 = 500;
 
-/// Lives through so many seeds on all cores; with `SIM_SEED` through that one. Prints one line, which begins with `name`,
-/// and gives back what the seeds met.
+/// Runs `count` seeds on all cores, or only `SIM_SEED`. Prints one line that begins with `name`, and returns the total
+/// coverage.
 pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Coverage {
     let from = env_number("SIM_FROM").unwrap_or(0).min(count);
     let (first, count) = env_number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
@@ -72,7 +70,7 @@ fn add(coverage: &mut Coverage, more: Coverage) {
     more.into_iter().for_each(|(what, count)| *coverage.entry(what).or_default() += count);
 }
 
-/// Prints what seeds have met, and asserts that `all` of it is there, if they are `enough` for that.
+/// Prints the coverage. If the seeds were `enough`, asserts that each case of `all` occurred.
 pub fn assert_coverage(name: &str, coverage: &Coverage, all: &[&str], enough: bool) {
     let counts: Vec<String> = coverage.iter().map(|(what, count)| format!("{what} {count}")).collect();
     println!("{name} met: {}", counts.join("; "));

@@ -1,7 +1,7 @@
-//! Nodes with `--expect 1` that found several rings while they cannot reach each other, and then can.
+//! Nodes with `--expect 1` found several rings while they cannot reach each other, and then the network heals.
 //!
-//! The rings must name the split, become one after a minute, and then serve nothing that was overwritten or deleted in any of
-//! them. Must not know which ring remains.
+//! The rings must report the split, merge after a minute, and then serve nothing that was overwritten or deleted in any
+//! of them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::runs::SimReport;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
-/// What a long run of seeds has met.
+/// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 6] = [
     "all rings written",
     "one ring written",

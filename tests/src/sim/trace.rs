@@ -1,7 +1,5 @@
-//! The story of a seed on standard output, as `-vv` tells it of real nodes: `SIM_TRACE=all`, or a key, of which alone it tells
-//! then: what is asked about the key, and what is answered to that.
-//!
-//! Must not know what happens in the story.
+//! Logs a simulation to standard output, as `-vv` does for real nodes. `SIM_TRACE=all` logs everything; `SIM_TRACE=KEY`
+//! only the requests for that key and their replies.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -14,14 +12,14 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
 thread_local! {
-    /// The simulated time of the cluster that this thread lives through, in microseconds.
+    /// The simulated time of the cluster that this thread runs, in microseconds.
     static NOW_US: Cell<u64> = const { Cell::new(0) };
 
-    /// Questions about the wanted key, whose answers do not name it.
+    /// The ids of requests for the traced key. Their replies do not name the key.
     static REQUESTS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
 }
 
-/// Time has come so far.
+/// Sets the time that log lines show.
 pub(super) fn set_time(now_us: u64) {
     NOW_US.set(now_us);
 }
@@ -35,7 +33,7 @@ impl FormatTime for SimulatedTime {
     }
 }
 
-/// Lines about a key, or all.
+/// Prints the log lines about one key, or all lines.
 #[derive(Clone)]
 struct TraceFilter(Option<String>);
 
@@ -49,7 +47,7 @@ impl TraceFilter {
                 return true;
             }
             let Some(request) = request else { return false };
-            // Numbers are used again.
+            // Request ids are reused.
             if line.contains(" asks ") || line.contains(" asks: ") {
                 requests.remove(&request);
             }
@@ -58,7 +56,8 @@ impl TraceFilter {
     }
 }
 
-/// What question a line belongs to: a client's at one node, or a call between two, which has a number in parentheses.
+/// Returns the id of the request that a line belongs to: a client's at one node, or a call between nodes, whose number
+/// is in parentheses.
 fn request_of(line: &str) -> Option<String> {
     if let Some((_, rest)) = line.split_once(" client ") {
         let node = line.split_whitespace().nth(1)?;
@@ -69,7 +68,7 @@ fn request_of(line: &str) -> Option<String> {
 }
 
 impl Write for TraceFilter {
-    /// The lines come one by one, each whole.
+    /// Each call passes one complete line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
         if self.accepts(&text) {
@@ -83,7 +82,7 @@ impl Write for TraceFilter {
     }
 }
 
-/// Lives through a story, and tells it if that is wanted.
+/// Runs a scenario, with logging if `SIM_TRACE` is set.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
 pub(super) fn traced<R>(scenario: impl FnOnce() -> R) -> R {
     let Ok(filter) = std::env::var("SIM_TRACE") else { return scenario() };

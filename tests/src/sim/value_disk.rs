@@ -1,6 +1,4 @@
-//! A node's disk for values in the simulator: a file that outlives the node, and has faults.
-//!
-//! Must not know what values are.
+//! A node's simulated disk for values: a file that survives restarts and can have faults.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -16,29 +14,29 @@ use rand::{RngExt, SeedableRng};
 
 const SEGMENT_BYTES: usize = 16 << 10;
 
-/// When the server gives a read up, in microseconds.
+/// The server's timeout for a read, in microseconds.
 const READ_TIMEOUT_US: u64 = 500_000;
 
-/// What is wrong with a disk.
+/// A fault of a simulated disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
-    /// Reads take long, many too long, and nothing is written.
+    /// Reads are slow, many time out, and nothing is written.
     Slow,
-    /// Writes seem to succeed, but only their beginnings do.
+    /// Writes report success, but may store only a prefix.
     Torn,
     /// Nothing can be read or written.
     Lost,
-    /// There is room for one segment.
+    /// There is space for only one segment.
     Full,
 }
 
-/// The file.
+/// A simulated file of values.
 pub struct SimValueFile(Mutex<FileState>);
 
 struct FileState {
     random: StdRng,
     fault: Option<DiskFault>,
-    /// Those that were written to. Nothing is read or written across two.
+    /// The segments that were written. No read or write spans two.
     segments: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -52,7 +50,7 @@ impl SimValueFile {
         })))
     }
 
-    /// From now on it has this fault, or none.
+    /// Sets or clears the file's fault.
     pub fn set_fault(&self, fault: Option<DiskFault>) {
         self.0.lock().fault = fault;
     }
@@ -91,7 +89,7 @@ impl DiskFile for SimValueFile {
     }
 }
 
-/// The file in one life of its node.
+/// A file of values, opened by one process of its node.
 pub(super) struct SimValueDisk {
     file: Arc<SimValueFile>,
     tier: Arc<DiskTier>,
@@ -113,20 +111,20 @@ impl SimValueDisk {
         Self { file: Arc::clone(file), tier, writer }
     }
 
-    /// Writes all that waits.
+    /// Writes all queued values.
     pub(super) fn write(&mut self, now: Now) {
         if self.file.0.lock().fault != Some(DiskFault::Slow) {
             self.writer.work(now);
         }
     }
 
-    /// A planned stop. Its faults are the next life's to find.
+    /// Closes the file, as at a planned stop. Errors are left for the next start to find.
     pub(super) fn close(mut self, now: Now) {
         self.writer.write_out(now, |_, _| true);
         let _ = self.writer.close(now, |_, _| true);
     }
 
-    /// How many microseconds a read takes, and what it finds.
+    /// Performs a read, and returns its latency in microseconds and its result.
     pub(super) fn read(&self, read: DiskRead) -> (u64, LoadOutcome) {
         let loaded = disk::read(&self.tier, &*self.file, read);
         let mut state = self.file.0.lock();

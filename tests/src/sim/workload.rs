@@ -1,7 +1,7 @@
-//! Clients of a simulated cluster, and the history of what they did and saw.
+//! Simulated clients of registers and counters, and their history.
 //!
-//! Each register has one writer, which writes rising numbers and sometimes deletes; anyone reads it through any node. Each
-//! counter is incremented by everyone.
+//! Each register has one writer, which writes increasing numbers and sometimes deletes. Any client reads it through any
+//! node. All clients increment each counter.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,28 +14,28 @@ use super::cluster::Cluster;
 use super::meta::MetaReply;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
-/// Operations are numbered below this, apart from those of other clients.
+/// Operation numbers stay below this, and so below those of other clients.
 const NUMBERED_BELOW: u64 = 1 << 40;
 
-/// How long a client waits before it counts its operation as in doubt; longer than any node tries.
+/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
 const CLIENT_TIMEOUT_US: u64 = 6_000_000;
 
-/// Clients at work.
+/// Clients of registers and counters, and their history.
 pub struct RegisterWorkload {
     random: StdRng,
     registers: usize,
     counters: usize,
     next: u64,
     open: BTreeMap<u64, RegisterOp>,
-    /// The register's writer is waiting for an answer.
+    /// For each register, whether its writer is waiting for a reply.
     writing: Vec<bool>,
     written: Vec<u64>,
-    /// All ended operations.
+    /// All finished operations.
     pub history: Vec<RegisterOp>,
 }
 
 impl RegisterWorkload {
-    /// Clients of so many registers and counters.
+    /// Creates clients for this many registers and counters.
     pub fn new(registers: usize, counters: usize, seed: u64) -> Self {
         Self {
             random: StdRng::seed_from_u64(seed),
@@ -49,17 +49,18 @@ impl RegisterWorkload {
         }
     }
 
-    /// How many registers there are; counters are numbered behind them.
+    /// Returns the number of registers. The key indexes of counters follow theirs.
     pub fn registers(&self) -> usize {
         self.registers
     }
 
-    /// How many of them, from the first on, are read by a quorum: the last is written to all copies and read from one.
+    /// Returns how many registers, from the first on, are read at quorum. The last is written to all replicas and read
+    /// from one.
     pub fn read_by_quorum(&self) -> usize {
         self.registers - 1
     }
 
-    /// Lets open operations end.
+    /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
         let until = cluster.now_us() + CLIENT_TIMEOUT_US + 1_000_000;
         while !self.open.is_empty() && cluster.now_us() < until {
@@ -80,7 +81,7 @@ impl RegisterWorkload {
         self.finish(cluster);
     }
 
-    /// Some client asks for something.
+    /// Starts one random operation.
     pub fn issue(&mut self, cluster: &mut Cluster) {
         let node = self.random.random_range(0..cluster.size());
         let key = self.random.random_range(0..self.registers + self.counters);
@@ -98,7 +99,7 @@ impl RegisterWorkload {
         self.start(cluster, key, action, node);
     }
 
-    /// As a classic command or as a meta command: they are the same changes.
+    /// Starts an operation as a classic or a meta command, chosen at random.
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize) {
         let name = key_name(key, self.registers);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
@@ -128,7 +129,7 @@ impl RegisterWorkload {
         }
     }
 
-    /// Takes what was answered.
+    /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
         for answer in cluster.take_answers_to(0..NUMBERED_BELOW) {
             let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
@@ -156,7 +157,7 @@ impl RegisterWorkload {
         }
     }
 
-    /// Creates the counters; the cluster must be whole.
+    /// Creates the counters. The cluster must be healthy.
     pub fn create_counters(&mut self, cluster: &mut Cluster) {
         for counter in 0..self.counters {
             let name = key_name(self.registers + counter, self.registers);

@@ -1,6 +1,4 @@
 //! Rows of two or three targets under one load, and the table that is made of them.
-//!
-//! Must not know how a target is started.
 
 use std::io::Result;
 
@@ -30,13 +28,13 @@ pub(crate) struct MeasuredRow {
 pub(crate) const OWN_GENERATOR: &str = "own";
 
 impl Request {
-    /// Those rows that were asked for.
+    /// Keeps the rows that were selected.
     pub(crate) fn wanted(&self, rows: Vec<Row>) -> Vec<Row> {
         rows.into_iter().filter(|row| row.name.contains(&self.only)).collect()
     }
 }
 
-/// Measures rows, and tells each on standard error as it comes.
+/// Measures rows, and logs each to standard error when it is done.
 pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<Vec<MeasuredRow>> {
     let measure = |row: &Row| {
         // Who takes no part in some rows is the last.

@@ -1,7 +1,4 @@
-//! The same loads driven by mc-crusher, a generator of memcached's own people, to see that two generators tell the same.
-//!
-//! It reports nothing and checks no reply: operations are the bytes that it has read, over the length of a reply. Must not know
-//! how a table is laid out, but for the one that compares the generators.
+//! The same loads driven by mc-crusher.
 
 use std::fmt::Write as _;
 use std::io::{Error, Read, Result, Write};

@@ -1,6 +1,4 @@
 //! The load: connections of one thread, each of which sends its next batch when the last one's replies are complete.
-//!
-//! Must not know which server answers, nor what is made of the count.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::SocketAddr;
@@ -25,7 +23,7 @@ const READ_BYTES: usize = 128 << 10;
 /// A server that answers nobody for so long is given up, with what it has said.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Which keys are asked for.
+/// Which keys are requested.
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
     Random { items: Items, rng: Chance },
@@ -69,7 +67,7 @@ struct Connection {
     stream: TcpStream,
     keys: Vec<u32>,
     progress: Progress,
-    /// What of the request the socket had no room for.
+    /// The part of the request that the socket has not accepted yet.
     unsent: Vec<u8>,
     is_active: bool,
 }
@@ -123,15 +121,15 @@ impl Generator {
         })
     }
 
-    /// Asks for a time, and gives the operations that were answered in it, and how many seconds it really was. Requests are
-    /// still on their way afterwards.
+    /// Sends requests for a time. Returns the operations answered and the seconds that really passed. Requests are
+    /// still in flight afterwards.
     pub(crate) fn run(&mut self, time: Duration) -> Result<(u64, f64)> {
         let (before, watch) = (self.answered, Stopwatch::start());
         self.go_on(Until::Over(Deadline::after(time)))?;
         Ok(((self.answered - before) * self.operations_each, watch.seconds()))
     }
 
-    /// Asks until so many batches have been answered, and waits for what is on its way then.
+    /// Sends requests until this many batches are answered, then waits for those in flight.
     pub(crate) fn run_batches(&mut self, batches: u64) -> Result<()> {
         self.go_on(Until::Answered(self.answered + batches))?;
         self.drain()
@@ -198,8 +196,8 @@ impl Generator {
         if event.is_readable() { self.receive(at) } else { Ok(()) }
     }
 
-    /// Reads what there is. A read that does not fill the buffer has emptied the socket, and whatever comes after it is told
-    /// anew.
+    /// Reads what is available. A read that does not fill the buffer has emptied the socket, and later data raises a
+    /// new event.
     fn receive(&mut self, at: usize) -> Result<()> {
         loop {
             let connection = &mut self.connections[at];
@@ -263,7 +261,7 @@ impl Generator {
     }
 }
 
-/// How much the socket has taken: all, or what it had room for.
+/// Returns how many bytes the socket accepted.
 fn sent(stream: &mut TcpStream, bytes: &[u8]) -> Result<usize> {
     let mut sent = 0;
     while sent < bytes.len() {
@@ -295,7 +293,7 @@ mod tests {
         format!("set side-by-side:{key:017} 0 0 30\r\nside-by-side:{key:017}\r\n")
     }
 
-    /// What comes of a generator whose server takes `request` and answers `replies`, one a turn, then closes.
+    /// Runs a generator against a server that expects `request`, sends one of `replies` at a time, and then closes.
     fn against<T>(replies: &[&str], run: impl FnOnce(&mut Generator) -> Result<T>) -> (Result<T>, String) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");

@@ -1,6 +1,4 @@
 //! What a connection costs that says nothing: resident memory, before and after ten thousand of them.
-//!
-//! Must not know how a table is laid out elsewhere.
 
 use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
@@ -11,7 +9,7 @@ use crate::report::{Table, verdict};
 use crate::servers::{Contestant, ServerSettings};
 use crate::speed::targets::Target;
 
-/// Connections that ask once.
+/// The number of connections. Each sends one request.
 const CONNECTIONS: usize = 10_000;
 
 /// Of a server: those, and some.
@@ -23,7 +21,7 @@ const CAP_MIB: u64 = 64;
 /// Resident bytes that a connection may cost.
 const BYTES_EACH_MAX: f64 = 2560.0;
 
-/// Each connection asks for something that is not there.
+/// Each connection requests an absent key.
 const REQUEST: &[u8] = b"get idle\r\n";
 const REPLY: [u8; 5] = *b"END\r\n";
 

@@ -11,7 +11,7 @@ use crate::servers::{Contestant, ServerKind};
 /// Requests of the shorter run; the other has twice as many, and the difference is what they cost.
 const REQUESTS: u64 = 2000;
 
-/// What is asked, and the most that it may take memring.
+/// The requests, and the most that each may cost memring.
 const ROWS: [(&str, u64); 2] = [("get", 3600), ("set", 4060)];
 
 /// The first contestant is ours, the second the yardstick.

@@ -1,6 +1,4 @@
 //! The page that keeps the tables: what was measured is put between two marks, all else is people's.
-//!
-//! Must not know what the tables say.
 
 use std::io::{Error, Result};
 use std::path::Path;
@@ -45,7 +43,7 @@ fn model_in(cpuinfo: &str) -> &str {
     model.map_or("a processor without a name", |(_, name)| name.trim())
 }
 
-/// Whether the processor has instructions for SHA-1, which place keys.
+/// Whether the processor has instructions for SHA-1, which hashes keys.
 fn hashes(cpuinfo: &str) -> bool {
     let flags = cpuinfo.lines().find(|line| line.starts_with("flags") || line.starts_with("Features"));
     flags.is_some_and(|flags| flags.split_ascii_whitespace().any(|flag| ["sha_ni", "sha1"].contains(&flag)))

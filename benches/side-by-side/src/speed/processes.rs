@@ -1,6 +1,4 @@
 //! What the kernel knows of processes: the processor time they have used. And where they may run.
-//!
-//! Must not know what they do.
 
 use std::io::{Error, ErrorKind, Result};
 use std::process::{Command, Stdio};
@@ -39,7 +37,7 @@ fn nanoseconds_by_threads(pid: u32) -> Result<u64> {
     Ok(total)
 }
 
-/// The first of schedstat's three figures: nanoseconds on a processor.
+/// The first of schedstat's three numbers: nanoseconds on a processor.
 fn on_cpu_in(schedstat: &str) -> Option<u64> {
     schedstat.split_ascii_whitespace().next()?.parse().ok()
 }

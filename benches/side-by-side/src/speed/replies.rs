@@ -1,7 +1,6 @@
 //! Checks replies as they come, in whatever pieces: every length, every head with its key, and whose value it is.
 //!
-//! The middle of a value is passed over: to compare it would cost the generator more than a server needs to send it. Must not
-//! know where the bytes come from.
+//! The middle of a value is passed over: to compare it would cost the generator more than a server needs to send it.
 
 use std::io::{Error, Result};
 
@@ -9,7 +8,7 @@ use crate::items::{KEY_BYTES, put_decimal, put_key};
 use crate::speed::requests::{Digits, digits_of};
 use crate::speed::workloads::{Batch, Command, Dialect, Workload};
 
-/// Room for the longest head: `VALUE`, a key, two numbers, and the value's first bytes, which are the key again.
+/// Space for the longest head: `VALUE`, a key, two numbers, and the value's first bytes, which repeat the key.
 const HEAD_BYTES_MAX: usize = 128;
 
 /// What of an unexpected reply is quoted.
@@ -18,7 +17,7 @@ const QUOTE_BYTES_MAX: usize = 120;
 /// In which order the values of one request come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// As they were asked for: so do memcached and memring.
+    /// In the order of the request, as memcached and memring reply.
     AsRequested,
     /// Any: a proxy puts together what several servers answer.
     Any,
@@ -97,8 +96,8 @@ impl Layout {
         self.offsets.push(self.head.len() - size_of::<Digits>());
     }
 
-    /// Takes what came next, and tells whether the replies to `keys` are complete. An error quotes what should not be there.
-    /// Keys whose values came are moved to the front in the order of their values.
+    /// Consumes the next bytes, and returns whether the replies to `keys` are complete. An error quotes the unexpected
+    /// bytes. Keys whose values arrived are moved to the front, in the order of their values.
     pub(crate) fn take(&self, progress: &mut Progress, keys: &mut [u32], mut bytes: &[u8]) -> Result<bool> {
         let (head, body) = (self.head.len(), self.head.len() + self.body_bytes);
         let whole = body + self.tail.len();

@@ -1,6 +1,4 @@
 //! Writes requests: a buffer that is made once for a workload, into which the keys' digits are written each time.
-//!
-//! Must not know what is answered, nor draw the keys.
 
 use crate::items::{put_decimal, put_key};
 use crate::speed::workloads::{Batch, Command, Dialect, Workload};
@@ -21,7 +19,7 @@ pub(crate) fn digits_of(number: u32) -> Digits {
 /// What is sent at once for one batch of keys.
 pub(crate) struct Request {
     bytes: Vec<u8>,
-    /// Where the digits of each key stand: as many places for each, in the order of the keys.
+    /// The offsets of each key's digits, equally many per key, in the order of the keys.
     offsets: Vec<usize>,
     offsets_per_key: usize,
 }
@@ -85,7 +83,7 @@ impl Request {
         self.offsets.push(self.bytes.len() - size_of::<Digits>());
     }
 
-    /// The bytes that ask for these keys, as many as the workload's batch has.
+    /// Returns the request for these keys, of which there are as many as the workload's batch has.
     pub(crate) fn of(&mut self, keys: &[u32]) -> &[u8] {
         for (key, offsets) in keys.iter().zip(self.offsets.chunks_exact(self.offsets_per_key)) {
             let digits = digits_of(*key);

@@ -1,6 +1,4 @@
-//! Interleaved rounds: in each, every contestant of a row is measured once; and the figures that are made of them.
-//!
-//! Must not know what a row is about.
+//! Interleaved rounds, in each of which every contestant of a row is measured once, and their medians and ratios.
 
 use std::io::{Error, Result};
 use std::time::Duration;
@@ -68,7 +66,7 @@ pub(crate) struct Ratio {
     pub(crate) most: f64,
 }
 
-/// Measures every target in every round, A B C A B C. An error tells the target and the workload.
+/// Measures every target in every round, A B C A B C. An error names the target and the workload.
 pub(crate) fn interleaved(plan: &Plan, targets: &[(&Target, &Workload)]) -> Result<Vec<Samples>> {
     let mut all = vec![Samples::new(); targets.len()];
     for round in 0..plan.rounds {
@@ -104,7 +102,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     if values.len() % 2 == 1 { values[middle] } else { (values[middle - 1] + values[middle]) / 2.0 }
 }
 
-/// A figure of one target over the same figure of another, round by round.
+/// Returns the ratio of a value between two targets, round by round.
 pub(crate) fn ratio(ours: &[Sample], theirs: &[Sample], value: impl Fn(&Sample) -> f64) -> Ratio {
     let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(ours, theirs)| value(ours) / value(theirs)).collect();
     Ratio {

@@ -1,7 +1,7 @@
 //! System calls an operation, counted by strace(1) on a running server.
 //!
-//! A traced server is slow, so it is never idle; and nothing is on its way when tracing begins and ends, so that the calls
-//! are those of the operations. Must not know how a table is laid out.
+//! A traced server is slow, so it is never idle; and nothing is on its way when tracing begins and ends, so that the
+//! calls are those of the operations.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Result};

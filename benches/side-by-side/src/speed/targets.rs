@@ -1,7 +1,5 @@
-//! Who is asked: a server alone, nodes that form a ring, or a proxy in front of servers; started, filled, and stopped when
-//! dropped.
-//!
-//! Must not know what is measured.
+//! The targets of a load: a single server, a ring of nodes, or a proxy in front of servers. Each is started, filled,
+//! and stopped on drop.
 
 use std::io::{Error, Read, Result, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -44,14 +42,14 @@ impl Target {
         Self::alone_with(contestant, settings, "")
     }
 
-    /// The same, told `more` besides.
+    /// Starts a single server with the extra options `more`.
     pub(crate) fn alone_with(contestant: &Contestant, settings: &ServerSettings, more: &str) -> Result<Self> {
         let server = contestant.start(settings, more)?;
         let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsRequested);
         Ok(Self { is_redis: contestant.kind == ServerKind::Redis, ..target })
     }
 
-    /// So many nodes with three copies of each item, told `more` besides.
+    /// Starts a ring of nodes with three replicas and the extra options `more`.
     pub(crate) fn cluster(
         contestant: &Contestant,
         settings: &ServerSettings,
@@ -181,7 +179,7 @@ fn proxy_file(port: u16, servers: &[SocketAddr]) -> String {
     )
 }
 
-/// It tells its version on standard error: `This is nutcracker-0.5.0`.
+/// It prints its version to standard error: `This is nutcracker-0.5.0`.
 fn proxy_version(proxy: &Path) -> String {
     let output = process::Command::new(proxy).arg("--version").output();
     let text = output.map(|output| String::from_utf8_lossy(&output.stderr).into_owned()).unwrap_or_default();

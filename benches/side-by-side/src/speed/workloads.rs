@@ -1,6 +1,4 @@
-//! What a speed row asks for: which command, of which values, over how many connections.
-//!
-//! Must not know who answers, nor how a request is written.
+//! The workload of each speed row: its command, its values and its number of connections.
 
 /// Of every workload of one size, keys enough that what the store reads does not lie in the processor's caches.
 const MANY_KEYS: u32 = 100_000;
@@ -105,7 +103,7 @@ impl Workload {
         Self { connections: 1, ..Self::batched("filling", Command::Set, items, Batch::Pipeline(FILLING_PIPELINE)) }
     }
 
-    /// What asks for the items of a size, to see that all are there.
+    /// Returns a workload that reads the items of a size, to check that all are present.
     pub(crate) const fn checking(items: Items) -> Self {
         Self { connections: 1, ..Self::batched("checking", Command::Get, items, Batch::Keys(FILLING_PIPELINE)) }
     }

@@ -166,7 +166,7 @@ async fn meta_values(s: &mut Script, writer: &mut Client, reader: &mut Client) -
     Ok(())
 }
 
-/// `done`, the refusal, or what was told.
+/// Returns `done`, the refusal, or the reply.
 fn describe<T: std::fmt::Debug>(answer: Result<Option<T>, Error>) -> String {
     match answer {
         Ok(None) => "done".to_owned(),
@@ -180,7 +180,7 @@ async fn found_token(client: &mut Client, name: &str) -> Result<u64, Broken> {
     Ok(found.and_then(|one| one.cas).ok_or("mg c tells no token")?)
 }
 
-/// One reader wins a stale value, the next does not, whichever node is asked.
+/// One reader wins a stale value and the next does not, through any node.
 async fn meta_stale(s: &mut Script, writer: &mut Client, reader: &mut Client) -> Result<(), Broken> {
     let name = s.key(LIBRARY, "stale");
     writer.meta_set(&name, "old", false, None, Some(&["T100"])).await?;
@@ -206,7 +206,7 @@ async fn meta_stale(s: &mut Script, writer: &mut Client, reader: &mut Client) ->
 
 async fn meta_counters(s: &mut Script, writer: &mut Client, reader: &mut Client) -> Result<(), Broken> {
     let (name, missing) = (s.key(LIBRARY, "meta-n"), s.key(LIBRARY, "missing"));
-    // An earlier run may have left it: it lives for 100 seconds.
+    // An earlier run may have left it, as its TTL is 100 seconds.
     writer.delete_no_reply(&name).await?;
     let made = writer.meta_increment(&name, false, None, None, Some(&["N100", "J10", "v"])).await?;
     s.same("meta_increment that makes", made.map(|one| to_text(one.data)), Some("10".to_owned()));

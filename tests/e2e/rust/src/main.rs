@@ -1,6 +1,6 @@
-//! Every text-protocol call of two clients of crates.io, through each node in turn: written through one, read through
-//! the next. `memring-e2e async-memcached|memcache calls|flush ADDRESS ADDRESS ADDRESS`; what it prints is told in
-//! ../calls/script.py. It knows nothing of memring.
+//! Every text-protocol call of two clients from crates.io, through each node: written through one, read through the
+//! next. Run it as `memring-e2e async-memcached|memcache calls|flush ADDRESS ADDRESS ADDRESS`; ../calls/script.py
+//! describes its output. It knows nothing of memring.
 
 mod asynchronous;
 mod blocking;

@@ -13,7 +13,7 @@ const SHOWN_MAX: usize = 200;
 /// After this, what was stored for one second is gone: times count in whole seconds.
 const SECOND_OVER: Duration = Duration::from_millis(2100);
 
-/// What ends a story early.
+/// What ends a scenario early.
 pub(crate) type Broken = Box<dyn Error>;
 
 pub(crate) struct Script {
@@ -29,7 +29,7 @@ impl Script {
         Self { addresses, at: 0, called: BTreeSet::new(), registers: 0, failed: false }
     }
 
-    /// Tells the story through every node: one that ends early does not hide the others.
+    /// Runs the scenario through every node. One that fails early does not hide the others.
     pub(crate) fn run(&mut self, scenario: impl Fn(&mut Self) -> Result<(), Broken>) {
         for at in 0..self.addresses.len() {
             self.at = at;
@@ -39,7 +39,7 @@ impl Script {
         }
     }
 
-    /// A story, and what there is to see when the time of what lives a second is over.
+    /// Runs a scenario, and a second check after its items with a TTL of one second have expired.
     #[expect(clippy::disallowed_methods, reason = "a client that waits, in a program of its own")]
     pub(crate) fn run_and_recheck(
         &mut self,

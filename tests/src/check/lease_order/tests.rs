@@ -1,4 +1,4 @@
-//! Histories that keep the promises of leases, and histories that break them.
+//! Histories that satisfy the guarantees of leases, and histories that violate them.
 
 use super::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease, check_leases};
 use crate::check::evictable::Memory;
@@ -29,7 +29,7 @@ fn invalidate(start_us: u64, end_us: u64) -> TestOp {
     (STALE, start_us, end_us, LeaseOutcome::Done(None))
 }
 
-/// A read that shows this number, this token, and these of `W`, `X`, `Z`.
+/// A read that returns this number, this token, and these of `W`, `X`, `Z`.
 fn read(action: LeaseAction, number: u64, token: u64, marks: &str, start_us: u64, end_us: u64) -> TestOp {
     let (won, stale, lost) = (marks.contains('W'), marks.contains('X'), marks.contains('Z'));
     (action, start_us, end_us, LeaseOutcome::Saw(ObservedLease { number, token, won, stale, lost }))
@@ -68,7 +68,7 @@ fn a_loser_has_a_winner_before_it_or_one_in_doubt() {
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 60, 70)], false);
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 45, 70)], true);
     after_stale(&[(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt), loser], true);
-    // One in doubt, which may have been tried again three times, is at most four winners.
+    // A read in doubt, which may have been retried three times, accounts for at most four winners.
     let losers = |count: u64| {
         let mut lines = vec![(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt)];
         for at in (1..=count).map(|round| 100 * round) {
