@@ -63,7 +63,7 @@ async fn ping_server(servers: &servers::Servers, server: &str) -> Result<(String
     Ok((version, start.elapsed().as_secs_f64() * 1000.0))
 }
 
-#[expect(clippy::disallowed_methods, reason = "a person is told how long it took")]
+#[expect(clippy::disallowed_methods, reason = "the response time is measured by the real clock")]
 fn now() -> Instant {
     Instant::now()
 }

@@ -137,7 +137,7 @@ impl<'a> Tracer<'a> {
                 let want = match read.mode {
                     ReadMode::Value => "read",
                     ReadMode::Digest => "read the version of",
-                    ReadMode::Lookup(_) => "look at",
+                    ReadMode::Lookup(_) => "look up",
                 };
                 format!("{want} {}", self.keys(read.keys.iter().map(|key| key.as_bytes())))
             }
@@ -156,7 +156,7 @@ impl<'a> Tracer<'a> {
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
             Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),
-            Request::AntiEntropy(_) => "survey".to_owned(),
+            Request::AntiEntropy(_) => "anti-entropy".to_owned(),
             Request::Control(control) => match control {
                 ControlRequest::Ping(_) => "ping".to_owned(),
                 ControlRequest::Prepare { proposals, .. } => format!("promise {} terms", proposals.len()),
@@ -231,7 +231,7 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::Write(other) => format!("{other:?}"),
         Reply::Replicate(ack) => describe_ack(*ack),
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),
-        Reply::AntiEntropy(_) => "survey".to_owned(),
+        Reply::AntiEntropy(_) => "anti-entropy".to_owned(),
         Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
         Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),

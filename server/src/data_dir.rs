@@ -23,7 +23,7 @@ impl DataDir {
     /// user.
     pub(crate) fn check(path: &Path) -> io::Result<()> {
         if path.as_os_str().is_empty() {
-            return Err(io::Error::other("expected a folder"));
+            return Err(io::Error::other("expected a directory"));
         }
         let lock = path.join(LOCK);
         if lock.exists() {
@@ -49,7 +49,7 @@ impl DataDir {
         let lock = lock_file(path)?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), is_new, _lock: lock }),
-            Err(TryLockError::WouldBlock) => Err(io::Error::other("another process uses this folder")),
+            Err(TryLockError::WouldBlock) => Err(io::Error::other("another process uses this directory")),
             Err(TryLockError::Error(error)) => Err(error),
         }
     }
@@ -94,7 +94,7 @@ mod tests {
         let first = DataDir::open(&path).expect("can be made");
         assert!(first.is_new());
         assert!(first.subdirectory("hints").expect("can be made").is_dir());
-        assert_eq!(DataDir::open(&path).expect_err("taken").to_string(), "another process uses this folder");
+        assert_eq!(DataDir::open(&path).expect_err("taken").to_string(), "another process uses this directory");
         DataDir::check(&path).expect("that it is taken does not make it a bad one");
         drop(first);
         assert!(!DataDir::open(&path).expect("free again").is_new());

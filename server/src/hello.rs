@@ -16,7 +16,7 @@ pub(crate) fn log_banner(
 ) {
     let clients: Vec<String> = clients.iter().map(ClientListener::describe).collect();
     tracing::info!(
-        "memring {} node {}: clients on {}, peers on {} (told to others as {}), admin on {}://{}",
+        "memring {} node {}: clients on {}, peers on {} (advertised as {}), admin on {}://{}",
         env!("CARGO_PKG_VERSION"),
         settings.name,
         clients.join(", "),

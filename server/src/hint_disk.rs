@@ -103,7 +103,7 @@ impl SegmentFiles {
             HintDiskCall::Append(id, bytes) => {
                 let written = match self.is_listed {
                     true => append(&self.path(id), &bytes),
-                    false => Err(io::Error::other("cannot list the folder")),
+                    false => Err(io::Error::other("cannot list the directory")),
                 };
                 match &written {
                     Err(error) if !self.is_failing => {

@@ -166,7 +166,7 @@ async fn run(
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
-    let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data folder: {error}"))?.unzip();
+    let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data directory: {error}"))?.unzip();
     let (exit, must_exit) = oneshot::channel();
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;

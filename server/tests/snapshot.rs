@@ -102,7 +102,7 @@ fn what_was_flushed_is_not_kept() {
 
 fn items(client: &mut Client<TcpStream>) -> usize {
     let stats = client.stats("stats\r\n");
-    let count = stats.iter().find_map(|line| line.strip_prefix("curr_items ")).expect("it has this figure");
+    let count = stats.iter().find_map(|line| line.strip_prefix("curr_items ")).expect("it has this statistic");
     count.parse().expect("a number")
 }
 

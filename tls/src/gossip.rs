@@ -266,7 +266,7 @@ impl GossipSeal {
         let mut own = [0; KEY_BYTES];
         let filled = secret.expand(&[b"memring gossip"], HKDF_SHA256).and_then(|derived| derived.fill(&mut own));
         let derived = filled.and_then(|()| UnboundKey::new(&AES_256_GCM, &own));
-        LessSafeKey::new(derived.expect("SHA-256 makes as many bytes as the cipher takes"))
+        LessSafeKey::new(derived.expect("SHA-256 yields a key of the cipher's length"))
     }
 
     /// Returns the associated data that binds a packet to its header and to the cluster's name.

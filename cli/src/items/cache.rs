@@ -130,7 +130,7 @@ impl Cache {
                 Err(error) => first_error = first_error.or(Some(CopyError::classify(&self.servers, server, error))),
             }
         }
-        Err(first_error.expect("a place has an address"))
+        Err(first_error.expect("an origin has an address"))
     }
 
     /// Fetches a group of statistics from an origin, retrying temporary errors.
@@ -152,7 +152,7 @@ impl Cache {
     /// Returns an origin's clock as a Unix time.
     pub(crate) async fn time(&self, origin: usize) -> Result<u64, String> {
         let time = self.stats(origin, "").await?.get("time").and_then(|time| time.parse().ok());
-        time.ok_or_else(|| "the server does not tell its time".to_owned())
+        time.ok_or_else(|| "the server does not report its time".to_owned())
     }
 
     /// Returns the total evictions of an origin's nodes; `None` if some do not answer.

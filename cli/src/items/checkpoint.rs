@@ -95,7 +95,7 @@ impl Checkpoint {
         let keys_path = with_suffix(path, ".keys");
         let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let keys = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&keys_path);
-        let keys = keys.map_err(|error| at(&keys_path, &format!("{error}; --state FILE names another place")))?;
+        let keys = keys.map_err(|error| at(&keys_path, &format!("{error}; --state FILE selects another path")))?;
         match keys.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(at(path, &"another import is using it; set another --state")),

@@ -63,7 +63,7 @@ pub(super) const ROWS: &[OptionRow] = &[
     row('i', "license", Nothing, Supported, "show the license"),
     row('V', "version", Nothing, Supported, "show the version"),
     row('U', "udp-port", Value("NUMBER"), Ignored, "not supported (UDP amplifies attacks); without -p it sets the TCP port"),
-    row('R', "max-reqs-per-event", Value("NUMBER"), Ignored, "memring has its own limit of requests per turn of a client"),
+    row('R', "max-reqs-per-event", Value("NUMBER"), Ignored, "memring has its own limit of requests per client and event"),
     row('f', "slab-growth-factor", Value("FACTOR"), Ignored, "memring has no slabs"),
     row('n', "slab-min-size", Value("BYTES"), Ignored, "memring has no slabs"),
     row('k', "lock-memory", Nothing, Ignored, "memring does not lock memory"),

@@ -200,7 +200,7 @@ async fn sleep_until(start: Instant, time: Duration) {
     tokio::time::sleep_until((start + time).into()).await;
 }
 
-#[expect(clippy::disallowed_methods, reason = "speeds are counts by the second, and the model is told the time")]
+#[expect(clippy::disallowed_methods, reason = "rates need the real time, which the model receives from here")]
 fn now() -> Instant {
     Instant::now()
 }

@@ -16,7 +16,7 @@ use crate::link::LinkRequest;
 use crate::routing::{Purpose, Route};
 
 /// The error message if no server is available.
-pub(super) const NO_SERVER: &str = "no server may be asked now";
+pub(super) const NO_SERVER: &str = "no server is available";
 
 impl Client {
     /// Sends a request for a key. `read` turns the answer into the result, and accepts all answers that fit the
@@ -44,7 +44,7 @@ impl Client {
                 route = Route::of(&view.topology, &shared.options.zone, key, purpose);
                 continue;
             };
-            let link = view.link(server).expect("a server that may be asked has a link");
+            let link = view.link(server).expect("an available server has a link");
             match link.call(request(), call.attempt_deadline(), call.timeout).await {
                 Ok(answer) => {
                     return into_result(answer, read).map_err(|error| self.with_server(link.address(), error));

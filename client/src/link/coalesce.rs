@@ -114,7 +114,7 @@ impl GetBatch {
         let entry = &mut self.entries[self.next + skipped];
         self.next += skipped + 1;
         let bytes = Bytes::copy_from_slice(value);
-        let (last, others) = entry.waiters.split_last().expect("a key has been asked for by someone");
+        let (last, others) = entry.waiters.split_last().expect("every key has a waiter");
         for waiter in others {
             let value = Value { key: entry.key.clone(), bytes: bytes.clone(), flags, cas };
             self.readers[waiter.reader as usize][waiter.position as usize] = Some(value);

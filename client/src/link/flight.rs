@@ -114,7 +114,7 @@ impl InFlight {
             RequestKind::Batch { batch, .. } => match reply {
                 ReplyLine::Value { key, flags, cas, value } => {
                     let due = batch.on_value(key, flags, cas, value);
-                    due.map_err(|_| Error::OutOfProtocol("a value that was not asked for".to_owned()))?;
+                    due.map_err(|_| Error::OutOfProtocol("a value that was not requested".to_owned()))?;
                     return Ok(0);
                 }
                 ReplyLine::End => return Ok(self.complete_batch()),
@@ -148,7 +148,7 @@ impl InFlight {
             let is_unsent = due.start >= written;
             count += due.kind.answer(&mut || {
                 Err(if is_unsent {
-                    Error::NotSent("the connection ended before it was its turn")
+                    Error::NotSent("the connection closed before the request was written")
                 } else {
                     error.duplicate()
                 })

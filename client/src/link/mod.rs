@@ -191,7 +191,7 @@ impl Link {
         let queue = &self.queues[connection_index(self.queues.len())];
         match timeout_at(deadline, queue.put(Job { request, reply_to })).await {
             Ok(put) => put?,
-            Err(_) => return Err(Error::NotSent("there was no room in the whole time of the call")),
+            Err(_) => return Err(Error::NotSent("the queue was full until the deadline")),
         }
         Ok(PendingAnswer { link: self, answer })
     }

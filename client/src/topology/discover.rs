@@ -96,7 +96,7 @@ async fn query(link: &Link, params: &DiscoveryParams<'_>, add: impl FnOnce(&mut 
 fn unexpected(answer: &Answer) -> Error {
     match answer {
         Answer::Failed(text) => Error::Failed(text.clone()),
-        other => Error::OutOfProtocol(format!("{other:?} does not tell of the cluster")),
+        other => Error::OutOfProtocol(format!("{other:?} does not describe the cluster")),
     }
 }
 

@@ -39,7 +39,7 @@ struct ReplicaSet {
 
 impl ReplicaSet {
     fn new(replicas: &[Slot], needed: usize) -> Self {
-        assert!(replicas.len() <= REPLICAS_MAX, "a preference list of {} homes", replicas.len());
+        assert!(replicas.len() <= REPLICAS_MAX, "a preference list of {} replicas", replicas.len());
         Self { replicas: Slots::from_slice(replicas), needed, yes: 0, no: 0, held: 0 }
     }
 

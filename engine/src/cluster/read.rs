@@ -94,7 +94,7 @@ impl ReadOp {
     ///
     /// With more than [`REPLICAS_MAX`] candidates.
     pub fn new(candidates: Slots, needed: usize) -> Self {
-        assert!(candidates.len() <= REPLICAS_MAX, "a preference list of {} homes", candidates.len());
+        assert!(candidates.len() <= REPLICAS_MAX, "a preference list of {} replicas", candidates.len());
         Self {
             candidates,
             queried: 0,

@@ -175,7 +175,10 @@ impl DiskWriter {
 
     fn fail(&mut self, now: Now, error: &io::Error) {
         if self.retry_at.replace(now.mono.after(RETRY_AFTER)).is_none() {
-            tracing::warn!("cannot write to {}: {error}; what memory has no room for is evicted", self.file.name());
+            tracing::warn!(
+                "cannot write to {}: {error}; values that do not fit in memory are evicted",
+                self.file.name()
+            );
         }
         let stats = &mut self.tier.lock().stats;
         (stats.failing, stats.failed_writes) = (1, stats.failed_writes + 1);

@@ -195,7 +195,7 @@ impl Segments {
     ///
     /// If none is free. A writer must reserve space first.
     pub(super) fn take(&mut self, queue: Queue, floor: Stamp) -> u32 {
-        let number = self.free.pop().expect("room was made");
+        let number = self.free.pop().expect("space was reserved");
         let segment = self.get_mut(number);
         assert!(segment.expiries.is_none(), "a free segment holds nothing");
         let (memory, generation) = (segment.memory.take(), segment.generation.wrapping_add(1));

@@ -70,7 +70,7 @@ impl TermTable {
     /// If the number has no references.
     pub(super) fn release(&mut self, number: u16) {
         let term = &mut self.terms[usize::from(number)];
-        assert!(term.references > 0, "who leaves has entered");
+        assert!(term.references > 0, "a released term was acquired");
         term.references -= 1;
         if term.references == 0 {
             self.free(number);
@@ -80,7 +80,7 @@ impl TermTable {
     /// The ballot of a number in use.
     pub(super) fn ballot(&self, number: u16) -> Ballot {
         let term = &self.terms[usize::from(number)];
-        debug_assert!(term.references > 0, "a record has entered its term");
+        debug_assert!(term.references > 0, "a record holds a reference to its term");
         term.ballot
     }
 

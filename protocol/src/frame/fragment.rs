@@ -179,7 +179,7 @@ pub(super) fn take_credit(body: &[u8]) -> Result<SendCredit, FrameError> {
     let credit = match reader.u8()? {
         GRANTED => SendCredit::Granted,
         DENIED => SendCredit::Denied,
-        other => return Err(invalid_value("leave", other)),
+        other => return Err(invalid_value("send credit", other)),
     };
     reader.finish()?;
     Ok(credit)

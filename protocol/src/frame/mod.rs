@@ -94,7 +94,7 @@ pub const WIRE_VERSION: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// A body exceeds [`FRAME_BYTES_MAX`], or the limit for fragmented messages.
-    #[error("a body of {0} bytes passes the limit")]
+    #[error("a body of {0} bytes exceeds the limit")]
     TooLong(usize),
     /// A list exceeds its limit, or is empty although it must not be.
     #[error("{count} {what}: 1 to {max} are allowed")]
@@ -145,7 +145,7 @@ pub enum FrameError {
     Codec(#[from] CodecError),
     /// An expiry is not a whole second, which [`ExpiryFormat::WholeSecondsOnly`] requires. Holds the size that the body
     /// would have without its large values.
-    #[error("an item ends at a part of a second")]
+    #[error("an item's expiry is not a whole second")]
     Fraction(usize),
     /// A fragment violates the protocol.
     #[error("a fragment {0}")]

@@ -53,7 +53,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, Frame
         VALUE => ReadMode::Value,
         DIGEST => ReadMode::Digest,
         LOOKUP => ReadMode::Lookup(Ballot(reader.u64()?)),
-        other => return Err(invalid_value("want", other)),
+        other => return Err(invalid_value("read mode", other)),
     };
     let is_access = reader.bool()?;
     let count = usize::from(reader.u16()?);

@@ -80,7 +80,7 @@ impl<'a> Reader<'a> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            other => Err(invalid_value("truth", other)),
+            other => Err(invalid_value("boolean", other)),
         }
     }
 

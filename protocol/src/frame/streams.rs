@@ -112,10 +112,10 @@ impl FrameDecoder {
             return Err(FrameError::Fragment("is of another message than those before it"));
         }
         if fragment.offset != partial.body.len() {
-            return Err(FrameError::Fragment("is out of its place"));
+            return Err(FrameError::Fragment("has the wrong offset"));
         }
         if !partial.has_credit {
-            return Err(FrameError::Fragment("came without leave"));
+            return Err(FrameError::Fragment("came without a send credit"));
         }
         if fragment.bytes.len() > partial.body_len - partial.body.len() {
             return Err(FrameError::Fragment("goes past its message's end"));

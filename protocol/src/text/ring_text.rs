@@ -68,7 +68,7 @@ pub struct RingDescription {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RingTextError {
     /// The text has a format version from a later release.
-    #[error("the ring is told in form {0}, this release reads {FORMAT_VERSION}")]
+    #[error("the ring is in format {0}, this release reads {FORMAT_VERSION}")]
     Form(u32),
     /// A line is malformed.
     #[error("malformed ring: {0}")]

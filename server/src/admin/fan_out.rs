@@ -32,7 +32,7 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 const FAN_OUTS_MAX: usize = 4;
 
 /// The error for a node whose release does not serve the path.
-pub(super) const UNKNOWN_PATH: &str = "its release cannot tell";
+pub(super) const UNKNOWN_PATH: &str = "its release does not report this";
 
 /// Returns the `/api/node` response of each other node, and the name and error of each that gave none.
 pub(super) async fn node_views(

@@ -69,7 +69,7 @@ pub(crate) fn check(namespaces: &[Namespace], limit_bytes: usize, evicts: bool) 
         let prefix = prefix.escape_ascii();
         if !evicts && (memory_min.is_some() || memory_max.is_some()) {
             return Err(format!(
-                "namespace \"{prefix}\": with --disable-evictions nothing gives way to its share of the memory"
+                "namespace \"{prefix}\": with --disable-evictions nothing is evicted for its share of the memory"
             ));
         }
         if let (Some(min), Some(max)) = (memory_min, memory_max)

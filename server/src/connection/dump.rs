@@ -106,7 +106,7 @@ impl DumpFormat {
                     listing.size(),
                     listing.flags,
                 )
-                .expect("memory takes all that is written to it");
+                .expect("writing to a Vec cannot fail");
             }
             Self::Mgdump => {
                 page.extend_from_slice(b"mg ");

@@ -66,7 +66,7 @@ impl Connection {
             BINARY_REQUEST => refuse("binary"),
             TLS_HANDSHAKE => {
                 tracing::warn!(
-                    "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plain text"
+                    "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plaintext"
                 );
             }
             // memring's own commands may use text. Their first line can arrive in parts.

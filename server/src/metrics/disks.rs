@@ -21,7 +21,7 @@ pub(super) fn collect(disks: Option<DiskStats>, families: &mut Families) {
         &[("used", disks.used_bytes), ("live", disks.live_bytes), ("waiting", disks.waiting_bytes)],
     );
     add(
-        ("memring_disk_values_total", Counter, "What became of values on disk, and of those that came for it."),
+        ("memring_disk_values_total", Counter, "Values offered to, read from, moved on and evicted from disk."),
         "event",
         &[
             ("admitted", disks.admitted),
@@ -46,7 +46,7 @@ pub(super) fn collect(disks: Option<DiskStats>, families: &mut Families) {
         ],
     );
     add(
-        ("memring_disk_failures_total", Counter, "What the disk could not do: each costs hits."),
+        ("memring_disk_failures_total", Counter, "Failed or timed-out disk operations. Each costs hits."),
         "reason",
         &[
             ("slow_read", disks.late_reads),

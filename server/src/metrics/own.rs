@@ -67,11 +67,7 @@ fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Famil
         MetricValue::Float(stats.clock_offset_ms as f64 / 1e3),
     );
     families.add_one(
-        (
-            "memring_log_lines_suppressed_total",
-            Counter,
-            "Log lines suppressed because one place in the code logged too many.",
-        ),
+        ("memring_log_lines_suppressed_total", Counter, "Log lines suppressed because one call site logged too many."),
         integer(scrape.log_lines_suppressed),
     );
     families.add_one(
@@ -95,7 +91,7 @@ fn collect_requests(scrape: &ScrapeValues, families: &mut Families) {
     );
     let spans = [("sent", scrape.spans.0), ("dropped", scrape.spans.1)];
     families.add(
-        ("memring_trace_spans_total", Counter, "Parts of traces, by whether the receiver has taken them."),
+        ("memring_trace_spans_total", Counter, "Trace spans, by whether the receiver has accepted them."),
         spans.map(|(outcome, count)| (label("outcome", outcome), integer(count))),
     );
     families.add_one(
@@ -138,11 +134,11 @@ fn collect_counters(stats: &NodeStats, families: &mut Families) {
         ("memring_reads_unmet_total", &counters.reads_unmet, "Reads that too few copies answered."),
         ("memring_writes_unmet_total", &counters.writes_unmet, "Writes in doubt: too few copies acknowledged them."),
         ("memring_read_repairs_total", &counters.read_repairs, "Reads that found differing copies and repaired them."),
-        ("memring_hedged_reads_total", &counters.hedged_reads, "Slow reads that asked one more replica."),
+        ("memring_hedged_reads_total", &counters.hedged_reads, "Slow reads that queried one more replica."),
         (
             "memring_hedges_refused_total",
             &counters.hedges_refused,
-            "Slow reads that asked no further replica because the limit was reached.",
+            "Slow reads that queried no further replica because the limit was reached.",
         ),
         (
             "memring_calls_rerouted_total",
@@ -196,7 +192,7 @@ fn collect_hints(stats: &NodeStats, families: &mut Families) {
         MetricValue::Float(hints.oldest_age_ms as f64 / 1e3),
     );
     families.add_one(
-        ("memring_hints_dropped_total", Counter, "Hints lost because there was no room or the disk failed."),
+        ("memring_hints_dropped_total", Counter, "Hints lost because the limit was reached or the disk failed."),
         integer(hints.dropped),
     );
     families.add_one(
@@ -259,7 +255,7 @@ fn collect_store(stats: &NodeStats, families: &mut Families) {
         integer(store.tombstones),
     );
     families.add_one(
-        ("memring_tombstones_dropped_total", Counter, "Tombstones dropped early for lack of room."),
+        ("memring_tombstones_dropped_total", Counter, "Tombstones dropped early for lack of memory."),
         integer(store.tombstones_dropped),
     );
     families.add_one(("memring_store_index_bytes", Gauge, "Memory of the store's index."), integer(store.index_bytes));

@@ -97,7 +97,7 @@ impl FlameGraph {
             share(self_samples),
             Escaped(&short(name)),
         );
-        debug_assert!(drawn.is_ok(), "a string takes all");
+        debug_assert!(drawn.is_ok(), "writing to a string cannot fail");
     }
 }
 

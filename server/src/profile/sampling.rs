@@ -96,7 +96,7 @@ fn check_lock_free_unwinder() -> Result<(), String> {
 fn choose_overflow_dir() -> Result<PathBuf, String> {
     let make = |parent: &Path| tempfile::Builder::new().prefix("memring-profile-").tempdir_in(parent);
     let made = make(Path::new(MEMORY_DIR)).or_else(|_| make(&std::env::temp_dir()));
-    let dir = made.map_err(|error| format!("cannot make a folder in {MEMORY_DIR}: {error}"))?;
+    let dir = made.map_err(|error| format!("cannot make a directory in {MEMORY_DIR}: {error}"))?;
     let other = |before: PathBuf| format!("files already go to {}", before.display());
     tempfile::env::override_temp_dir(dir.path()).map_err(other)?;
     Ok(dir.path().to_owned())

@@ -51,7 +51,7 @@ impl HandshakeThread {
         let runtime = threads::runtime;
         let thread = threads::spawn("handshakes".to_owned(), move || match runtime() {
             Ok(runtime) => runtime.block_on(work(waiting)),
-            Err(error) => tracing::error!(%error, "cannot shake hands over TLS"),
+            Err(error) => tracing::error!(%error, "cannot start the thread for TLS handshakes"),
         })?;
         Ok(Self { jobs: Some(jobs), thread: Some(thread) })
     }

@@ -278,7 +278,7 @@ impl<'a> SnapshotReader<'a> {
         if self.order.len() < self.index.pages.len()
             || item_count + restored.expired + restored.too_large < restored.items
         {
-            reasons.push("--memory-limit has no room for more; the most-read items are kept".to_owned());
+            reasons.push("--memory-limit is too small for more; the most-read items are kept".to_owned());
         }
         let expired =
             if restored.expired > 0 { format!(", {} expired meanwhile", restored.expired) } else { String::new() };

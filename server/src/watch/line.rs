@@ -88,7 +88,7 @@ fn put_endpoint(from: &Endpoint, line: &mut BytesMut) {
 }
 
 fn put(line: &mut BytesMut, text: std::fmt::Arguments<'_>) {
-    line.write_fmt(text).expect("a buffer takes all that is written to it");
+    line.write_fmt(text).expect("writing to a buffer cannot fail");
 }
 
 fn status_name(status: StoreStatus) -> &'static str {

@@ -94,13 +94,14 @@ fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
 #[test]
 fn the_number_of_watchers_is_limited() {
     let (_shared, watchers) = watchers();
-    let mut handles: Vec<_> =
-        (0..WATCHERS_MAX).map(|_| watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room")).collect();
+    let mut handles: Vec<_> = (0..WATCHERS_MAX)
+        .map(|_| watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("below the limit"))
+        .collect();
     assert!(watchers.register(WatchKinds::NONE, Waker::noop().clone()).is_none());
     handles.pop();
-    handles.push(watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room"));
+    handles.push(watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("below the limit"));
     handles[7].mark_half_closed();
-    let newest = watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("room: one may be gone");
+    let newest = watchers.register(WatchKinds::NONE, Waker::noop().clone()).expect("a half-closed watcher is replaced");
     assert!(watchers.register(WatchKinds::NONE, Waker::noop().clone()).is_none());
     assert!(handles[7].is_evicted() && !handles[8].is_evicted() && !newest.is_evicted());
 }

@@ -79,7 +79,7 @@ fn arguments() -> Result<FaultArgs, String> {
     let mut parsed = FaultArgs { options, scenarios: Vec::new(), inside: None };
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
-        let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is no number"));
+        let number = |text: String| text.parse::<u64>().map_err(|_| format!("{arg}: {text} is not a number"));
         match arg.as_str() {
             "--binary" => parsed.options.binary = value()?,
             // Earlier releases do not give the guarantees about evicted keys.
@@ -97,7 +97,7 @@ fn arguments() -> Result<FaultArgs, String> {
             scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => parsed.scenarios.push(arg),
             _ => {
                 let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay or upgrade";
-                return Err(format!("{arg} is no story: {known}"));
+                return Err(format!("{arg} is not a scenario: {known}"));
             }
         }
     }
@@ -177,5 +177,5 @@ fn run_in_namespaces(scenario: &str, options: &FaultOptions) -> Result<(), Strin
         command.args(["--older", older, "--mixed", &count.to_string()]);
     }
     let status = command.status().map_err(|error| format!("ip netns exec: {error}"))?;
-    if status.success() { Ok(()) } else { Err(format!("ended with {status}")) }
+    if status.success() { Ok(()) } else { Err(format!("exited with {status}")) }
 }

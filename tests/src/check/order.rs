@@ -194,7 +194,7 @@ impl<'a, T: Linearizable> OrderSearch<'a, T> {
 
     /// Closes an operation and returns its bit, which stays in use until [`Self::linearize`] has processed the end.
     fn end(&mut self, index: usize) -> usize {
-        let bit = self.open.remove(&index).expect("what ends has begun");
+        let bit = self.open.remove(&index).expect("an operation begins before it ends");
         self.free.insert(bit);
         bit
     }

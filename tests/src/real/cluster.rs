@@ -125,11 +125,11 @@ impl RealCluster {
     pub fn wait_healthy(&mut self) -> Result<(), String> {
         wait_for(HEALTHY_WITHIN, || {
             if let Some(node) = self.nodes.iter_mut().find_map(|node| node.has_exited().then(|| node.name.clone())) {
-                return Err(format!("{node} has ended by itself"));
+                return Err(format!("{node} has exited unexpectedly"));
             }
             self.nodes.iter().try_for_each(|node| sees_all_healthy(node, self.nodes.len()))
         })
-        .map_err(|why| format!("the cluster is not whole {why}"))
+        .map_err(|why| format!("the cluster is not healthy {why}"))
     }
 }
 

@@ -108,7 +108,7 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
                 RegisterOutcome::ReadFailed
             });
             if outcome == RegisterOutcome::ReadFailed {
-                seen.unexpected.push(format!("a calm cluster answered a read of {}: {}", key_name(key), reply.line));
+                seen.unexpected.push(format!("a stable cluster answered a read of {}: {}", key_name(key), reply.line));
             }
             let end_us = now_us();
             seen.history.push(RegisterOp {
@@ -146,7 +146,7 @@ pub fn create_counters(node: SocketAddr) -> Result<(), String> {
     for key in REGISTERS..counters().end {
         let reply = conn.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::Single).map_err(describe)?;
         if reply.line != "STORED" {
-            return Err(format!("a calm cluster answered a set: {}", reply.line));
+            return Err(format!("a stable cluster answered a set: {}", reply.line));
         }
     }
     Ok(())

@@ -107,6 +107,6 @@ pub fn kills(options: &FaultOptions) -> Result<(), String> {
         "kills: {kills} kills, {} of them of a node that was coming back, {} with another one frozen; {freezes} nodes frozen alone",
         counts.during_recovery, counts.without_majority
     );
-    println!("kills: a node was whole again {longest_return_s:.1} s after its start at most");
+    println!("kills: a node was synced again {longest_return_s:.1} s after its start at most");
     verify("kills", &mut cluster, &ctx, histories, monitor)
 }

@@ -103,10 +103,10 @@ fn processes_load(
     let mut loads = 0;
     for (lines, process) in answers.iter_mut().zip(&mut processes) {
         let reported = lines.find_map(|line| line.strip_prefix(LOADS)?.parse::<usize>().ok());
-        loads += reported.ok_or("a process does not say how often it loaded")?;
+        loads += reported.ok_or("a process does not report how often it loaded")?;
         process.wait().map_err(io_text)?;
     }
-    println!("client: {key}: {} asked in {CLIENTS} processes, {loads} loads", CLIENTS * TASKS_PER_CLIENT);
+    println!("client: {key}: {} requests in {CLIENTS} processes, {loads} loads", CLIENTS * TASKS_PER_CLIENT);
     if allowed.contains(&loads) { Ok(()) } else { Err(format!("{key}: {loads} loads")) }
 }
 
@@ -149,7 +149,7 @@ fn typed(runtime: &Runtime, clients: &[Client], loading: Loading) -> Result<(), 
     runtime.block_on(clients[0].set("of-another-version", r#"{"four":2}"#, 0, 60)).map_err(error_text)?;
     for (key, expected) in [("typed", 1), ("of-another-version", 1), ("typed", 0), ("of-another-version", 0)] {
         let (loads, values) = runtime.block_on(get_typed_everywhere(clients, key, loading));
-        println!("client: {key}: {} asked, {loads} loads", values.len());
+        println!("client: {key}: {} requests, {loads} loads", values.len());
         if loads != expected || values.iter().any(|value| *value != [4, 2]) {
             return Err(format!("{key}: {loads} loads instead of {expected}, or another value"));
         }
@@ -158,7 +158,7 @@ fn typed(runtime: &Runtime, clients: &[Client], loading: Loading) -> Result<(), 
 }
 
 fn check(what: &str, allowed: &[usize], loads: usize, values: Vec<Bytes>, expected: &str) -> Result<(), String> {
-    println!("client: {what}: {} asked, {loads} loads", values.len());
+    println!("client: {what}: {} requests, {loads} loads", values.len());
     let wrong = values.into_iter().find(|value| value != expected);
     match wrong {
         Some(value) => Err(format!("{what}: {value:?} instead of {expected}")),

@@ -120,7 +120,7 @@ fn under_load(
         scope.spawn(|| load.run(options.seed));
         let outcome = load.baseline_hit_rate().and_then(|baseline| {
             let evictions = cluster.nodes[0].stats()?["evictions"];
-            println!("{name}: {baseline:.1} % hits when calm, after {evictions} evictions on n1");
+            println!("{name}: {baseline:.1} % hits at the start, after {evictions} evictions on n1");
             if evictions == 0 { Err("the cache is not full".to_owned()) } else { steps(&mut cluster, &load, baseline) }
         });
         load.is_done.store(true, Ordering::Relaxed);

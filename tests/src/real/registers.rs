@@ -230,9 +230,7 @@ impl<'a> RegisterClient<'a> {
             (RegisterAction::Delete(number), "NOT_FOUND" | "NF", _) => {
                 if self.written[op.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
                     let name = key_name(op.key);
-                    self.log
-                        .unexpected
-                        .push(format!("{name}: delete {number} was told {word} of what was stored before"));
+                    self.log.unexpected.push(format!("{name}: delete {number} got {word} for a stored key"));
                 }
                 RegisterOutcome::Acknowledged
             }

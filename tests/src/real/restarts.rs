@@ -45,7 +45,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
         let node = &mut cluster.nodes[number];
         node.stop()?;
         let stopped = seconds_since(began);
-        let kept_meanwhile = kept(other).map_err(|error| format!("reading while {} is away: {error}", node.name))?;
+        let kept_meanwhile = kept(other).map_err(|error| format!("reading while {} is down: {error}", node.name))?;
         let began = now_us();
         node.start()?;
         wait_for(RETURNS_WITHIN, || match node.admin("/startupz")? {
@@ -83,8 +83,8 @@ fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
         return Err(format!("{} did not wait for its share to be lent", node.name));
     }
     node.terminate()?;
-    let exited = || if node.has_exited() { Ok(()) } else { Err("it goes on".to_owned()) };
-    wait_for(FORCED_STOP_WITHIN, exited).map_err(|why| format!("{} was told twice to stop: {why}", node.name))
+    let exited = || if node.has_exited() { Ok(()) } else { Err("it still runs".to_owned()) };
+    wait_for(FORCED_STOP_WITHIN, exited).map_err(|why| format!("{} got SIGTERM twice: {why}", node.name))
 }
 
 fn fill(node: SocketAddr) -> std::io::Result<()> {

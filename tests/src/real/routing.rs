@@ -60,7 +60,7 @@ pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
     .map_err(|why| format!("the client does not know of the new node {why}"))?;
     check_round("four nodes", &runtime, &client, &cluster)?;
     let gets = cluster.nodes[NODES].stats()?.get("cmd_get").copied().unwrap_or_default();
-    if gets == 0 { Err("the new node was never asked".to_owned()) } else { Ok(()) }
+    if gets == 0 { Err("the new node got no request".to_owned()) } else { Ok(()) }
 }
 
 /// Reads every key several times, and checks how many reads the nodes had to forward.
@@ -69,7 +69,7 @@ fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealClu
         let mut sums = (0, 0);
         for node in &cluster.nodes {
             let stats = node.stats()?;
-            sums.0 += stats.get("reads_forwarded").copied().ok_or("reads_forwarded is not told")?;
+            sums.0 += stats.get("reads_forwarded").copied().ok_or("reads_forwarded is not reported")?;
             sums.1 += stats.get("cmd_get").copied().unwrap_or_default();
         }
         Ok(sums)
@@ -80,7 +80,7 @@ fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealClu
     let seconds = seconds_since(began);
     let after = counts()?;
     let (forwarded, gets) = (after.0 - before.0, after.1 - before.1);
-    println!("client: {what}: {gets} gets in {seconds:.1} s, {forwarded} met a node that is no home");
+    println!("client: {what}: {gets} gets in {seconds:.1} s, {forwarded} reached a node that is not a replica");
     if gets < KEYS as u64 || forwarded * 1000 > gets * FORWARDED_PERMILLE_MAX {
         return Err(format!("{what}: {forwarded} of {gets} gets were forwarded"));
     }
@@ -124,7 +124,7 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
     outcome?;
     let ReadTally { count, failed, missed, longest_us, retries, first_failure } = reads?;
     println!(
-        "client: a node killed and back: {count} reads, {failed} failed, {missed} missed, {retries} asked again, the longest \
+        "client: a node killed and back: {count} reads, {failed} failed, {missed} missed, {retries} retried, the longest \
          {} ms",
         longest_us / 1000
     );

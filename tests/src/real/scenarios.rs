@@ -113,7 +113,7 @@ pub(super) fn with_clients<T>(
         ctx.stop();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
         let contended =
-            contenders.into_iter().flat_map(|contender| contender.join().expect("a rival does not panic")).collect();
+            contenders.into_iter().flat_map(|contender| contender.join().expect("a client does not panic")).collect();
         Ok((Histories { seen, contended, keys: keys.keys() }, outcome?))
     })
 }
@@ -139,7 +139,11 @@ pub(super) fn verify(
         let before = unmet_now(cluster)?;
         let (stable_us, final_reads) = (now_us(), read_everything(&nodes)?);
         let more = unmet_now(cluster)? - before;
-        if more == 0 { Ok((stable_us, final_reads)) } else { Err(format!("{more} reads of a calm cluster were unmet")) }
+        if more == 0 {
+            Ok((stable_us, final_reads))
+        } else {
+            Err(format!("{more} reads of a stable cluster were unmet"))
+        }
     })?;
     let differing = values_that_differ(&nodes, ctx.memory)?;
     histories.seen.push(final_reads);
@@ -175,7 +179,7 @@ pub(super) fn verify(
         broken.push(format!("{} evictions do not fit a run with {:?} memory", monitor.evictions, ctx.memory));
     }
     if monitor.refounded() > 0 {
-        broken.push("partitions were founded anew, though no two nodes were away at once".to_owned());
+        broken.push("partitions were founded anew, though no two nodes were down at once".to_owned());
     }
     if broken.is_empty() {
         println!("{name}: ok");

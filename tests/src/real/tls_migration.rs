@@ -216,7 +216,7 @@ fn has_healthy_ring(node: SocketAddr) -> Result<(), String> {
     let ring = reply.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;
     let healthy =
         ring.members.iter().filter(|one| one.state == MemberState::Alive && one.synced_permille == 1000).count();
-    if healthy == NODES { Ok(()) } else { Err(format!("{node} sees {healthy} nodes whole")) }
+    if healthy == NODES { Ok(()) } else { Err(format!("{node} sees {healthy} healthy nodes")) }
 }
 
 fn key(number: usize) -> String {

@@ -293,7 +293,7 @@ impl Cluster {
         let all: Vec<usize> = (0..cluster.hosts.len()).collect();
         assert!(
             cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
-            "no whole ring at the start"
+            "no healthy ring at the start"
         );
         MemoryPressure::begin(&mut cluster);
         cluster
@@ -1128,7 +1128,7 @@ impl Cluster {
                     self.answer(node, link, &bytes);
                 }
                 Effect::HintDisk(call) => {
-                    let disk = self.disks[node].as_mut().expect("a node that was told of no disk asks nothing of it");
+                    let disk = self.disks[node].as_mut().expect("a node without a disk for hints does not call it");
                     let (latency_us, answer) = disk.perform(call);
                     self.push(latency_us, SimEvent::HintDisk { node, generation, answer });
                 }
@@ -1142,7 +1142,7 @@ impl Cluster {
                         running.time = time;
                     }
                 }
-                Effect::Event(event) => panic!("nobody watches, and yet: {event:?}"),
+                Effect::Event(event) => panic!("an event without a watcher: {event:?}"),
                 Effect::Exit(_) => {
                     let latency_us = self.random.random_range(0..5_000);
                     self.push(latency_us, SimEvent::NameLost { node, generation });

@@ -54,11 +54,11 @@ const CAUSES: [DuplicateCause; 7] = [
 
 /// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 9] =
-    ["beside", "woken", "thawed", "dozed", "together", "deaf", "isolated", "the first lives on", "the second lives on"];
+    ["beside", "woken", "thawed", "dozed", "together", "deaf", "isolated", "the first survives", "the second survives"];
 
 impl DuplicateCause {
     fn kind(self) -> &'static str {
-        COVERAGE[CAUSES.iter().position(|cause| *cause == self).expect("one of them")]
+        COVERAGE[CAUSES.iter().position(|cause| *cause == self).expect("every cause is listed")]
     }
 }
 
@@ -74,7 +74,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     cluster.names[second] = cluster.names[first];
     (0..members).for_each(|node| cluster.start(node));
     let all: Vec<usize> = (0..members).collect();
-    assert!(cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)), "no whole ring at the start");
+    assert!(cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)), "no healthy ring at the start");
     MemoryPressure::begin(&mut cluster);
     let mut clients = MixedClients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
@@ -97,9 +97,9 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     // As in the test with real nodes, pause one member at a time.
     run.pause_each(&survivors);
     run.until_healthy(&survivors, cause);
-    let which = if survivor == first { "the first lives on" } else { "the second lives on" };
+    let which = if survivor == first { "the first survives" } else { "the second survives" };
     let coverage = Coverage::from([(cause.kind(), 1), (which, 1)]);
-    let log = format!("{cause:?} of {first}, trouble {fault}");
+    let log = format!("{cause:?} of {first}, fault {fault}");
     let state = FinalState { members: survivors, with_tombstones: true, log, coverage };
     let mut report = verify(seed, &mut run.cluster, &state, &mut run.clients);
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}, {}", violation.0, state.log));
@@ -205,7 +205,7 @@ impl DuplicateNameRun {
         while !self.cluster.is_healthy(members) {
             self.run_for(100);
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
-            assert!(self.cluster.now_us() < until, "not whole in time after {cause:?} of {}: {views:#?}", self.first);
+            assert!(self.cluster.now_us() < until, "not healthy in time after {cause:?} of {}: {views:#?}", self.first);
         }
     }
 

@@ -230,7 +230,7 @@ impl EventRun {
         let all = run.all();
         assert!(
             run.cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)),
-            "no whole ring at the start"
+            "no healthy ring at the start"
         );
         MemoryPressure::begin(&mut run.cluster);
         run.clients.workload.create_counters(&mut run.cluster);
@@ -480,7 +480,7 @@ impl EventRun {
         while !(self.cluster.is_healthy(&members) && self.has_members(&members)) {
             self.run_for(Duration::from_millis(100));
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
-            assert!(self.cluster.now_us() < until, "not whole in time after {:?}: {views:#?}", self.log);
+            assert!(self.cluster.now_us() < until, "not healthy in time after {:?}: {views:#?}", self.log);
         }
     }
 

@@ -84,7 +84,7 @@ pub const COVERAGE: [&str; 22] = [
     "frames overtaken",
     "hints dropped",
     "evictions",
-    "calm reads that had to hit",
+    "stable reads that had to hit",
 ];
 
 impl ClusterFault {
@@ -351,7 +351,7 @@ impl FaultInjector {
             run_clients(cluster, step);
             waited += step;
             let views: BTreeMap<usize, _> = members.iter().map(|node| (*node, cluster.view(*node))).collect();
-            assert!(waited < Duration::from_secs(90), "not whole 90 s after {plan:?}: {views:#?}");
+            assert!(waited < Duration::from_secs(90), "not healthy 90 s after {plan:?}: {views:#?}");
         }
         for fault in self.active.drain(..) {
             if let ClusterFault::Leave(node) = fault {
@@ -374,5 +374,5 @@ fn has_expected_weights(cluster: &Cluster, members: &[usize]) -> bool {
 
 /// Returns how many partitions a node has re-founded: declared complete though too few replicas had them.
 fn refounded(cluster: &mut Cluster, node: usize) -> u64 {
-    cluster.stat(node, "partitions_refounded").expect("a whole cluster answers")
+    cluster.stat(node, "partitions_refounded").expect("a healthy cluster answers")
 }

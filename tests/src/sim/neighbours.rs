@@ -174,7 +174,7 @@ impl NeighbourRun {
             self.step();
             if self.cluster.now_us() > end_us {
                 let views: Vec<_> = (0..ADDRESSES).map(|host| self.cluster.view(host)).collect();
-                self.report.violations.push(Violation(format!("the clusters are not whole: {views:#?}")));
+                self.report.violations.push(Violation(format!("the clusters are not healthy: {views:#?}")));
             }
         }
     }

@@ -141,7 +141,7 @@ impl PlannedStopRun {
             self.cluster.run_for(Duration::from_millis(self.random.random_range(0..300)));
         }
         let is_healthy = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&all));
-        assert!(is_healthy, "no whole ring after {stopping:?} returned");
+        assert!(is_healthy, "no healthy ring after {stopping:?} returned");
         self.cluster.network.conditions = NetConditions::good();
         self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
         let hits = self.check();

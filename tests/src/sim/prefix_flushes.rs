@@ -20,7 +20,7 @@ use crate::check::registers::Violation;
 /// The cases that a long run of seeds must cover.
 pub const COVERAGE: [&str; 6] = [
     "flushes",
-    "flushes while a node was away",
+    "flushes while a node was down",
     "flushes that ended during faults",
     "misses of flushed items",
     "hits after a flush",
@@ -57,7 +57,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     // The flushed items must not reappear after the tables have dropped the flushes.
     let have_expired = |cluster: &Cluster| state.members.iter().all(|node| pending(cluster, *node) == 0);
     if !cluster.run_until(Duration::from_secs(60), have_expired) {
-        violations.push(Violation("prefix flushes do not end in a calm cluster".to_owned()));
+        violations.push(Violation("prefix flushes do not expire in a stable cluster".to_owned()));
     }
     cluster.run_for(Duration::from_secs(1));
     clients.read_all(&mut cluster, &state.members);

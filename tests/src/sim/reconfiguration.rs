@@ -136,7 +136,7 @@ pub fn change_replicas(seed: u64) -> SimReport {
         run.record(CHANGES[2], String::new());
     }
     run.run_for(Duration::from_secs(2));
-    assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not asked for the change");
+    assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not requested the change");
     stop(&mut run, &[0]);
     run.cluster.given_replicas[0] = Some(to);
     add(&mut run, 0);

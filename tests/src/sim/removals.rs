@@ -98,7 +98,7 @@ pub fn operate_through_faults(seed: u64) -> SimReport {
         _ => run.cancel(&nodes),
     }
     run.cluster.network.conditions = NetConditions::good();
-    run.wait("the ring is whole", |cluster| are_the_ring(cluster, &nodes));
+    run.wait("the ring is healthy", |cluster| are_the_ring(cluster, &nodes));
     run.run_for(500);
     let RemovalRun { mut cluster, clients, state, mut violations, .. } = run;
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));

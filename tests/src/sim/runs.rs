@@ -121,7 +121,7 @@ pub(super) fn random_cluster(
     let all: Vec<usize> = (0..members).collect();
     assert!(
         cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
-        "no whole ring at the start"
+        "no healthy ring at the start"
     );
     MemoryPressure::begin(&mut cluster);
     let faults = FaultInjector::new(&mut cluster, all, usize::from(replicas));
@@ -293,18 +293,18 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
                 violations.extend(check_counter(&workload.history, operation.key, final_value));
             }
             RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
-            _ => violations.push(Violation(format!("a calm cluster did not answer: {operation:?}"))),
+            _ => violations.push(Violation(format!("a stable cluster did not answer: {operation:?}"))),
         }
     }
     let unanswered = contention.history[contention_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
-    violations.extend(unanswered.map(|op| Violation(format!("a calm cluster did not answer: {op:?}"))));
+    violations.extend(unanswered.map(|op| Violation(format!("a stable cluster did not answer: {op:?}"))));
     print_violations(seed, &violations, state);
     let in_doubt = |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
     let failed = workload.history.iter().filter(|operation| in_doubt(operation.outcome)).count()
         + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
     let done = workload.history.len() + contention.history.len() - failed;
     let (searched, mut coverage) = (contention.keys(), total_coverage(cluster, state));
-    coverage.insert("calm reads that had to hit", reads);
+    coverage.insert("stable reads that had to hit", reads);
     SimReport { violations, done, failed, searched, unchecked, coverage }
 }
 
@@ -322,7 +322,7 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     violations.extend(check_hits(cluster, &state.members).0);
     let in_doubt = |operation: &&LeaseOperation| operation.outcome == LeaseOutcome::InDoubt;
     for operation in leases.history[before..].iter().filter(in_doubt) {
-        violations.push(Violation(format!("a calm cluster did not answer: {operation:?}")));
+        violations.push(Violation(format!("a stable cluster did not answer: {operation:?}")));
     }
     print_violations(seed, &violations, state);
     let failed = leases.history.iter().filter(in_doubt).count();
@@ -352,7 +352,7 @@ fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration
         return Vec::new();
     }
     let (differing, what) = (differing(cluster), if state.with_tombstones { "partitions" } else { "items" });
-    vec![Violation(format!("{differing} {what} differ between their homes {within:?} after the last fault"))]
+    vec![Violation(format!("{differing} {what} differ between their replicas {within:?} after the last fault"))]
 }
 
 /// Checks that after a quiet period no node has an operation in flight, and that each is within its limits.

@@ -51,7 +51,7 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(worker)).collect();
         for worker in workers {
-            let (more, covered) = worker.join().expect("a story's panic is caught");
+            let (more, covered) = worker.join().expect("a scenario's panic is caught");
             sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
             add(&mut coverage, covered);
         }
@@ -75,5 +75,5 @@ pub fn assert_coverage(name: &str, coverage: &Coverage, all: &[&str], enough: bo
     let counts: Vec<String> = coverage.iter().map(|(what, count)| format!("{what} {count}")).collect();
     println!("{name} met: {}", counts.join("; "));
     let missing: Vec<&&str> = all.iter().filter(|kind| coverage.get(**kind).is_none_or(|count| *count == 0)).collect();
-    assert!(!enough || env_number("SIM_SEED").is_some() || missing.is_empty(), "no seed has met {missing:?}");
+    assert!(!enough || env_number("SIM_SEED").is_some() || missing.is_empty(), "no seed has covered {missing:?}");
 }

@@ -26,7 +26,7 @@ pub const COVERAGE: [&str; 6] = [
     "one ring only deleted",
     "three rings",
     "each joins the next",
-    "away at the merge",
+    "down at the merge",
 ];
 
 /// The sizes of the rings.
@@ -197,7 +197,12 @@ impl SplitRun {
         while !self.cluster.is_healthy(nodes) {
             self.run_for(STEP);
             let views = || nodes.iter().map(|node| self.cluster.view(*node)).collect::<Vec<_>>();
-            assert!(self.cluster.now_us() < end_us, "no whole ring of {nodes:?} from {:?}: {:#?}", self.rings, views());
+            assert!(
+                self.cluster.now_us() < end_us,
+                "no healthy ring of {nodes:?} from {:?}: {:#?}",
+                self.rings,
+                views()
+            );
         }
     }
 

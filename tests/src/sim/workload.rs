@@ -162,7 +162,7 @@ impl RegisterWorkload {
         for counter in 0..self.counters {
             let name = key_name(self.registers + counter, self.registers);
             let answer = cluster.call(0, &format!("set {name} 0 0 1\r\n0"));
-            assert_eq!(answer, Some(Response::Stored), "a whole cluster does not take a counter");
+            assert_eq!(answer, Some(Response::Stored), "a healthy cluster did not store a counter");
         }
     }
 }

@@ -301,7 +301,7 @@ pub(super) mod tests {
             }
         }
         let [fast, slow] = curves[..] else { panic!("{} curves", curves.len()) };
-        assert_eq!(fast[..3], slow[..3], "the same latencies have the same places");
+        assert_eq!(fast[..3], slow[..3], "the same latencies have the same positions");
         assert!(slow[3].1 < fast[3].1, "the slower one ends higher");
         let longest = |run| {
             let areas = picture.shapes.iter().filter_map(|shape| match shape {

@@ -50,7 +50,7 @@ impl Font {
         decoder.set_transformations(png::Transformations::EXPAND);
         let mut reader = decoder.read_info().expect("the strip is part of the binary");
         let mut greys = vec![0; reader.output_buffer_size().expect("it is small")];
-        let width = reader.next_frame(&mut greys).expect("it is whole").width as usize;
+        let width = reader.next_frame(&mut greys).expect("the strip is a valid PNG").width as usize;
         // The first row of pixels marks where glyphs begin.
         let mut starts: Vec<usize> = (0..width).filter(|at| greys[*at] > 0).collect();
         greys[..width].fill(0);

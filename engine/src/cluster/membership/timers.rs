@@ -90,7 +90,7 @@ impl MembershipTimers {
     /// The number of armed timers.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        debug_assert_eq!(self.queue.len(), self.armed.len(), "each has its place");
+        debug_assert_eq!(self.queue.len(), self.armed.len(), "each armed timer is queued");
         self.armed.len()
     }
 

@@ -219,7 +219,7 @@ pub(crate) struct Disks {
 
 impl Disks {
     pub(crate) fn new(configs: &[DiskConfig]) -> Self {
-        assert!((1..=16).contains(&configs.len()), "a place has four bits for its disk");
+        assert!((1..=16).contains(&configs.len()), "an address has four bits for its disk");
         let tier = |(number, config): (u8, &DiskConfig)| {
             let state = TierState {
                 space: DiskSpace::new(config.segment_bytes),

@@ -149,7 +149,7 @@ impl Commands {
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
-            Requester::Replay(_) => debug_assert!(false, "replays are told before"),
+            Requester::Replay(_) => debug_assert!(false, "the dispatcher handles replays"),
         }
     }
 

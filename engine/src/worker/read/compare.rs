@@ -144,7 +144,7 @@ impl<M> Reads<M> {
         let read = |row: &ComparedKey| {
             let bytes = keys.slice(at..at + usize::from(row.key_len));
             at += bytes.len();
-            KeyRead::of(Key::new(bytes).expect("it was a key when it was asked for"))
+            KeyRead::of(Key::new(bytes).expect("the key was valid when the get started"))
         };
         let reads = rows.iter().map(read).collect();
         let shape = ReplyShape::Values { ticket, with_cas, touching: false };

@@ -78,8 +78,8 @@ impl<T> Slab<T> {
     }
 
     fn add_chunk(&mut self) -> u32 {
-        let number = u32::try_from(self.chunks.len()).expect("fewer chunks than numbers");
-        assert!(number <= u32::MAX / CHUNK_SLOTS as u32, "fewer places than numbers");
+        let number = u32::try_from(self.chunks.len()).expect("chunk indexes fit into u32");
+        assert!(number <= u32::MAX / CHUNK_SLOTS as u32, "slot indexes fit into u32");
         self.chunks.push(Chunk { vacant: u64::MAX, slots: Vec::new() });
         self.non_full.push(number);
         number

@@ -271,7 +271,7 @@ fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
 }
 
 fn own_slot(ctx: &Context<'_>) -> Slot {
-    ctx.topology.me().expect("orders are admitted by members only")
+    ctx.topology.me().expect("only members order writes")
 }
 
 /// The effect of a change on a key.

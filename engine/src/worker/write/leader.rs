@@ -63,7 +63,7 @@ pub(crate) enum WriteOrigin {
 
 /// What a write at the leader is waiting for.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "every write is spread, and a box would cost each one an allocation")]
+#[expect(clippy::large_enum_variant, reason = "every write is replicated, and a box would cost each one an allocation")]
 pub(crate) enum WritePhase {
     /// Waiting for the flush state of a majority of the partition's replicas.
     AwaitFlushState,
