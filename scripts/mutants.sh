@@ -68,40 +68,40 @@ git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents --t
 
 # Quorums counted one short.
 mutant writes_one_short sim engine/src/cluster/quorum.rs \
-  'let needed = wanted(current).max(majority(current.len()));' \
-  'let needed = wanted(current).max(majority(current.len())) - usize::from(copies > 0);'
+  'let needed = requested(current).max(majority(current.len()));' \
+  'let needed = requested(current).max(majority(current.len())) - usize::from(copies > 0);'
 mutant promises_one_short sim engine/src/cluster/quorum.rs \
-  'Self::of_writes(current, next, 0)' \
-  'Self { current: HomeSet::new(current, majority(current.len()) - 1), next: next.map(|homes| Box::new(HomeSet::new(homes, 1))) }'
+  'Self::for_writes(current, next, 0)' \
+  'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim engine/src/worker/read/gather.rs \
-  'self.read_op(homes, next, needed, writer)' \
-  'self.read_op(homes, next, needed - 1, writer)'
+  'self.read_op(replicas, next, needed, writer)' \
+  'self.read_op(replicas, next, needed - 1, writer)'
 
 # Terms not respected.
 mutant entries_not_fenced sim engine/src/store/records.rs \
-  'return Applied::Fenced(promised);' \
+  'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
-mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/order.rs \
+mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/leader.rs \
   'Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {' \
   'Some(ReadResult::Refused(Refusal::Fenced(later))) if later < ballot => {'
 mutant confirmations_not_fenced rules/a_deposed_leader engine/src/replica/mod.rs \
   'return Acknowledgement::Fenced(promised);' \
   'return held;'
 mutant own_deposition_ignored sim engine/src/worker/write/apply.rs \
-  'if held.promised() != lead.ballot {' \
-  'if held.promised() < lead.ballot {'
-mutant unchanged_not_confirmed sim engine/src/worker/write/spread.rs \
+  'if held.promised() != term.ballot {' \
+  'if held.promised() < term.ballot {'
+mutant unchanged_not_confirmed sim engine/src/worker/write/replication.rs \
   'let (entry, newest_at) = newest.unzip();' \
-  'let (entry, newest_at) = newest.unzip(); let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = alone;'
+  'let (entry, newest_at) = newest.unzip(); let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = alone;'
 
 # A new term that does not look.
 mutant never_looks rules/a_new_leader engine/src/worker/write/apply.rs \
-  'Some(version) => lead.whole || version.ballot == lead.ballot,' \
+  'Some(version) => term.digests_match || version.ballot == term.ballot,' \
   'Some(_) => true,'
 mutant always_whole sim engine/src/worker/write/takeover.rs \
-  'takeover.whole &= digest == takeover.digest;' \
+  'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
-mutant looks_without_promise rules/a_home_that_is_looked_at engine/src/replica/mod.rs \
+mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/mod.rs \
   'shared.store.raise_promised(key.partition(), ballot);' \
   'let _ = ballot;'
 
@@ -112,7 +112,7 @@ mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/a
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
   'if must_stay_absent && change' \
   'if false && change'
-mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/look.rs \
+mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/lookup.rs \
   '!mark.covers(newest)' \
   '!mark.covers(newest) || true'
 mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
@@ -122,15 +122,15 @@ mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/s
   ' ^ shard.eviction_mark(partition).stamp.0)' \
   ')'
 mutant late_copies_are_stored evictions/a_late_write engine/src/store/records.rs \
-  '(held.is_none() && self.may_have_evicted(' \
+  '(current.is_none() && self.may_have_evicted(' \
   '(false && self.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
 mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/cluster/recovery.rs \
-  '&standing), needed, needed)' \
-  '&standing), needed, 0)'
-mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/succession.rs \
+  '&status), needed, needed)' \
+  '&status), needed, 0)'
+mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
 mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/refetching.rs \
@@ -142,27 +142,27 @@ mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engi
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   '.filter(|_| !popular.is_empty())' \
   '.filter(|_| popular.is_empty())'
-mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/look.rs \
-  '(leader_is_witness || own.was_quiet)' \
-  '(true || own.was_quiet)'
+mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/lookup.rs \
+  '(leader_is_witness || own.was_idle)' \
+  '(true || own.was_idle)'
 
 # Recovering homes that count.
-mutant recovering_acknowledges rules/a_recovering_home_acknowledges engine/src/replica/mod.rs \
-  'let held = Acknowledgement::Held { synced: shared.is_counted(topology, partition) };' \
+mutant recovering_acknowledges rules/a_recovering_replica_acknowledges engine/src/replica/mod.rs \
+  'let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, partition) };' \
   'let held = Acknowledgement::Held { synced: true };'
-mutant recovering_promises rules/a_recovering_home_promises engine/src/replica/mod.rs \
-  'let synced = shared.is_counted(topology, partition);' \
+mutant recovering_promises rules/a_recovering_replica_promises engine/src/replica/mod.rs \
+  'let synced = shared.counts_in_quorum(topology, partition);' \
   'let synced = true;'
-mutant recovering_reads rules/a_recovering_home_does_not engine/src/replica/mod.rs \
-  'if !shared.is_counted(topology, key.partition()) {' \
+mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/mod.rs \
+  'if !shared.counts_in_quorum(topology, key.partition()) {' \
   'if false {'
-mutant recovering_orders rules/a_recovering_home_orders engine/src/worker/write/order.rs \
-  '} else if !turn.shared.is_counted(turn.topology, request.key.partition()) {' \
+mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
+  '} else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {' \
   '} else if false {' \
-  'if !turn.shared.is_counted(turn.topology, partition) {' \
+  'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
 mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/layout.rs \
-  '(witnesses_needed(homes.len()) - usize::from(whole)).max(1)' \
+  '(witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
 mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/recovering.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
@@ -180,33 +180,33 @@ mutant hints_not_kept repair/what_hints_bring engine/src/cluster/hints/mod.rs \
   'let cost = cost(key); if cost > 0 { return true; }'
 
 mutant evicted_comes_back repair/while_copies engine/src/cluster/repair/difference.rs \
-  'here: list.agreed.max(evicted), there: list.agreed.max(list.evicted)' \
-  'here: list.agreed.max(Stamp(evicted.0 & 0)), there: list.agreed'
+  'local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted)' \
+  'local: list.agreed.max(Stamp(evicted.0 & 0)), remote: list.agreed'
 mutant older_version_mends repair/copies_that_differ engine/src/cluster/repair/difference.rs \
   'their_newest.max(my_newest),' \
   'their_newest.min(my_newest).or(their_newest).or(my_newest),'
-mutant all_holders_send repair/copies_that_differ engine/src/replica/survey.rs \
-  'if !all && !is_made_here && others.iter().any(|other| makers.contains(&Some(*other))) {' \
-  'if false && !is_made_here && others.iter().any(|other| makers.contains(&Some(*other))) {'
+mutant all_holders_send repair/copies_that_differ engine/src/replica/anti_entropy.rs \
+  'if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {' \
+  'if false && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {'
 mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
-  'Some(slot) if Some(slot) != turn.topology.me() => self.send_missed(turn, missed, entry, slot, promised),' \
-  'Some(slot) if Some(slot) != turn.topology.me() => { let _ = entry; self.confirm(missed) }'
+  'Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),' \
+  'Some(slot) if Some(slot) != ctx.topology.me() => { let _ = entry; self.confirm(missed) }'
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
-  'Some(entry) if entry.version == missed.version => self.offer(turn, missed, entry, ballot),' \
-  'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(turn, missed, entry, ballot),'
+  'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
+  'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
 mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repairing.rs \
   'pair.mark_all();' \
   'let _ = pair;'
 
 # Attempts of a write that was tried again.
-mutant late_attempts_ordered sim engine/src/worker/write/order.rs \
-  'if lead.ballot > order.request.upto {' \
+mutant late_attempts_ordered sim engine/src/worker/write/leader.rs \
+  'if term.ballot > write.request.upto {' \
   'if false {'
-mutant late_attempts_ordered_told a_set_that_was_passed_over engine/src/worker/write/order.rs \
-  'if lead.ballot > order.request.upto {' \
+mutant late_attempts_ordered_told a_set_that_was_passed_over engine/src/worker/write/leader.rs \
+  'if term.ballot > write.request.upto {' \
   'if false {'
-mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again engine/src/worker/write/order.rs \
-  'if lead.ballot <= order.request.above {' \
+mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again engine/src/worker/write/leader.rs \
+  'if term.ballot <= write.request.above {' \
   'if false {'
 mutant passed_over_success_counts sim engine/src/worker/write/mod.rs \
   'if !awaited {' \
@@ -214,11 +214,11 @@ mutant passed_over_success_counts sim engine/src/worker/write/mod.rs \
 
 # Leases: who is told to fetch a value anew.
 mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
-  'let marks = if won { item.marks.with(Marks::WON) } else { item.marks };' \
+  'let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };' \
   'let marks = item.marks;'
-mutant lease_answered_at_once leases engine/src/worker/write/spread.rs \
-  'self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));' \
-  'let me = turn.topology.me().expect("a home"); let mut alone = Quorum::of_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, Outcome::Item(_)) { alone } else { quorum }; self.send_spread(turn, id, Spread::new(quorum, Some(ballot), outcome, Some(entry)));'
+mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
+  'self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));' \
+  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } let entry = &entry; let applied = match replicate.resend {'
@@ -229,33 +229,33 @@ mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
   'call.takes_lease && marked(&item)' \
   'false && marked(&item)'
 mutant invalidated_stays_won leases engine/src/cluster/mutation.rs \
-  'next.marks = next.marks.with(Marks::STALE).without(Marks::WON);' \
-  'next.marks = next.marks.with(Marks::STALE);'
+  'next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);' \
+  'next.marks = next.marks.with(ItemMarks::STALE);'
 mutant gat_takes_leases leases engine/src/worker/command/mod.rs \
   'Mutation::GetAndTouch(expiry), parent, None' \
   'Mutation::Fetch(memring_protocol::message::Fetch { expiry: Some(expiry), ..Default::default() }), parent, None'
 mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
-  'if fetched.item.marks.has(Marks::WON) && !fetched.won => {' \
-  'if false && fetched.item.marks.has(Marks::WON) && !fetched.won => {'
-mutant deposed_lease_not_in_doubt leases engine/src/worker/write/spread.rs \
+  'if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>' \
+  'if false && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>'
+mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
   'Some(slot) if !*changed =>' \
-  'Some(slot) if !*changed || matches!(outcome, Outcome::Item(_)) =>'
+  'Some(slot) if !*changed || matches!(outcome, MutationOutcome::Item(_)) =>'
 mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
-  'Mutation::Remove(remove) => *remove == Remove::default(),' \
+  'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
 
 # Several rings: what crosses from one to another, and what a merge leaves.
 mutant gossip_crosses_rings sim/clusters_that engine/src/cluster/membership/identity.rs \
   'tag.ring == self.tag.ring' \
   'true || tag.ring == self.tag.ring'
-mutant links_cross_rings sim/clusters_that engine/src/state/whereabouts.rs \
+mutant links_cross_rings sim/clusters_that engine/src/state/addresses.rs \
   '_ => Admission::Refused,' \
   '_ => Admission::Full,'
 mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
 mutant a_merge_flushes_nothing sim/split_rings engine/src/control/merging.rs \
-  'if merge.flush == Flush::Always {' \
+  'if merge.flush == MergeFlush::Always {' \
   'if false {'
 mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split.rs \
   '(side.has_writes, side.report.has_quorum' \
@@ -263,42 +263,42 @@ mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split
 
 # The ring: who founds it, who may change it, who is in it, where copies are while it changes.
 mutant founders_ask_nobody rules/of_two engine/src/cluster/ring/bootstrap.rs \
-  'founding.consenters.len() == founding.asked.len()' \
-  'founding.consenters.len() <= founding.asked.len()'
+  'founding.consenters.len() == founding.invited.len()' \
+  'founding.consenters.len() <= founding.invited.len()'
 mutant minority_changes_the_ring rules/a_minority engine/src/cluster/ring/acceptor.rs \
   'voters / 2 + 1' \
   'voters / 2'
 mutant all_is_as_many_as_there_were rules/all_homes engine/src/worker/write/mod.rs \
   'if level == Level::All && copies > 1 { COPIES_ALL }' \
   'if false && level == Level::All && copies > 1 { COPIES_ALL }'
-mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/spread.rs \
-  'Some(Quorum::of_writes(layout.homes(partition), layout.next_homes(partition), request.copies))' \
-  'Some(Quorum::of_writes(layout.homes(partition), None, request.copies))'
+mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/replication.rs \
+  'Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))' \
+  'Some(Quorum::for_writes(layout.replicas(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
 mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departing.rs \
-  'let lends = departing.is_leaving || (must_leave && !others.staying.is_empty());' \
-  'let lends = departing.is_leaving;'
+  'let hands_over = departing.is_leaving || (must_leave && !others.staying.is_empty());' \
+  'let hands_over = departing.is_leaving;'
 mutant stops_without_replacing reconfiguration/all_nodes_are_replaced engine/src/cluster/ring/next_move.rs \
-  'self.replaces_absent = is_wanted && self.own.remove_after.is_some();' \
+  'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
 mutant drops_replica_without_all reconfiguration/no_replica_is_dropped engine/src/cluster/ring/next_move.rs \
   'let is_needed = |name: &NodeName| needs_all || *name == mover.name;' \
   'let is_needed = |name: &NodeName| *name == mover.name;'
 mutant stops_without_copies restarts/a_stop_waits_until engine/src/cluster/departure.rs \
-  'let needed = needed_to_stop(homes);' \
+  'let needed = needed_to_stop(replica_count);' \
   'let needed = 0;'
 mutant reads_pass_over_new_homes rules/no_read engine/src/worker/read/gather.rs \
-  'let next = layout.and_then(|layout| layout.next_homes(partition));' \
+  'let next = layout.and_then(|layout| layout.next_replicas(partition));' \
   'let next = None;'
-mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/standing.rs \
+mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
 mutant leavers_copy_lost what_a_leaver_held engine/src/control/layout.rs \
-  'let dwindles = layout.next_homes(partition).is_some_and(|next| next.len() < homes.len());' \
-  'let dwindles = false;'
+  'let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());' \
+  'let shrinks = false;'
 mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/layout.rs \
-  'witnesses_needed(homes.len()) - usize::from(whole)' \
-  'witnesses_needed(homes.len())'
+  'witnesses_needed(replicas.len()) - usize::from(is_complete)' \
+  'witnesses_needed(replicas.len())'
 
 # Forced removals and cancelled drains.
 mutant forced_ring_starts_empty removals/survivors_of engine/src/control/layout.rs \
@@ -319,22 +319,22 @@ mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let entry = &entry; let applied = match replicate.resend {'
 mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/tombstones.rs \
-  'age_ms > TOMBSTONE_LIFE_MS && self.is_settled(tombstone)' \
-  'age_ms > TOMBSTONE_LIFE_MS'
+  'age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)' \
+  'age_ms > TOMBSTONE_TTL_MS'
 mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/tombstones.rs \
-  'age_ms > TOMBSTONE_LIFE_MS && self.is_settled(tombstone)' \
+  'age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)' \
   'age_ms > 1'
 mutant expired_forgotten rules/what_has_expired engine/src/store/records.rs \
-  'if is_item && !is_flushed && !self.is_settled(self.record(place))' \
+  'if is_item && !is_flushed && !self.is_settled(self.record(addr))' \
   'if false && is_item && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/recovering.rs \
   'if has_dropped && self.recovery.must_empty(partition)' \
   'if false && has_dropped && self.recovery.must_empty(partition)'
 mutant sleeper_counts rules/who_returns engine/src/control/liveness.rs \
-  'if alone >= IN_TOUCH && alone + self.round_time() >= self.shared.settings().refound_after {' \
-  'if false && alone >= IN_TOUCH {'
+  'if alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after {' \
+  'if false && alone >= FLUSH_SYNC_TTL {'
 mutant flush_not_told rules/what_was_flushed engine/src/control/liveness.rs \
-  'self.shared.take_flush(status.flush);' \
+  'self.shared.merge_flush(status.flush);' \
   ''
 mutant forgotten_hint_agrees a_hint_whose_value engine/src/worker/write/replay.rs \
   'version.stamp.0.saturating_sub(1)' \
@@ -348,47 +348,47 @@ mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped engine/src/cluste
   'self.unscanned = segments.iter().skip(1)'
 
 # A hint is no copy, and who has another ring config has no say.
-mutant hints_count_as_copies rules/a_hint engine/src/worker/write/spread.rs \
-  'turn.shared.keep_hint(from, &order.request.key, version);' \
-  'turn.shared.keep_hint(from, &order.request.key, version); spread.quorum.yes(from, true);'
+mutant hints_count_as_copies rules/a_hint engine/src/worker/write/replication.rs \
+  'ctx.shared.keep_hint(from, &write.request.key, version);' \
+  'ctx.shared.keep_hint(from, &write.request.key, version); replication.quorum.yes(from, true);'
 
 mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
-  'member.standing = Standing::Changing(share.clone());' \
+  'member.standing = MemberStatus::Changing(share.clone());' \
   'member.share = share.clone();'
 mutant wrong_epoch_accepted rules/no_write engine/src/state/topology.rs \
-  'layout.config.epoch == epoch || previous.is_some_and(|previous| layout.places_alike(previous, partition))' \
+  'layout.config.epoch == epoch || previous.is_some_and(|previous| layout.has_same_replicas(previous, partition))' \
   'layout.config.epoch == epoch || previous.is_some()'
 
 # Order within a term.
 mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before engine/src/control/clocks.rs \
-  'config.members.len() > 1 && self.time' \
-  'config.members.is_empty() && self.time'
+  '&& self.time.clocks.has_no_samples(now.mono)' \
+  '&& false'
 mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clock.rs \
   'Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot))' \
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
 
 # Flushes: what they reach, and what must not come back.
 mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/liveness.rs \
-  'self.shared.take_flush(status.flush);' \
+  'self.shared.merge_flush(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
-mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/write/order.rs \
-  'if !turn.shared.is_in_touch(turn.mono(), turn.topology, partition) {' \
+mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/write/leader.rs \
+  'if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
-  '&& (!flush.committing || flush.took.len() == flush.members)' \
+  '&& (!flush.committing || flush.acked.len() == flush.members)' \
   ''
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush.rs \
   'state.applied = Some(identity);' \
   '(state.applied, state.flush.pending) = (Some(identity), None);'
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
-  'if is_on_each_majority(layout, &took) {' \
-  'if is_on_each_majority(layout, &took) || took.len() >= needed {'
+  'if is_on_each_majority(layout, &acked) {' \
+  'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'
-mutant prefixes_not_in_pages prefix_flush/a_leader_that_was_cut_off engine/src/worker/write/contact.rs \
-  'turn.shared.merge_flushes_of(&page);' \
-  'turn.shared.take_flush(page.flush);'
+mutant prefixes_not_in_pages prefix_flush/a_leader_that_was_cut_off engine/src/worker/write/flush_sync.rs \
+  'ctx.shared.merge_flushes_of(&page);' \
+  'ctx.shared.merge_flush(page.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \
   'if compared.is_none_or(|compared| compared <= batch.begins) {' \
   'if compared.is_none() || now <= batch.begins {'
@@ -398,8 +398,8 @@ mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src
 
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \
-  'self.settle_time(now, base, effects);' \
-  'self.settle_time(now, own, effects);'
+  'self.synchronize(now, base, effects);' \
+  'self.synchronize(now, own, effects);'
 mutant time_set_back clocks/a_nodes_time_never_runs_backwards engine/src/now.rs \
   '_ if base_ms >= shown => Self::of_base(base_ms),' \
   '_ if base_ms > 0 => Self::of_base(base_ms),'

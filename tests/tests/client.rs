@@ -1,4 +1,4 @@
-//! The client library on real nodes and on memcached: see `tests/src/real/straight.rs`. Run by `scripts/client.sh`.
+//! The client library on real nodes and on memcached: see `tests/src/real/routing.rs`. Run by `scripts/client.sh`.
 //!
 //! `MEMRING_BIN` names the program; `MEMCACHED_BIN` that of memcached, without which its test says that it was left out.
 

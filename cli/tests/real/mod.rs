@@ -136,7 +136,7 @@ impl Node {
             let rest = hello.split_once(word).expect("it says so").1;
             rest.split([',', ' ']).next().expect("an address").to_owned()
         };
-        let (peers, admin, advertised) = (after("peers on "), after("admin on "), after("told to others as "));
+        let (peers, admin, advertised) = (after("peers on "), after("admin on "), after("advertised as "));
         let admin = admin.split_once("://").expect("a scheme").1.to_owned();
         // A Unix socket keeps its word, by which commands know it.
         let clients = after("clients on ");

@@ -167,7 +167,7 @@ impl Security {
             ListenTls::Basic => basic,
             ListenTls::Mutual => mutual,
         };
-        // Replies follow the records of their requests (connection/records.rs).
+        // Replies follow the records of their requests (connection/tls_records.rs).
         Some(Session::server(config).map(Session::by_record))
     }
 
