@@ -6,7 +6,10 @@
 mod explain;
 mod fan_out;
 mod findings;
+pub(crate) mod health;
+pub(crate) mod listener;
 mod live;
+pub(crate) mod metrics;
 mod page;
 mod profile;
 mod ring;
@@ -31,18 +34,17 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::acceptor::TlsAcceptor;
-use crate::admin_door::{AdminClient, AdminListener};
-use crate::attending::RestoreProgress;
-use crate::clock::Clock;
-use crate::context::ServerContext;
-use crate::control::ControlHandle;
-use crate::health;
-use crate::inspect::HISTORY_INTERVAL;
-use crate::joining::JoinProblems;
-use crate::metrics::Metrics;
-use crate::profile::Profiler;
+use crate::admin::listener::{AdminClient, AdminListener};
+use crate::admin::metrics::Metrics;
+use crate::node::context::ServerContext;
+use crate::node::control::ControlHandle;
+use crate::node::join::JoinProblems;
+use crate::run::acceptor::TlsAcceptor;
+use crate::runtime::clock::Clock;
 use crate::security::Security;
+use crate::storage::job::RestoreProgress;
+use crate::telemetry::inspect::HISTORY_INTERVAL;
+use crate::telemetry::profile::Profiler;
 
 pub(crate) use self::fan_out::fan_out_limit;
 

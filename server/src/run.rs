@@ -3,10 +3,13 @@
 //! The calling thread becomes the control thread: it accepts connections, and runs the engine's control, the admin port
 //! and the signal handlers. The other threads are the workers and, with `--data-dir`, one for the hint files.
 
+pub(crate) mod acceptor;
+pub(crate) mod banner;
 mod identity;
 mod persistence;
 mod preflight;
 mod shutdown;
+pub(crate) mod worker;
 mod workers;
 
 use std::cell::RefCell;
@@ -26,35 +29,39 @@ use tokio::sync::{mpsc, oneshot, watch};
 use self::identity::Identity;
 pub use self::preflight::check_start;
 use self::workers::{control_loop, start_workers};
-use crate::acceptor::{self, ClientAcceptor, Dispatcher, PeerAcceptor, TlsAcceptor};
+use crate::admin::metrics::Metrics;
 use crate::admin::{self, Admin};
-use crate::attending::RestoreProgress;
-use crate::backlog::Backlog;
-use crate::client_socket::ClientListener;
-use crate::clock::Clock;
 use crate::config::{BoundAddresses, Config};
-use crate::context::{Auth, ServerContext};
-use crate::control::{self, ControlEffects};
-use crate::data_dir::DataDir;
-use crate::facts::Resources;
-use crate::gauges::{Connections, Traffic};
-use crate::hint_disk::{self, HintDisk};
-use crate::joining::{JoinProblems, Joiner};
-use crate::large::LargeValueBudget;
-use crate::link::LinkBudget;
-use crate::metrics::Metrics;
-use crate::pid_file::PidFile;
-use crate::profile::Profiler;
-use crate::rates::RateLimits;
-use crate::reactor::ThreadWaker;
-use crate::reload::Reloader;
+use crate::limits::backlog::Backlog;
+use crate::limits::cgroup;
+use crate::limits::connections::{Connections, Traffic};
+use crate::limits::large_values::LargeValueBudget;
+use crate::limits::rates::RateLimits;
+use crate::net::listener::ClientListener;
+use crate::net::reactor::ThreadWaker;
+use crate::net::sockets;
+use crate::node::context::{Auth, ServerContext};
+use crate::node::control::{self, ControlEffects};
+use crate::node::join::{JoinProblems, Joiner};
+use crate::node::reload::Reloader;
+use crate::node::resources::Resources;
+use crate::peer::link::LinkBudget;
+use crate::run::acceptor::{ClientAcceptor, Dispatcher, PeerAcceptor, TlsAcceptor};
+use crate::run::worker::Phase;
+use crate::runtime::clock::Clock;
+use crate::runtime::data_dir::DataDir;
+use crate::runtime::pid_file::PidFile;
+use crate::runtime::process;
+use crate::runtime::signals::{Hangups, Signals, StopReason};
+use crate::runtime::threads;
 use crate::security::gossip::SecureGossipSocket;
-use crate::signals::{Hangups, Signals, StopReason};
-use crate::spans::Traces;
-use crate::stopwatch::Latencies;
-use crate::value_disks::ValueDisks;
-use crate::worker::Phase;
-use crate::{cgroup, hello, log, process, sockets, threads};
+use crate::storage::hint_disk::{self, HintDisk};
+use crate::storage::job::RestoreProgress;
+use crate::storage::value_disks::ValueDisks;
+use crate::telemetry::latency::Latencies;
+use crate::telemetry::log;
+use crate::telemetry::profile::Profiler;
+use crate::telemetry::spans::Traces;
 
 /// Clients that connect right after the start wait this long for the ring, instead of getting the error that there is
 /// none.
@@ -162,7 +169,7 @@ async fn run(
         return Ok(());
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.compat.backlog)?;
-    hello::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
+    banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();

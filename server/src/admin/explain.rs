@@ -12,8 +12,8 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::Serialize;
 
 use super::{Admin, fan_out};
-use crate::admin_door::AdminClient;
-use crate::readable::readable;
+use crate::admin::listener::AdminClient;
+use crate::telemetry::escape::readable;
 
 pub(super) const NODE_PATH: &str = "/api/node/key";
 

@@ -16,11 +16,11 @@ use memring_protocol::text::uri_decoded;
 use serde::{Deserialize, Serialize};
 
 use super::{Admin, fan_out};
-use crate::admin_door::AdminClient;
-use crate::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
-use crate::log;
-use crate::readable::readable;
-use crate::stopwatch::BOUNDS_US;
+use crate::admin::listener::AdminClient;
+use crate::telemetry::escape::readable;
+use crate::telemetry::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
+use crate::telemetry::latency::BOUNDS_US;
+use crate::telemetry::log;
 
 /// The query parameters of `/api/node` and `/api/live`.
 #[derive(Clone, Copy, Deserialize)]
@@ -216,8 +216,8 @@ impl HotKeyView {
 }
 
 impl SlowRequestView {
-    fn new(slow: &crate::inspect::SlowRequest) -> Self {
-        let crate::inspect::SlowRequest { at_ms, us, command, outcome, key } = slow;
+    fn new(slow: &crate::telemetry::inspect::SlowRequest) -> Self {
+        let crate::telemetry::inspect::SlowRequest { at_ms, us, command, outcome, key } = slow;
         Self { at_ms: *at_ms, us: *us, command, outcome, key: readable(key) }
     }
 }

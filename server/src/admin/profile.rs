@@ -8,8 +8,8 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
 use super::{Admin, page};
-use crate::admin_door::AdminClient;
-use crate::profile::{Profile, SECONDS, flame, pprof};
+use crate::admin::listener::AdminClient;
+use crate::telemetry::profile::{Profile, SECONDS, flame, pprof};
 
 /// The default duration of a flame graph, short enough for a person to wait.
 const FLAME_GRAPH_SECONDS: u32 = 10;

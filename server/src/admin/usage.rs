@@ -9,8 +9,8 @@ use memring_engine::report::cluster_view;
 use serde::Serialize;
 
 use super::{Admin, fan_out};
-use crate::admin_door::AdminClient;
-use crate::usage::UsageReport;
+use crate::admin::listener::AdminClient;
+use crate::telemetry::usage::UsageReport;
 
 pub(super) const NODE_PATH: &str = "/api/node/usage";
 

@@ -11,8 +11,8 @@ use super::accounts::Accounts;
 use super::receiver::receiver;
 use super::units::{boolean, bytes, duration, weight};
 use super::{AuthFile, Config, IoBackend, LogFormat, SystemUser, ciphers, disks, join, listen};
-use crate::data_dir::DataDir;
-use crate::process;
+use crate::runtime::data_dir::DataDir;
+use crate::runtime::process;
 
 const MIB: u64 = 1024 * 1024;
 

@@ -10,7 +10,7 @@ use super::input::Input;
 use super::large_block::needs_large_block;
 use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall, WorkerRequest};
-use crate::watch::CloseReason;
+use crate::telemetry::watch::CloseReason;
 
 impl Connection {
     pub(super) fn is_binary(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use memring_engine::now::Mono;
 
 use super::clients::Mailbox;
-use crate::large::{LargeValueBudget, ReceivePermit};
+use crate::limits::large_values::{LargeValueBudget, ReceivePermit};
 
 /// How long a large value waits for the budget before it is refused. It is longer than a stalled client can hold a
 /// permit.

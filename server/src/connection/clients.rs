@@ -19,12 +19,12 @@ use super::input::SPARE_INPUT_BYTES_MAX;
 use super::prefetch::PrefetchBatch;
 use super::read_buffer::ReadBuffer;
 use super::replies::{OUTPUT_BYTES_MAX, Replies, SPARE_OUTPUT_BYTES_MAX};
-use crate::context::ServerContext;
-use crate::event_loop::EffectHandler;
-use crate::gauges::Traffic;
-use crate::inspect::SlowRequestTracker;
-use crate::reactor::LocalWaker;
-use crate::stopwatch::{CommandOutcome, LatencyRecorder};
+use crate::limits::connections::Traffic;
+use crate::net::reactor::LocalWaker;
+use crate::node::context::ServerContext;
+use crate::peer::event_loop::EffectHandler;
+use crate::telemetry::inspect::SlowRequestTracker;
+use crate::telemetry::latency::{CommandOutcome, LatencyRecorder};
 
 /// The longest get line. Gets of 18,000 keys occur in practice and take 187 KB.
 pub(super) const GET_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -7,8 +7,8 @@ use memring_engine::now::Now;
 use memring_tls::TlsError;
 
 use super::Connection;
-use crate::reactor::Schedule;
-use crate::watch::CloseReason;
+use crate::net::reactor::Schedule;
+use crate::telemetry::watch::CloseReason;
 
 /// Bytes that are read and discarded before a close. Unread input makes the kernel send a reset, which would discard
 /// our last replies.

@@ -19,7 +19,7 @@ use super::pending::{PendingReply, ReplyPart};
 use super::pipeline::Footprint;
 use super::server_commands::is_http;
 use super::{Connection, Mode, Stall, footprint};
-use crate::stopwatch::{CommandLabel, CommandOutcome};
+use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 
 /// Pipelined commands that are parsed and answered together.
 type Batch<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;

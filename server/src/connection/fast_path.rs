@@ -17,7 +17,7 @@ use super::prefetch::PrefetchIndex;
 use super::replies::OUTPUT_BYTES_MAX;
 use super::timeouts::Timeout;
 use super::{Connection, Mode, Stall};
-use crate::reactor::Schedule;
+use crate::net::reactor::Schedule;
 
 impl Connection {
     /// Whether the connection is idle, so that its next command may take the fast path. Called before a wait.

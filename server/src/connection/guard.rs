@@ -12,10 +12,10 @@ use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, ParseSt
 use super::Connection;
 use super::demand::{Access, RequiredAccess};
 use super::meter::Payers;
-use crate::budget::Priority;
-use crate::client_socket::KeyPrefix;
 use crate::config::{Rights, Role};
-use crate::rates::AppliedLimit;
+use crate::limits::rates::AppliedLimit;
+use crate::limits::token_bucket::Priority;
+use crate::net::listener::KeyPrefix;
 
 /// The rights, rate limits and key prefix of a restricted client.
 pub(super) struct AccessGuard {

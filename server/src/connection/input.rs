@@ -12,8 +12,8 @@ use memring_engine::now::Mono;
 
 use super::buffer_pool::{BufferPool, PooledBuffer};
 use super::read_buffer::ReadBuffer;
-use crate::large::ReceivePermit;
-use crate::reactor::{ReadResult, Socket};
+use crate::limits::large_values::ReceivePermit;
+use crate::net::reactor::{ReadResult, Socket};
 
 /// The minimum buffer size for one read: enough for several pipelined requests, or for an item of the default `-I`.
 const READ_BYTES: usize = 16 * 1024;
@@ -180,8 +180,8 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
-    use crate::large::LargeValueBudget;
-    use crate::reactor::RawStream;
+    use crate::limits::large_values::LargeValueBudget;
+    use crate::net::reactor::RawStream;
 
     /// A socket, and the other end of it.
     fn sockets() -> (Socket, UnixStream) {

@@ -14,7 +14,7 @@ use super::input::Input;
 use super::pending::ReplyPart;
 use super::server_commands::reply_part;
 use super::{Connection, Stall, WorkerRequest};
-use crate::large::LARGE_VALUE_BYTES;
+use crate::limits::large_values::LARGE_VALUE_BYTES;
 
 /// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block. Only a get line
 /// can be as long, and that never announces its length.

@@ -13,7 +13,7 @@ use super::clients::GET_LINE_BYTES_MAX;
 use super::input::Input;
 use super::long_get::LongGet;
 use super::{Connection, Mode, Stall};
-use crate::watch::CloseReason;
+use crate::telemetry::watch::CloseReason;
 
 /// An unterminated get line longer than this is parsed in pieces.
 const KEPT_BYTES: usize = 64 * 1024;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use memring_engine::now::Mono;
 use smallvec::SmallVec;
 
-use crate::rates::Quota;
+use crate::limits::rates::Quota;
 
 /// The quotas to which a reply's bytes are charged.
 pub(super) type Payers = SmallVec<[Arc<Quota>; 2]>;
@@ -53,9 +53,9 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Priority;
     use crate::config::{LimitScope, RateLimit};
-    use crate::rates::RateLimits;
+    use crate::limits::rates::RateLimits;
+    use crate::limits::token_bucket::Priority;
 
     #[test]
     fn each_reply_is_paid_by_those_that_its_request_is_for() {

@@ -64,14 +64,14 @@ use self::partial::PartialRequest;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeout;
 use self::watch::WatchStream;
-use crate::backlog::BacklogShare;
 use crate::config::Rights;
-use crate::event_loop::EventLoop;
-use crate::gauges::ConnectionPermit;
-use crate::reactor::{LocalWaker, RawStream, ReadResult, Readiness, Schedule, Socket, Task};
-use crate::registry::ConnectionEntry;
-use crate::signals::StopReason;
-use crate::watch::CloseReason;
+use crate::limits::backlog::BacklogShare;
+use crate::limits::connections::ConnectionPermit;
+use crate::limits::registry::ConnectionEntry;
+use crate::net::reactor::{LocalWaker, RawStream, ReadResult, Readiness, Schedule, Socket, Task};
+use crate::peer::event_loop::EventLoop;
+use crate::runtime::signals::StopReason;
+use crate::telemetry::watch::CloseReason;
 
 /// A worker's event loop.
 pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;

@@ -7,7 +7,7 @@ use memring_engine::now::Now;
 use super::input::Input;
 use super::replies::Replies;
 use super::{Connection, Stall};
-use crate::reactor::Socket;
+use crate::net::reactor::Socket;
 
 /// The most bytes that a connection sends in one time slice, so that a fast reader of a large value cannot monopolise
 /// the thread.

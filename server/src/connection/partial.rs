@@ -10,7 +10,7 @@ use memring_engine::now::{Mono, Now};
 
 use super::input::{Input, PARTIAL_BYTES_MAX};
 use super::{Connection, Mode, Stall};
-use crate::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
+use crate::limits::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
 
 /// How often a large partial request checks whether memory has become short.
 const PRESSURE_POLL: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use memring_engine::now::Mono;
 use memring_protocol::binary::BinaryResponder as Request;
 
-use crate::stopwatch::CommandLabel;
+use crate::telemetry::latency::CommandLabel;
 
 /// Which part of a client's command a request covers, and how much of its reply is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -21,8 +21,8 @@ use super::pipeline::{Footprint, Pipeline};
 use super::reply_filter::ReplyFilter;
 use super::sizes::{is_pinned, pinned_values, response_bytes, with_misses};
 use super::tls_records::RecordBoundaries;
-use crate::client_socket::KeyPrefix;
-use crate::large::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit, SendPermit};
+use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit, SendPermit};
+use crate::net::listener::KeyPrefix;
 
 /// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
 /// Large values count although they are not copied. A single reply may exceed it.
@@ -353,7 +353,7 @@ mod tests {
     use memring_protocol::text::MetaLine;
 
     use super::*;
-    use crate::large::PINNED_VALUE_BYTES_MIN;
+    use crate::limits::large_values::PINNED_VALUE_BYTES_MIN;
 
     fn values(key: &'static str) -> Response {
         large_values(key, Bytes::from_static(b"v"))

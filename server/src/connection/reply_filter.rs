@@ -4,7 +4,7 @@ use memring_engine::now::Mono;
 use memring_protocol::text::Response;
 
 use super::meter::{Meter, Payers};
-use crate::client_socket::KeyPrefix;
+use crate::net::listener::KeyPrefix;
 
 /// The post-processing of one connection's replies. Most connections need none.
 #[derive(Debug)]

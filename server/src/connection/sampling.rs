@@ -12,7 +12,7 @@ use memring_protocol::text::Command;
 
 use super::Connection;
 use super::demand::RequiredAccess;
-use crate::usage::UsageSample;
+use crate::telemetry::usage::UsageSample;
 
 impl Connection {
     /// Lets the worker answer commands from the local store, times them, and returns how many it has answered.

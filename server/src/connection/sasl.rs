@@ -13,7 +13,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use super::input::Input;
 use super::{Connection, Stall};
 use crate::config::Credential;
-use crate::process;
+use crate::runtime::process;
 
 /// The realm of users who name none. memcached takes the host name for it.
 pub(super) static REALM: LazyLock<Option<String>> = LazyLock::new(process::host_name);

@@ -16,12 +16,12 @@ use super::input::Input;
 use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall, WorkerRequest};
 use crate::config::{Credential, Rights};
-use crate::context::{Auth, ServerContext};
-use crate::inspect::lines;
-use crate::logins::LOGIN_WAIT;
-use crate::registry::ConnectionState;
-use crate::signals::StopReason;
-use crate::watch::CloseReason;
+use crate::limits::logins::LOGIN_WAIT;
+use crate::limits::registry::ConnectionState;
+use crate::node::context::{Auth, ServerContext};
+use crate::runtime::signals::StopReason;
+use crate::telemetry::inspect::lines;
+use crate::telemetry::watch::CloseReason;
 
 /// Whether these are the arguments of `stats conns`. Like memcached, it ignores further words.
 pub(super) fn is_stats_conns(arguments: &[u8]) -> bool {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use memring_protocol::text::{Response, miss_line};
 
 use super::pending::ReplyPart;
-use crate::large::PINNED_VALUE_BYTES_MIN;
+use crate::limits::large_values::PINNED_VALUE_BYTES_MIN;
 
 /// Counts the values of a response that need the large value budget.
 pub(super) fn pinned_values(response: &Response) -> usize {

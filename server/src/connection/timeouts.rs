@@ -7,8 +7,8 @@ use memring_engine::now::{Mono, Now};
 
 use super::Connection;
 use super::input::Input;
-use crate::backlog::OVERLOAD_TIMEOUT;
-use crate::watch::CloseReason;
+use crate::limits::backlog::OVERLOAD_TIMEOUT;
+use crate::telemetry::watch::CloseReason;
 
 /// How long a client may pause within a large data block, or stop reading a large value while the budget for those is
 /// low. Meanwhile it holds memory that others need.

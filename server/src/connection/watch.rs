@@ -8,9 +8,9 @@ use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{ErrorReply, WatchKinds};
 
 use super::{Connection, Mode, Stall};
-use crate::reactor::{ReadResult, Schedule};
-use crate::registry::ConnectionState;
-use crate::watch::WatchHandle;
+use crate::limits::registry::ConnectionState;
+use crate::net::reactor::{ReadResult, Schedule};
+use crate::telemetry::watch::WatchHandle;
 
 /// How often a watcher that has closed its sending side is checked for still being connected.
 const HALF_CLOSED_POLL: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use memring_protocol::ring::NodeName;
 
-use crate::clock::Clock;
 use crate::config::Config;
-use crate::process;
+use crate::runtime::clock::Clock;
+use crate::runtime::process;
 use crate::security::Security;
 
 /// What a node has before it opens anything.

@@ -5,12 +5,12 @@ use std::rc::Rc;
 use memring_engine::now::Mono;
 
 use super::Process;
-use crate::attending::JobRunner;
 use crate::config::Config;
-use crate::control::ControlLoop;
-use crate::data_dir::DataDir;
-use crate::signals::Signals;
-use crate::snapshot::{SnapshotContent, SnapshotFile};
+use crate::node::control::ControlLoop;
+use crate::runtime::data_dir::DataDir;
+use crate::runtime::signals::Signals;
+use crate::storage::job::JobRunner;
+use crate::storage::snapshot::{SnapshotContent, SnapshotFile};
 
 impl Process {
     /// Saves the items for the next start, if there is a data directory or a disk. Without `control`, a member of a

@@ -14,8 +14,9 @@ use rustix::fs::{Access, access};
 use super::identity::Identity;
 use super::workers::may_use_uring;
 use crate::config::Config;
-use crate::data_dir::may_write;
-use crate::{sockets, threads};
+use crate::net::sockets;
+use crate::runtime::data_dir::may_write;
+use crate::runtime::threads;
 
 /// Fails with one line if the start would. Otherwise returns the addresses that must be free by then.
 pub fn check_start(config: &Config) -> Result<Vec<SocketAddr>, String> {

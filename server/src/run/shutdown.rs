@@ -13,9 +13,9 @@ use std::time::Duration;
 use memring_engine::control::Control;
 
 use super::Process;
-use crate::control::ControlLoop;
-use crate::signals::Signals;
-use crate::worker::{Phase, STOP_GRACE};
+use crate::node::control::ControlLoop;
+use crate::run::worker::{Phase, STOP_GRACE};
+use crate::runtime::signals::Signals;
 
 /// The time that the stop announcement gets to be sent on the open links.
 const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);

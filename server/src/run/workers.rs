@@ -11,17 +11,18 @@ use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::Process;
-use crate::acceptor::WorkerHandle;
-use crate::clock::Clock;
+use crate::admin;
 use crate::config::IoBackend;
-use crate::control::{ControlEffects, ControlLoop};
-use crate::event_loop::{EventLoop, LoopParts};
-use crate::link::handshake::preamble;
-use crate::link::{CONTROL_LINK, Links};
-use crate::reactor::{Poller, Reactor};
-use crate::spans::Traces;
-use crate::worker::{HANDOFFS_MAX, WorkerThread};
-use crate::{admin, threads};
+use crate::net::reactor::{Poller, Reactor};
+use crate::node::control::{ControlEffects, ControlLoop};
+use crate::peer::event_loop::{EventLoop, LoopParts};
+use crate::peer::link::handshake::preamble;
+use crate::peer::link::{CONTROL_LINK, Links};
+use crate::run::acceptor::WorkerHandle;
+use crate::run::worker::{HANDOFFS_MAX, WorkerThread};
+use crate::runtime::clock::Clock;
+use crate::runtime::threads;
+use crate::telemetry::spans::Traces;
 
 /// The handles for passing sockets to the workers, and those for joining their threads.
 pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);

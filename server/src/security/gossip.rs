@@ -8,8 +8,8 @@ use std::sync::Arc;
 use memring_tls::{GossipSeal, Keyring, OpenError, OpenedPacket, random_bytes};
 
 use super::Security;
-use crate::clock::Clock;
-use crate::gossip_socket::GossipSocket;
+use crate::net::gossip_socket::GossipSocket;
+use crate::runtime::clock::Clock;
 
 /// A gossip socket that encrypts and authenticates packets.
 pub(crate) struct SecureGossipSocket {

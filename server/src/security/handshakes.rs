@@ -16,7 +16,7 @@ use memring_tls::{SecureStream, Session};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::threads;
+use crate::runtime::threads;
 
 /// The maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 1024;

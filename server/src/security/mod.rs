@@ -22,9 +22,9 @@ use memring_tls::{Keyring, PeerConfigs, ServerConfig, ServerCredentials, Session
 use parking_lot::Mutex;
 
 use self::plain_peers::PlainPeers;
-use crate::clock::Clock;
 use crate::config::{Config, ListenTls, SecurityOptions};
-use crate::gauges::SharedCounter;
+use crate::limits::connections::SharedCounter;
+use crate::runtime::clock::Clock;
 
 /// How often the files are checked for changes. They are reloaded only after being unchanged for one interval, because
 /// a certificate and its key are separate files.

@@ -1,0 +1,300 @@
+//! Counts and limits this process's client connections, and counts their bytes.
+//!
+//! The counters that change with every read and write exist once for each worker, which alone writes to them. So
+//! workers do not share a cache line.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use memring_engine::now::Mono;
+use memring_engine::state::Counter;
+use parking_lot::Mutex;
+
+use crate::limits::registry::{ConnectionEntry, Registry};
+use crate::net::listener::{Endpoint, KeyPrefix};
+
+/// A counter of rare events that any thread may increment.
+#[derive(Debug, Default)]
+pub(crate) struct SharedCounter(AtomicU64);
+
+impl SharedCounter {
+    /// Adds one.
+    pub(crate) fn increment(&self) {
+        self.add(1);
+    }
+
+    /// Adds `count`.
+    pub(crate) fn add(&self, count: u64) {
+        self.0.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// Returns the count.
+    pub(crate) fn value(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Client connections of the process.
+#[derive(Debug, Default)]
+pub(crate) struct Connections {
+    pub(crate) registry: Registry,
+    /// The limit of connections from one address, if there is one. `by_address` counts them.
+    per_address: Option<u32>,
+    by_address: Mutex<BTreeMap<IpAddr, u32>>,
+    /// Connections refused by the limit for their address. They also count in `rejected`.
+    pub(crate) rejected_by_address: SharedCounter,
+    current: AtomicU64,
+    total: SharedCounter,
+    rejected: SharedCounter,
+    /// Connections that started with the text protocol, and with the binary protocol.
+    pub(crate) spoke_text: SharedCounter,
+    pub(crate) spoke_binary: SharedCounter,
+    /// Closed because they were idle.
+    pub(crate) idle_kicks: SharedCounter,
+    /// Closed because they sent nothing within a large data block.
+    pub(crate) slow_senders: SharedCounter,
+    /// Closed because they did not read their replies.
+    pub(crate) slow_readers: SharedCounter,
+    /// Logins tried.
+    pub(crate) logins: SharedCounter,
+    /// Failed logins.
+    pub(crate) failed_logins: SharedCounter,
+    /// Logins that were delayed because others from their address had failed.
+    pub(crate) delayed_logins: SharedCounter,
+    /// Commands that their users may not send.
+    pub(crate) denied: SharedCounter,
+    /// The number of listeners that currently cannot accept.
+    paused: AtomicU64,
+    pauses: SharedCounter,
+    paused_us: SharedCounter,
+}
+
+impl Connections {
+    /// Creates the counters, with a limit of connections from one address. 0 means no limit.
+    pub(crate) fn limited(per_address: u32) -> Self {
+        Self { per_address: (per_address > 0).then_some(per_address), ..Self::default() }
+    }
+
+    /// Admits a connection. Counts it as rejected and returns `None` if `limit` are open, or too many from its address.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        limit: u64,
+        from: Endpoint,
+        to: Endpoint,
+        now: Mono,
+    ) -> Option<ConnectionPermit> {
+        // Only the control thread admits connections, so the check and the increment cannot race.
+        if self.current() >= limit {
+            self.rejected.increment();
+            return None;
+        }
+        if !self.admit_address(&from) {
+            self.rejected.increment();
+            self.rejected_by_address.increment();
+            return None;
+        }
+        self.current.fetch_add(1, Ordering::Relaxed);
+        self.total.increment();
+        let entry = self.registry.add_client(from, to, now);
+        Some(ConnectionPermit { connections: Arc::clone(self), entry, prefix: None, protocol: None })
+    }
+
+    /// Counts a connection from an address, unless there are too many. Those by Unix sockets have none and are not counted.
+    fn admit_address(&self, from: &Endpoint) -> bool {
+        let (Some(limit), Some(address)) = (self.per_address, from.address()) else { return true };
+        let mut by_address = self.by_address.lock();
+        let open = by_address.entry(address).or_default();
+        let is_below_limit = *open < limit;
+        *open += u32::from(is_below_limit);
+        is_below_limit
+    }
+
+    fn release_address(&self, from: &Endpoint) {
+        let (Some(_), Some(address)) = (self.per_address, from.address()) else { return };
+        let mut by_address = self.by_address.lock();
+        if let Some(open) = by_address.get_mut(&address) {
+            *open -= 1;
+            if *open == 0 {
+                by_address.remove(&address);
+            }
+        }
+    }
+
+    /// Notes that a listener cannot accept.
+    pub(crate) fn pause(&self) {
+        self.pauses.increment();
+        self.paused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Adds to the time in which listeners could not accept.
+    pub(crate) fn paused_for(&self, time: Duration) {
+        let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.paused_us.add(us);
+    }
+
+    /// Notes that a listener can accept again.
+    pub(crate) fn resume(&self) {
+        self.paused.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Whether all listeners can accept.
+    pub(crate) fn is_accepting(&self) -> bool {
+        self.paused.load(Ordering::Relaxed) == 0
+    }
+
+    /// Returns how often a listener had to pause.
+    pub(crate) fn pauses(&self) -> u64 {
+        self.pauses.value()
+    }
+
+    /// Returns the total time of the pauses, in microseconds.
+    pub(crate) fn paused_us(&self) -> u64 {
+        self.paused_us.value()
+    }
+
+    pub(crate) fn current(&self) -> u64 {
+        self.current.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.total.value()
+    }
+
+    pub(crate) fn rejected(&self) -> u64 {
+        self.rejected.value()
+    }
+}
+
+/// An admitted connection. It counts against the limits until it is dropped.
+#[derive(Debug)]
+pub(crate) struct ConnectionPermit {
+    connections: Arc<Connections>,
+    entry: Arc<ConnectionEntry>,
+    /// The key prefix of its listener.
+    pub(crate) prefix: Option<KeyPrefix>,
+    /// The protocol of its listener, if that overrides `--protocol`.
+    pub(crate) protocol: Option<&'static str>,
+}
+
+impl ConnectionPermit {
+    /// Returns the connection's entry in the registry.
+    pub(crate) fn entry(&self) -> &Arc<ConnectionEntry> {
+        &self.entry
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        self.connections.registry.remove(&self.entry);
+        self.connections.release_address(self.entry.from());
+        self.connections.current.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// One worker's counters of client bytes and of requests in flight. Only that worker's thread writes to them.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub(crate) struct Traffic {
+    read: Counter,
+    written: Counter,
+    started: Counter,
+    finished: Counter,
+}
+
+impl Traffic {
+    pub(crate) fn count_read(&self, bytes: usize) {
+        self.read.add(bytes as u64);
+    }
+
+    pub(crate) fn count_written(&self, bytes: usize) {
+        self.written.add(bytes as u64);
+    }
+
+    /// Counts a request that could not be answered immediately.
+    pub(crate) fn count_started(&self) {
+        self.started.increment();
+    }
+
+    /// Counts requests that are no longer in flight.
+    pub(crate) fn count_finished(&self, requests: usize) {
+        self.finished.add(requests as u64);
+    }
+
+    /// Returns the number of requests in flight.
+    pub(crate) fn in_flight(&self) -> u64 {
+        // The worker may finish requests between the two loads.
+        let finished = self.finished.value();
+        self.started.value().saturating_sub(finished)
+    }
+
+    /// Returns the bytes read and the bytes written.
+    pub(crate) fn bytes(&self) -> (u64, u64) {
+        (self.read.value(), self.written.value())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_counted_in_and_out() {
+        let connections = Arc::new(Connections::default());
+        let admit = || {
+            let end = Endpoint::Unix("/run/m.sock".into());
+            connections.admit(1, end.clone(), end, Mono(0))
+        };
+        let first = admit().expect("there is room");
+        assert!(admit().is_none());
+        assert_eq!(connections.registry.lines(Mono(0)).len(), 4);
+        drop(first);
+        assert!(connections.registry.lines(Mono(0)).is_empty());
+        assert!(admit().is_some());
+        assert_eq!((connections.current(), connections.total(), connections.rejected()), (0, 2, 1));
+    }
+
+    #[test]
+    fn one_address_cannot_take_the_connections_of_others() {
+        let connections = Arc::new(Connections::limited(2));
+        let admit = |from: &str| {
+            let end = |text: &str| Endpoint::Tcp(text.parse().expect("an address"));
+            connections.admit(5, end(from), end("127.0.0.1:11211"), Mono(0))
+        };
+        let first = admit("10.0.0.1:1");
+        let _second = admit("10.0.0.1:2").expect("there is room");
+        assert!(admit("10.0.0.1:3").is_none() && admit("10.0.0.2:1").is_some());
+        let unix = Endpoint::Unix("/run/m.sock".into());
+        let _local = [(); 3].map(|()| connections.admit(5, unix.clone(), unix.clone(), Mono(0)).expect("not counted"));
+        assert!(admit("10.0.0.2:1").is_none(), "there are five in all");
+        assert_eq!((connections.rejected(), connections.rejected_by_address.value()), (2, 1));
+        drop(first);
+        assert!(admit("10.0.0.1:3").is_some());
+        assert_eq!(*connections.by_address.lock(), BTreeMap::from([("10.0.0.1".parse().expect("legal"), 1)]));
+    }
+
+    #[test]
+    fn requests_are_in_flight_until_they_end() {
+        let traffic = Traffic::default();
+        (0..3).for_each(|_| traffic.count_started());
+        traffic.count_finished(1);
+        assert_eq!(traffic.in_flight(), 2);
+        traffic.count_finished(2);
+        assert_eq!(traffic.in_flight(), 0);
+    }
+
+    #[test]
+    fn the_node_accepts_unless_a_listener_cannot() {
+        let connections = Connections::default();
+        connections.pause();
+        connections.pause();
+        connections.paused_for(Duration::from_millis(3));
+        connections.resume();
+        assert!(!connections.is_accepting());
+        connections.resume();
+        assert!(connections.is_accepting());
+        assert_eq!((connections.pauses(), connections.paused_us()), (2, 3000));
+    }
+}

@@ -1,0 +1,244 @@
+//! The memory budget for large values in transit between clients and the node, shared by all connections.
+//!
+//! A value from a client counts in full as soon as it is announced, so every upload that has started can finish.
+//! Clients wait for the budget first come, first served. A value sent to clients counts once however many receive it,
+//! because they share its bytes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::connections::SharedCounter;
+
+/// A larger value is received into an allocation of its own, and sent without being copied.
+pub(crate) const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX;
+
+/// A value of at least this size needs a permit to be sent. Smaller ones are bounded by each connection's output limit.
+pub(crate) const PINNED_VALUE_BYTES_MIN: usize = 1024 * 1024;
+
+/// The budget in each direction is the memory limit divided by this, but at least the largest item.
+const MEMORY_SHARE: usize = 8;
+
+/// The granularity of the receive budget.
+const UNIT_BYTES: usize = 4096;
+
+/// The process's memory budget for large values that are received from or sent to clients.
+#[derive(Debug)]
+pub(crate) struct LargeValueBudget {
+    bytes_max: usize,
+    /// The receive budget. A value holds it from its announcement until the store has it.
+    incoming: Arc<Semaphore>,
+    received_bytes: AtomicUsize,
+    /// How many clients wait for the receive budget.
+    waiting: AtomicUsize,
+    sent: Mutex<Pinned>,
+    /// Values that were reported as misses, because the send budget was exhausted.
+    pub(crate) missed: SharedCounter,
+}
+
+/// The values that are being sent, by the address of their first byte. The address is unique because each permit keeps
+/// its value alive.
+#[derive(Debug, Default)]
+struct Pinned {
+    bytes: usize,
+    readers: BTreeMap<usize, usize>,
+}
+
+impl LargeValueBudget {
+    /// Creates a budget of an eighth of the memory limit, but at least the largest item.
+    pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
+        let bytes_max = item_bytes_max.max(memory_limit_bytes / MEMORY_SHARE);
+        Arc::new(Self {
+            bytes_max,
+            incoming: Arc::new(Semaphore::new(units(bytes_max) as usize)),
+            received_bytes: AtomicUsize::new(0),
+            waiting: AtomicUsize::new(0),
+            sent: Mutex::default(),
+            missed: SharedCounter::default(),
+        })
+    }
+
+    /// Reserves budget to receive `bytes`, if enough is free and nobody is waiting.
+    pub(crate) fn try_reserve_receive(self: &Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
+        let permit = Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()?;
+        Some(self.receive_permit(bytes, permit))
+    }
+
+    /// Waits for budget to receive `bytes`. Never returns `None`, since the semaphore is never closed.
+    pub(crate) async fn reserve_receive(self: Arc<Self>, bytes: usize) -> Option<ReceivePermit> {
+        let _waiting = WaiterGuard::of(&self);
+        let permit = Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()?;
+        Some(self.receive_permit(bytes, permit))
+    }
+
+    /// Whether a client waits for the receive budget.
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
+    }
+
+    fn receive_permit(self: &Arc<Self>, bytes: usize, permit: OwnedSemaphorePermit) -> ReceivePermit {
+        self.received_bytes.fetch_add(bytes, Ordering::Relaxed);
+        ReceivePermit { bytes, large: Arc::clone(self), _permit: permit }
+    }
+
+    /// Reserves budget to send a value, if enough is free. It always succeeds if the same value is already being sent.
+    pub(crate) fn try_reserve_send(self: &Arc<Self>, value: &Bytes) -> Option<SendPermit> {
+        let mut sent = self.sent.lock();
+        let Pinned { bytes, readers } = &mut *sent;
+        let address = value.as_ptr().addr();
+        match readers.get_mut(&address) {
+            Some(readers) => *readers += 1,
+            None if *bytes + value.len() > self.bytes_max => return None,
+            None => {
+                *bytes += value.len();
+                readers.insert(address, 1);
+            }
+        }
+        Some(SendPermit { value: value.clone(), large: Arc::clone(self) })
+    }
+
+    /// Whether half of the send budget is in use, so that stalled readers must give up their permits.
+    pub(crate) fn is_send_budget_low(&self) -> bool {
+        self.sent_bytes() >= self.bytes_max / 2
+    }
+
+    /// Bytes of values that are being received.
+    pub(crate) fn received_bytes(&self) -> usize {
+        self.received_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of values that are being sent.
+    pub(crate) fn sent_bytes(&self) -> usize {
+        self.sent.lock().bytes
+    }
+}
+
+/// Reserved budget for a value that is being received. Dropping it releases the budget.
+#[derive(Debug)]
+pub(crate) struct ReceivePermit {
+    bytes: usize,
+    large: Arc<LargeValueBudget>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for ReceivePermit {
+    fn drop(&mut self) {
+        self.large.received_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// Counts a client as waiting until it is dropped.
+struct WaiterGuard<'a>(&'a AtomicUsize);
+
+impl<'a> WaiterGuard<'a> {
+    fn of(large: &'a LargeValueBudget) -> Self {
+        large.waiting.fetch_add(1, Ordering::Relaxed);
+        Self(&large.waiting)
+    }
+}
+
+impl Drop for WaiterGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Converts bytes to permits. Every item's size fits: see `memring_protocol::limits`.
+fn units(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
+}
+
+/// Reserved budget for a value that is being sent. Dropping it releases the budget.
+#[derive(Debug)]
+pub(crate) struct SendPermit {
+    /// Keeps the value alive, so that its address is not reused.
+    value: Bytes,
+    large: Arc<LargeValueBudget>,
+}
+
+impl Drop for SendPermit {
+    fn drop(&mut self) {
+        let mut sent = self.large.sent.lock();
+        let address = self.value.as_ptr().addr();
+        let Some(readers) = sent.readers.get_mut(&address) else { return };
+        *readers -= 1;
+        if *readers == 0 {
+            sent.readers.remove(&address);
+            sent.bytes -= self.value.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn what_is_received_is_bounded_by_one_item_or_an_eighth_of_memory() {
+        let most = 10 * UNIT_BYTES;
+        for (item, memory) in [(most, 7 * most), (UNIT_BYTES, 8 * most)] {
+            let large = LargeValueBudget::new(item, memory);
+            let first = large.try_reserve_receive(most - UNIT_BYTES).expect("there is room");
+            assert!(
+                large.try_reserve_receive(UNIT_BYTES + 1).is_none() && large.try_reserve_receive(usize::MAX).is_none()
+            );
+            let second = large.try_reserve_receive(1).expect("there is room");
+            assert_eq!(large.received_bytes(), most - UNIT_BYTES + 1);
+            drop(first);
+            assert_eq!(large.received_bytes(), 1);
+            drop(second);
+            assert!(large.try_reserve_receive(most).is_some());
+        }
+    }
+
+    #[test]
+    fn a_waiter_for_the_budget_is_not_overtaken() {
+        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
+        let mut cx = Context::from_waker(Waker::noop());
+        let first = large.try_reserve_receive(6 * UNIT_BYTES);
+        let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
+        assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.has_waiters());
+        assert!(large.try_reserve_receive(1).is_none(), "what is free is kept for whoever came first");
+        drop(first);
+        let Poll::Ready(Some(permit)) = waiting.as_mut().poll(&mut cx) else { panic!("there is room") };
+        assert!(!large.has_waiters() && large.received_bytes() == 8 * UNIT_BYTES);
+        assert!(
+            large.try_reserve_receive(2 * UNIT_BYTES).is_some() && large.try_reserve_receive(3 * UNIT_BYTES).is_none()
+        );
+        drop(permit);
+    }
+
+    #[test]
+    fn who_gives_up_waiting_stands_in_nobodys_way() {
+        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
+        let first = large.try_reserve_receive(6 * UNIT_BYTES);
+        {
+            let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
+            assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        assert!(first.is_some() && !large.has_waiters() && large.try_reserve_receive(4 * UNIT_BYTES).is_some());
+    }
+
+    #[test]
+    fn a_value_that_many_are_sent_counts_once() {
+        let large = LargeValueBudget::new(100, 0);
+        let (one, other) = (Bytes::from(vec![1; 60]), Bytes::from(vec![2; 60]));
+        let pins: Vec<_> = (0..3).map(|_| large.try_reserve_send(&one).expect("there is room")).collect();
+        assert_eq!(large.sent_bytes(), 60);
+        assert!(large.try_reserve_send(&other).is_none());
+        for pin in pins {
+            assert!(large.try_reserve_send(&other).is_none());
+            drop(pin);
+        }
+        assert_eq!(large.sent_bytes(), 0);
+        assert!(large.try_reserve_send(&other).is_some());
+    }
+}

@@ -1,0 +1,329 @@
+//! The reactor of one thread: a single wait serves all its sockets, wake-ups and deadlines.
+//!
+//! A [`Task`] owns a socket. It runs when the socket is ready, when it is woken, or at its deadline. It does what is
+//! possible without blocking, and returns when it wants to run again. Tasks must tolerate spurious runs, so a late
+//! wake-up for a reused index, or a deadline that has moved, does no harm.
+//!
+//! One iteration waits, then runs the tasks with ready sockets, the deferred tasks, those whose deadline has passed,
+//! and those that were woken. A task that yields goes to the back of the run queue and runs only after the other ready
+//! tasks, so none can starve the rest. A task is taken out of its slot while it runs, so it can register and wake
+//! others.
+//!
+//! The reactor waits with epoll or with io_uring. In the latter case io_uring also receives and sends, and epoll
+//! handles only wake-ups from other threads. Must not know what tasks do.
+
+mod registration;
+mod socket;
+mod tasks;
+mod tls;
+mod waker;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_engine::now::{Mono, Now};
+use memring_uring::{Ring, RingEvent};
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
+
+use self::registration::Registration;
+pub(crate) use self::socket::{RawStream, ReadResult, Readiness, Socket};
+use self::tasks::Tasks;
+use self::tls::TlsBuffers;
+use self::waker::RunQueue;
+pub(crate) use self::waker::{LocalWaker, ThreadWaker};
+use crate::runtime::clock::Clock;
+
+/// The most epoll events that one iteration handles before it checks the deadlines.
+const EVENTS_MAX: usize = 256;
+
+/// The most deferred tasks in one batch. Each holds its read buffer until it runs.
+const DEFERRED_MAX: usize = 32;
+
+/// With at least this many ready sockets, it pays to defer tasks and batch their work.
+const BUSY_SOCKETS_MIN: usize = 4;
+
+/// The epoll token for wake-ups from other threads.
+const REMOTE: Token = Token(usize::MAX);
+
+/// A state machine that a [`Reactor`] runs.
+pub(crate) trait Task {
+    /// Does what is possible without blocking, and returns when to run again.
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule;
+}
+
+/// When a task is to run again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Schedule {
+    /// When its socket is ready or it is woken, or at the deadline if there is one.
+    Wait(Option<Mono>),
+    /// After the other ready tasks have run.
+    Yield,
+    /// Later in this iteration, in a batch with the other deferred tasks.
+    Defer,
+    /// Never: the task is dropped.
+    Done,
+}
+
+/// The epoll instance of a reactor. It is created before the thread starts, so that other threads can get its waker.
+pub(crate) struct Poller {
+    poll: Poll,
+    remote: Arc<ThreadWaker>,
+}
+
+impl Poller {
+    pub(crate) fn new() -> io::Result<Self> {
+        let poll = Poll::new()?;
+        let remote = Arc::new(ThreadWaker::new(mio::Waker::new(poll.registry(), REMOTE)?));
+        Ok(Self { poll, remote })
+    }
+
+    /// Returns the handle with which other threads wake this one.
+    pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
+        &self.remote
+    }
+}
+
+/// Runs the tasks of one thread. The module's documentation describes the scheduling.
+pub(crate) struct Reactor {
+    clock: Clock,
+    now: Cell<Now>,
+    // Dropped before the descriptor that it watches.
+    uring: OnceCell<Rc<RefCell<Ring>>>,
+    poll: RefCell<Poll>,
+    events: RefCell<Events>,
+    /// Whether several sockets are ready in this iteration.
+    is_busy: Cell<bool>,
+    /// The tasks that have returned [`Schedule::Defer`].
+    deferred: RefCell<Vec<usize>>,
+    tasks: RefCell<Tasks>,
+    run_queue: Rc<RunQueue>,
+    remote: Arc<ThreadWaker>,
+    /// Buffers for TLS sockets.
+    scratch: Rc<TlsBuffers>,
+}
+
+impl Reactor {
+    pub(crate) fn new(poller: Poller, clock: Clock) -> Self {
+        let Poller { poll, remote } = poller;
+        Self {
+            clock,
+            now: Cell::new(clock.now()),
+            uring: OnceCell::new(),
+            poll: RefCell::new(poll),
+            events: RefCell::new(Events::with_capacity(EVENTS_MAX)),
+            is_busy: Cell::new(false),
+            deferred: RefCell::default(),
+            tasks: RefCell::default(),
+            run_queue: Rc::default(),
+            remote,
+            scratch: Rc::new(TlsBuffers::new()),
+        }
+    }
+
+    /// Uses io_uring for all sockets that are registered from now on. Only the calling thread may use the reactor
+    /// afterwards. Fails if the system does not allow io_uring.
+    pub(crate) fn enable_uring(&self) -> io::Result<()> {
+        let uring = Ring::new(&*self.poll.borrow())?;
+        self.uring.get_or_init(|| Rc::new(RefCell::new(uring)));
+        Ok(())
+    }
+
+    /// Whether the kernel reports this reactor's waits as iowait.
+    pub(crate) fn counts_as_iowait(&self) -> bool {
+        self.uring.get().is_some_and(|uring| uring.borrow().counts_as_iowait())
+    }
+
+    /// Returns the cached time of this iteration.
+    pub(crate) fn now(&self) -> Now {
+        self.now.get()
+    }
+
+    /// Whether enough sockets are ready for [`Schedule::Defer`] to pay.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy.get()
+    }
+
+    /// Refreshes and returns the cached time.
+    pub(crate) fn read_clock(&self) -> Now {
+        let now = self.clock.now();
+        self.now.set(now);
+        now
+    }
+
+    /// Registers a socket and creates its task, which runs once at the start and whenever the socket is ready. The task
+    /// must call [`Socket::begin`] once the socket is connected.
+    pub(crate) fn register(
+        &self,
+        stream: RawStream,
+        task: impl FnOnce(Socket, Rc<LocalWaker>) -> Box<dyn Task>,
+    ) -> io::Result<()> {
+        let waker = self.tasks.borrow_mut().reserve(|index| LocalWaker::new(index, &self.run_queue, &self.remote));
+        let index = waker.index();
+        let socket = if let Some(uring) = self.uring.get() {
+            Socket::registered(Registration::new(uring, index, &stream), stream)
+        } else {
+            let interests = Interest::READABLE | Interest::WRITABLE;
+            let source = &mut SourceFd(&stream.as_fd().as_raw_fd());
+            if let Err(error) = self.poll.borrow().registry().register(source, Token(index), interests) {
+                self.tasks.borrow_mut().free(index);
+                return Err(error);
+            }
+            Socket::new(stream)
+        };
+        waker.wake();
+        let task = task(socket, waker);
+        self.tasks.borrow_mut().fill(index, task);
+        Ok(())
+    }
+
+    /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready.
+    pub(crate) fn run_once(&self, until: Mono) -> io::Result<()> {
+        let wait = if self.run_queue.is_empty() {
+            until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
+        } else {
+            Duration::ZERO
+        };
+        match self.uring.get() {
+            Some(uring) => self.poll_uring(uring, wait)?,
+            None => self.poll_epoll(wait)?,
+        }
+        if self.is_busy.replace(false) {
+            self.run_deferred();
+        }
+        while let Some(index) = self.next_due() {
+            self.run(index, Readiness::NOTHING);
+        }
+        // The count is fixed here: a task that is woken or yields during this loop waits until the sockets have been
+        // polled again.
+        for _ in 0..self.run_queue.len() {
+            if let Some(index) = self.run_queue.next() {
+                self.run(index, Readiness::NOTHING);
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_epoll(&self, wait: Duration) -> io::Result<()> {
+        let mut events = self.events.borrow_mut();
+        if let Err(error) = self.poll.borrow_mut().poll(&mut events, Some(wait))
+            && error.kind() != io::ErrorKind::Interrupted
+        {
+            return Err(error);
+        }
+        self.read_clock();
+        self.is_busy.set(self.is_busy.get() || events.iter().count() >= BUSY_SOCKETS_MIN);
+        for event in events.iter() {
+            match event.token() {
+                REMOTE => self.remote.take_woken().into_iter().for_each(|index| self.run(index, Readiness::NOTHING)),
+                Token(index) => self.run(index, Readiness::of(event)),
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_uring(&self, uring: &RefCell<Ring>, wait: Duration) -> io::Result<()> {
+        self.is_busy.set(uring.borrow_mut().wait(wait)? >= BUSY_SOCKETS_MIN);
+        self.read_clock();
+        loop {
+            // A separate statement ends the borrow, because the task uses the ring.
+            let event = uring.borrow_mut().next_event();
+            match event {
+                None => return Ok(()),
+                Some(RingEvent::Others) => self.poll_epoll(Duration::ZERO)?,
+                Some(RingEvent::Writable(index)) => self.run(index, Readiness::WRITE),
+                Some(RingEvent::Readable(index)) => {
+                    self.run(index, Readiness::READ);
+                    uring.borrow_mut().hold(index);
+                }
+            }
+        }
+    }
+
+    fn run_deferred(&self) {
+        let mut deferred = self.deferred.take();
+        deferred.drain(..).for_each(|index| self.run(index, Readiness::NOTHING));
+        // Reuse the allocation.
+        self.deferred.replace(deferred);
+    }
+
+    /// Whether the next iteration will find work without waiting.
+    pub(crate) fn has_more(&self) -> bool {
+        !self.run_queue.is_empty() || self.events.borrow().iter().count() == EVENTS_MAX
+    }
+
+    /// Returns the earliest deadline of any task.
+    pub(crate) fn next_deadline(&self) -> Mono {
+        self.tasks.borrow().next_deadline()
+    }
+
+    /// Drops all tasks.
+    pub(crate) fn drop_tasks(&self) {
+        // A separate statement ends the borrow, because dropping a task may wake others.
+        let tasks = self.tasks.take();
+        drop(tasks);
+    }
+
+    /// Returns the handle with which other threads wake this one.
+    pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
+        &self.remote
+    }
+
+    /// Returns the buffers that [`Socket::with_tls`] needs.
+    pub(crate) fn scratch(&self) -> &Rc<TlsBuffers> {
+        &self.scratch
+    }
+
+    /// Returns the run queue, which also wakes the tokio task that drives the reactor on the control thread.
+    pub(crate) fn run_queue(&self) -> &RunQueue {
+        &self.run_queue
+    }
+
+    fn next_due(&self) -> Option<usize> {
+        let now = self.now.get().mono;
+        let mut tasks = self.tasks.borrow_mut();
+        if tasks.next_deadline() > now { None } else { tasks.take_due() }
+    }
+
+    #[inline(always)]
+    fn run(&self, index: usize, ready: Readiness) {
+        // A separate statement ends the borrow, because a task may register others.
+        let task = self.tasks.borrow_mut().take(index);
+        let Some(mut task) = task else { return };
+        let next = task.run(self.now.get(), ready);
+        let mut tasks = self.tasks.borrow_mut();
+        match next {
+            Schedule::Wait(deadline) => {
+                tasks.put_back(index, task, deadline);
+            }
+            Schedule::Yield => tasks.put_back(index, task, None).wake(),
+            Schedule::Defer => {
+                tasks.put_back(index, task, None);
+                drop(tasks);
+                self.deferred.borrow_mut().push(index);
+                if self.deferred.borrow().len() == DEFERRED_MAX {
+                    self.run_deferred();
+                }
+            }
+            Schedule::Done => {
+                tasks.free(index);
+                drop(tasks);
+                drop(task);
+            }
+        }
+    }
+}
+
+impl AsRawFd for Reactor {
+    /// The descriptor is readable when an iteration would find work.
+    fn as_raw_fd(&self) -> RawFd {
+        self.poll.borrow().as_raw_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+//! The state that all threads of a node share: accounts, limits, telemetry, and the channel for stop requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_engine::state::Shared;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use crate::config::{Accounts, AuthFile, Config};
+use crate::doctor::recent::RecentCounts;
+use crate::limits::logins::LoginThrottle;
+use crate::node::resources::Resources;
+use crate::runtime::signals::StopReason;
+use crate::security::Security;
+use crate::storage::value_disks::ValueDisks;
+use crate::telemetry::inspect::{History, SlowRequests};
+use crate::telemetry::spans::{Exemplars, SpanCounts};
+use crate::telemetry::usage::UsageWindow;
+use crate::telemetry::watch::Watchers;
+
+/// The state that the workers and the control thread share.
+pub(crate) struct ServerContext {
+    pub(crate) resources: Resources,
+    /// The accounts that may log in. With `None` every client has full rights.
+    pub(crate) auth: Option<Auth>,
+    pub(crate) login_throttle: LoginThrottle,
+    /// How long a client may take to send a command.
+    pub(crate) request_timeout: Option<Duration>,
+    /// How long a client may send no command.
+    pub(crate) idle_timeout: Option<Duration>,
+    /// Requests the process to stop. The first request is enough.
+    pub(crate) stops: mpsc::Sender<StopReason>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) watchers: Arc<Watchers>,
+    pub(crate) security: Arc<Security>,
+    pub(crate) history: History,
+    pub(crate) recent: RecentCounts,
+    pub(crate) slow: Arc<SlowRequests>,
+    pub(crate) usage: Arc<UsageWindow>,
+    pub(crate) exemplars: Arc<Exemplars>,
+    pub(crate) spans: Arc<SpanCounts>,
+    /// Files for values, if there are any.
+    pub(crate) disks: Option<ValueDisks>,
+}
+
+impl ServerContext {
+    pub(crate) fn new(
+        config: &Config,
+        shared: Arc<Shared>,
+        resources: Resources,
+        stops: mpsc::Sender<StopReason>,
+        security: Arc<Security>,
+        disks: Option<ValueDisks>,
+    ) -> Self {
+        let timeout = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
+        let (request_timeout, idle_timeout) = (timeout(config.request_timeout_s), timeout(config.idle_timeout_s));
+        let watchers = Arc::new(Watchers::new(Arc::clone(&shared), resources.clock));
+        let auth = config.auth_file.as_ref().map(Auth::new);
+        let login_throttle = LoginThrottle::new();
+        Self {
+            resources,
+            auth,
+            login_throttle,
+            request_timeout,
+            idle_timeout,
+            stops,
+            shared,
+            watchers,
+            security,
+            history: History::default(),
+            recent: RecentCounts::default(),
+            slow: Arc::default(),
+            usage: Arc::default(),
+            exemplars: Arc::default(),
+            spans: Arc::default(),
+            disks,
+        }
+    }
+}
+
+/// The current accounts of `--auth-file`.
+pub(crate) struct Auth {
+    path: String,
+    /// Locked only to clone the pointer at a login, and to replace it at a reload.
+    accounts: Mutex<Arc<Accounts>>,
+}
+
+impl Auth {
+    fn new(file: &AuthFile) -> Self {
+        let auth = Self { path: file.path.clone(), accounts: Mutex::new(Arc::new(file.accounts.clone())) };
+        auth.log_warnings(&file.accounts);
+        auth
+    }
+
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        Arc::clone(&self.accounts.lock())
+    }
+
+    fn log_warnings(&self, accounts: &Accounts) {
+        for warning in accounts.warnings() {
+            tracing::warn!("--auth-file {}: {warning}", self.path);
+        }
+    }
+
+    /// Reads the file again, and keeps the previous accounts if it is invalid. Clients that are logged in keep their
+    /// rights.
+    pub(crate) fn reload(&self) {
+        match Accounts::read(&self.path) {
+            Ok(accounts) => {
+                self.log_warnings(&accounts);
+                *self.accounts.lock() = Arc::new(accounts);
+                tracing::info!("reloaded --auth-file {}", self.path);
+            }
+            Err(why) => tracing::warn!("cannot reload --auth-file {}: {why}; keeping the previous accounts", self.path),
+        }
+    }
+}

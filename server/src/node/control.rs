@@ -1,0 +1,177 @@
+//! The tasks of the control thread, which pass gossip packets, clock readings, disk reads and admin calls to the
+//! engine's control.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_engine::control::Control;
+use memring_engine::effect::Effect;
+use memring_engine::now::Now;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use crate::node::context::ServerContext;
+use crate::peer::event_loop::{EffectHandler, EventLoop};
+use crate::security::gossip::SecureGossipSocket;
+use crate::storage::hint_disk::HintDisk;
+
+/// The control thread's event loop.
+pub(crate) type ControlLoop = EventLoop<Control, ControlEffects>;
+
+/// The largest packet that UDP carries.
+const PACKET_BYTES_MAX: usize = 64 * 1024;
+
+/// How often the wall clock is read, and so how soon a correction takes effect.
+const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a call of the admin port waits for the control loop: less than the command line waits for the admin port.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Performs the effects that only the control thread has.
+pub(crate) struct ControlEffects {
+    udp: Rc<SecureGossipSocket>,
+    hint_disk: Option<HintDisk>,
+    context: Arc<ServerContext>,
+    /// Receives the reason when the process must exit.
+    exit: Cell<Option<oneshot::Sender<String>>>,
+}
+
+impl ControlEffects {
+    pub(crate) fn new(
+        udp: Rc<SecureGossipSocket>,
+        hint_disk: Option<HintDisk>,
+        context: Arc<ServerContext>,
+        exit: oneshot::Sender<String>,
+    ) -> Self {
+        Self { udp, hint_disk, context, exit: Cell::new(Some(exit)) }
+    }
+}
+
+impl EffectHandler for ControlEffects {
+    fn perform(&self, _now: Now, effect: Effect) {
+        match effect {
+            Effect::Packet(to, packet) => {
+                // Gossip tolerates loss, so a packet for a full socket is dropped.
+                if let Err(error) = self.udp.try_send_to(&packet, to) {
+                    tracing::debug!(%to, %error, "cannot send a packet");
+                }
+            }
+            Effect::HintDisk(call) => {
+                if let Some(disk) = &self.hint_disk {
+                    disk.call(call);
+                }
+            }
+            Effect::ReadDisk(read) => {
+                if let Some(disks) = &self.context.disks {
+                    disks.read(self.context.shared.settings().workers.into(), read);
+                }
+            }
+            Effect::Exit(reason) => {
+                // The receiver is gone if the process is exiting already.
+                let _ = self.exit.take().map(|exit| exit.send(reason));
+            }
+            // The effect is not logged, because it can hold values.
+            _ => tracing::error!("unexpected effect in the control thread"),
+        }
+    }
+}
+
+type Call = Box<dyn FnOnce(&mut Control, Now, &mut Vec<Effect>) + Send>;
+
+/// Lets the handlers of the admin port call the engine's control.
+#[derive(Clone)]
+pub(crate) struct ControlHandle(mpsc::Sender<Call>);
+
+/// The calls of a [`ControlHandle`].
+pub(crate) struct ControlCalls(mpsc::Receiver<Call>);
+
+impl ControlHandle {
+    pub(crate) fn new() -> (Self, ControlCalls) {
+        let (sender, receiver) = mpsc::channel(1);
+        (Self(sender), ControlCalls(receiver))
+    }
+
+    /// Runs `call` on the control loop and returns its result. Returns `None` without ever running it if the loop is
+    /// not running, as while items are restored.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        let call: Call = Box::new(move |control, now, effects| {
+            if !sender.is_closed() {
+                let _ = sender.send(call(control, now, effects));
+            }
+        });
+        let exchange = async {
+            self.0.send(call).await.ok()?;
+            result.await.ok()
+        };
+        tokio::time::timeout(CALL_TIMEOUT, exchange).await.ok().flatten()
+    }
+}
+
+/// Spawns the control thread's tasks, which run for ever.
+pub(crate) fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
+    tokio::task::spawn_local(run_loop(Rc::clone(thread)));
+    tokio::task::spawn_local(receive_packets(Rc::clone(thread)));
+    tokio::task::spawn_local(poll_clock(Rc::clone(thread)));
+    tokio::task::spawn_local(run_calls(Rc::clone(thread), calls));
+}
+
+/// Runs the event loop for ever. If it fails, its heartbeat stops, and `/livez` reports that.
+async fn run_loop(thread: Rc<ControlLoop>) {
+    let Err(error) = thread.run_in_tokio().await;
+    tracing::error!(%error, "the control thread cannot wait for sockets");
+}
+
+/// Hands packets to the engine for ever.
+async fn receive_packets(thread: Rc<ControlLoop>) {
+    let udp = Rc::clone(&thread.handler.udp);
+    let mut packet = vec![0; PACKET_BYTES_MAX];
+    loop {
+        match udp.recv_from(&mut packet).await {
+            Ok((length, from)) => {
+                thread.call(|control, now, fx| control.on_packet(now, from, &packet[..length], fx));
+            }
+            // This is how a closed port answers. It only means that a packet was lost.
+            Err(error) => tracing::debug!(%error, "cannot receive a packet"),
+        }
+        tokio::task::consume_budget().await;
+    }
+}
+
+/// Passes readings of the system clocks to the engine for ever. It polls because the kernel does not report every
+/// change on every system.
+async fn poll_clock(thread: Rc<ControlLoop>) {
+    loop {
+        tokio::time::sleep(CLOCK_READ_EVERY).await;
+        let own = thread.clock.read_system();
+        thread.call(|control, now, fx| control.read_clock(now, own, fx));
+    }
+}
+
+/// Hands values that were read from disks to the engine for ever.
+pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerContext>) {
+    let Some(disks) = &context.disks else { return };
+    let (number, notified) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
+    let call = Arc::clone(&notified);
+    disks.register(number, Box::new(move || call.notify_one()));
+    let receive = async {
+        loop {
+            for (read, loaded) in disks.take_completed(number) {
+                thread.call(|control, now, fx| control.on_disk_read(now, read, &loaded, fx));
+            }
+            notified.notified().await;
+        }
+    };
+    tokio::join!(receive, disks.expire_reads());
+}
+
+/// Runs the calls of the admin port for ever.
+async fn run_calls(thread: Rc<ControlLoop>, ControlCalls(mut calls): ControlCalls) {
+    while let Some(call) = calls.recv().await {
+        thread.call(call);
+    }
+}

@@ -1,0 +1,97 @@
+//! The limits and counters that all connections share, and the process statistics that are derived from them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_engine::state::{ProcessStats, Shared};
+use memring_protocol::entry::WallOffset;
+
+use crate::limits::backlog::Backlog;
+use crate::limits::connections::{Connections, Traffic};
+use crate::limits::large_values::LargeValueBudget;
+use crate::limits::rates::RateLimits;
+use crate::peer::link::LinkBudget;
+use crate::runtime::clock::Clock;
+use crate::runtime::process;
+use crate::security::Security;
+
+/// How often the statistics are published to the engine in the background.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The process-wide limits and counters of connections and links.
+pub(crate) struct Resources {
+    pub(crate) clock: Clock,
+    pub(crate) connections: Arc<Connections>,
+    /// The counters of each worker.
+    pub(crate) traffic: Vec<Arc<Traffic>>,
+    pub(crate) large: Arc<LargeValueBudget>,
+    pub(crate) backlog: Arc<Backlog>,
+    /// The bytes of partly received requests.
+    pub(crate) partial_requests: Arc<Backlog>,
+    pub(crate) link_budget: Arc<LinkBudget>,
+    pub(crate) rates: RateLimits,
+    pub(crate) conn_limit: usize,
+    pub(crate) security: Arc<Security>,
+}
+
+impl Resources {
+    /// Publishes the current process statistics to the engine. It is called before `stats` is answered, so that they
+    /// are fresh.
+    pub(crate) fn publish_stats(&self, shared: &Shared) {
+        shared.set_process_stats(self.gather(shared.wall_ahead()));
+    }
+
+    /// Publishes the statistics every second, for ever.
+    pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
+        loop {
+            self.publish_stats(shared);
+            tokio::time::sleep(PUBLISH_INTERVAL).await;
+        }
+    }
+
+    fn gather(&self, ahead: WallOffset) -> ProcessStats {
+        let now = self.clock.now();
+        let cpu = process::cpu_time();
+        let (read, written) = self
+            .traffic
+            .iter()
+            .map(|traffic| traffic.bytes())
+            .fold((0, 0), |(read, written), bytes| (read + bytes.0, written + bytes.1));
+        let connections = &self.connections;
+        ProcessStats {
+            pid: std::process::id(),
+            uptime_s: now.mono.0 / 1_000_000,
+            rusage_user_us: cpu.user_us,
+            rusage_system_us: cpu.system_us,
+            unix_s: ahead.to_wall(now.cluster).seconds(),
+            threads: self.traffic.len() as u16,
+            curr_connections: connections.current(),
+            max_connections: self.conn_limit as u64,
+            total_connections: connections.total(),
+            rejected_connections: connections.rejected(),
+            idle_kicks: connections.idle_kicks.value(),
+            auth_cmds: connections.logins.value(),
+            auth_errors: connections.failed_logins.value(),
+            logins_delayed: connections.delayed_logins.value(),
+            commands_denied: connections.denied.value(),
+            requests_limited: self.rates.refused_total(),
+            accepting: connections.is_accepting(),
+            listen_disabled_num: connections.pauses(),
+            listen_disabled_us: connections.paused_us(),
+            bytes_read: read,
+            bytes_written: written,
+            slow_senders_closed: connections.slow_senders.value(),
+            slow_readers_closed: connections.slow_readers.value(),
+            unsent_reply_bytes: self.backlog.bytes() as u64,
+            unfinished_request_bytes: self.partial_requests.bytes() as u64,
+            rejected_by_address: connections.rejected_by_address.value(),
+            large_bytes_in: self.large.received_bytes() as u64,
+            large_bytes_out: self.large.sent_bytes() as u64,
+            large_reads_missed: self.large.missed.value(),
+            links_given_up: self.link_budget.links_given_up.value(),
+            tls_handshake_errors: self.security.failed_handshakes.value(),
+            tls_protocol_errors: self.security.protocol_errors.value(),
+            certificate_age_s: self.security.seconds_since_read(),
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! The event loop of one thread: passes inputs to its state machine, and performs the effects that come out.
+//!
+//! Workers and the control thread share this code for links and timers. Effects that only one of them has (clients,
+//! gossip) go to its [`EffectHandler`]. A worker thread runs nothing but this loop. On the control thread it is a tokio
+//! task.
+//!
+//! The machine returns before its effects are performed, and no effect calls a machine: consequences such as a lost
+//! peer are reported in the next iteration. So effects cannot recurse.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use memring_engine::effect::Effect;
+use memring_engine::now::{Mono, Now};
+use memring_engine::worker::{FastAnswer, Worker};
+use memring_protocol::binary::FastRequest;
+use memring_protocol::key::KeyRef;
+use memring_protocol::message::ReplicateRef;
+use memring_protocol::text::Command;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use crate::net::reactor::{Poller, Reactor};
+use crate::peer::link::{Links, Outbox};
+use crate::runtime::clock::Clock;
+use crate::runtime::machine::Machine;
+use crate::telemetry::spans::Tracer;
+use crate::telemetry::usage::RequestSampler;
+
+/// The longest time between two iterations. `/livez` checks it.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// Performs the effects that only this kind of thread has.
+pub(crate) trait EffectHandler: 'static {
+    fn perform(&self, now: Now, effect: Effect);
+}
+
+/// A state machine `M` with its links, its reactor and the handler `S` of its other effects.
+pub(crate) struct EventLoop<M, S> {
+    machine: RefCell<M>,
+    pub(crate) handler: S,
+    pub(crate) links: Links,
+    pub(crate) clock: Clock,
+    pub(crate) reactor: Reactor,
+    /// `None` where nothing is traced.
+    pub(crate) tracer: Option<Box<Tracer>>,
+    pub(crate) sampler: RequestSampler,
+    /// An empty vector whose allocation is reused.
+    spare_effects: Cell<Vec<Effect>>,
+    lost: RefCell<BTreeSet<SocketAddr>>,
+    /// When the timers of the machine or of the loop itself are checked next.
+    next_timer: Cell<Mono>,
+    heartbeat: Arc<AtomicU64>,
+}
+
+/// What an event loop is built from, besides its machine and effect handler.
+pub(crate) struct LoopParts {
+    pub(crate) clock: Clock,
+    pub(crate) links: Links,
+    pub(crate) poller: Poller,
+    pub(crate) tracer: Option<Box<Tracer>>,
+    pub(crate) heartbeat: Arc<AtomicU64>,
+}
+
+impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
+    pub(crate) fn new(machine: M, handler: S, parts: LoopParts) -> Rc<Self> {
+        let LoopParts { clock, links, poller, tracer, heartbeat } = parts;
+        Rc::new(Self {
+            machine: RefCell::new(machine),
+            handler,
+            links,
+            clock,
+            reactor: Reactor::new(poller, clock),
+            sampler: RequestSampler::new(tracer.is_some(), clock.unix_us()),
+            tracer,
+            spare_effects: Cell::default(),
+            lost: RefCell::default(),
+            next_timer: Cell::new(Mono(0)),
+            heartbeat,
+        })
+    }
+
+    /// Calls the machine, then performs its effects.
+    pub(crate) fn call(self: &Rc<Self>, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
+        self.call_at(self.clock.now(), input, |_effects| {});
+    }
+
+    /// Like [`Self::call`], for a caller that has read the clock. `take` may remove effects before the others are
+    /// performed.
+    pub(crate) fn call_at(
+        self: &Rc<Self>,
+        now: Now,
+        input: impl FnOnce(&mut M, Now, &mut Vec<Effect>),
+        take: impl FnOnce(&mut Vec<Effect>),
+    ) {
+        let mut effects = self.spare_effects.take();
+        {
+            let mut machine = self.machine.borrow_mut();
+            input(&mut machine, now, &mut effects);
+            if let Some(deadline) = machine.next_deadline()
+                && deadline < self.next_timer.get()
+            {
+                self.next_timer.set(deadline);
+                self.reactor.run_queue().notify_driver();
+            }
+        }
+        if self.sampler.is_following() {
+            self.follow(now, &effects);
+        }
+        take(&mut effects);
+        self.perform(now, &mut effects);
+        self.spare_effects.set(effects);
+    }
+
+    /// Shows the effects of a call to the sampler and the tracer, and sends peers the trace context of their next
+    /// request.
+    #[cold]
+    fn follow(self: &Rc<Self>, now: Now, effects: &[Effect]) {
+        self.sampler.follow(now.mono, effects);
+        let Some(tracer) = self.tracer.as_ref().filter(|tracer| tracer.is_busy()) else { return };
+        let send_context = |peer, id, context: &_| self.send(peer, |outbox| outbox.push_trace_context(id, context));
+        tracer.follow(effects, &*self.machine.borrow(), send_context);
+    }
+
+    /// Performs effects in their order.
+    fn perform(self: &Rc<Self>, now: Now, effects: &mut Vec<Effect>) {
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Send(peer, message) => self.send(peer, |outbox| outbox.push(&message)),
+                Effect::Answer(link, message) => self.links.answer(link, &message),
+                Effect::Replicate(receivers, replicate) => {
+                    let replicate = ReplicateRef::from(&replicate);
+                    for (peer, id) in receivers {
+                        self.send(peer, |outbox| outbox.push_replicate(id, &replicate));
+                    }
+                }
+                Effect::Time(time) => self.clock.set_time(time),
+                Effect::Acknowledge(link, id, ack) => self.links.acknowledge(link, id, ack),
+                other => self.handler.perform(now, other),
+            }
+        }
+    }
+
+    fn send(self: &Rc<Self>, peer: SocketAddr, push: impl FnOnce(&Outbox)) {
+        // A loss that is about to be reported covers this message too. On a new link it would arrive although it counts
+        // as lost.
+        if !self.lost.borrow().contains(&peer) && !crate::peer::link::send(self, peer, push) {
+            self.peer_lost(peer);
+        }
+    }
+
+    /// Makes the next iteration notify the machine that the link to a peer is closed.
+    pub(crate) fn peer_lost(&self, peer: SocketAddr) {
+        self.lost.borrow_mut().insert(peer);
+        self.reactor.run_queue().notify_driver();
+    }
+
+    /// Runs one iteration, waiting for work if there is none.
+    pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
+        self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
+    }
+
+    /// Runs the loop for ever as a tokio task.
+    pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
+        #[expect(
+            deprecated,
+            reason = "the new constructor is unsafe; this future holds the reactor, which owns the descriptor"
+        )]
+        let readable = AsyncFd::with_interest(self.reactor.as_raw_fd(), Interest::READABLE)?;
+        loop {
+            self.run_until(Mono(0))?;
+            if self.has_lost() || self.reactor.has_more() {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            let wait = self.clock.until(self.next_timer.get().min(self.reactor.next_deadline()));
+            tokio::select! {
+                ready = readable.readable() => ready?.clear_ready(),
+                () = poll_fn(|cx| self.reactor.run_queue().poll_notified(cx)) => {}
+                () = tokio::time::sleep(wait) => {}
+            }
+        }
+    }
+
+    fn has_lost(&self) -> bool {
+        !self.lost.borrow().is_empty()
+    }
+
+    fn run_until(self: &Rc<Self>, until: Mono) -> io::Result<()> {
+        self.reactor.run_once(until)?;
+        let now = self.reactor.now();
+        if now.mono >= self.next_timer.get() || self.has_lost() {
+            self.run_timers(now);
+        }
+        Ok(())
+    }
+
+    /// Reports lost peers to the machine, and runs the timers that are due.
+    #[cold]
+    fn run_timers(self: &Rc<Self>, now: Now) {
+        self.heartbeat.store(now.mono.0, Ordering::Relaxed);
+        self.links.report_queues(now.mono);
+        self.sampler.on_timer(now.mono);
+        // A separate statement ends the borrow before the machine is called. If the machine sends to a lost peer at
+        // once, the new loss is reported in the next iteration, so that it cannot starve the other tasks.
+        let lost = std::mem::take(&mut *self.lost.borrow_mut());
+        for peer in lost {
+            self.call_at(now, |machine, now, fx| machine.on_peer_lost(now, peer, fx), |_effects| {});
+        }
+        if now.mono >= self.next_timer.get() {
+            self.call_at(now, Machine::on_timer, |_effects| {});
+        }
+        let heartbeat = now.mono.after(HEARTBEAT);
+        let deadline = self.machine.borrow().next_deadline();
+        self.next_timer.set(deadline.map_or(heartbeat, |deadline| deadline.min(heartbeat)));
+    }
+}
+
+impl<S: EffectHandler> EventLoop<Worker, S> {
+    /// [`Worker::answer_batch`]: has no effects and sets no timers.
+    pub(crate) fn answer_together<'c>(
+        &self,
+        now: Now,
+        commands: &[Command<'c>],
+        known: Option<KeyRef<'_>>,
+        reply_bytes_max: usize,
+        out: &mut BytesMut,
+        on_answered: impl FnMut(&Command<'c>, FastAnswer),
+    ) -> usize {
+        self.machine.borrow_mut().answer_batch(now, commands, known, reply_bytes_max, out, on_answered)
+    }
+
+    /// [`Worker::answer_binary`]: has no effects and sets no timers.
+    pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
+        self.machine.borrow_mut().answer_binary(now, request, out)
+    }
+
+    /// [`Worker::prefetch`].
+    pub(crate) fn prefetch(&self, keys: &[KeyRef<'_>]) {
+        self.machine.borrow().prefetch(keys);
+    }
+
+    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::release_asks`] must
+    /// follow before the task returns.
+    pub(crate) fn start_batch(&self) {
+        self.machine.borrow_mut().hold_queries();
+    }
+
+    /// Sends the requests that were collected since [`Self::hold_asks`].
+    pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
+        self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
+    }
+
+    /// [`Worker::has_fast_path`].
+    pub(crate) fn answers_alone(&self) -> bool {
+        self.machine.borrow_mut().has_fast_path()
+    }
+}

@@ -1,0 +1,155 @@
+//! The memory budget for large messages between nodes, shared by all links of the process.
+//!
+//! It covers partly received messages and unsent replies, and is derived from `-I` and `-m`. A message that does not
+//! fit waits.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use memring_protocol::limits::{ITEM_BYTES_MAX, MESSAGE_BYTES_MAX};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::connections::SharedCounter;
+
+/// The size of a message beyond its largest item: that item's fields, and a page of smaller items.
+const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
+
+/// The granularity of the budget.
+const UNIT_BYTES: usize = 64 * 1024;
+
+/// The process's memory budget for large messages on links.
+#[derive(Debug)]
+pub(crate) struct LinkBudget {
+    /// The budget for fragmented messages. Each holds its full length from its credit until its delivery.
+    incoming: Arc<Semaphore>,
+    incoming_bytes_max: usize,
+    /// Bytes of large replies that are not sent yet, on all links.
+    replies_bytes: AtomicUsize,
+    /// The limit for the unsent large requests of one link. Their operations hold their bytes anyway.
+    requests_bytes_max: usize,
+    /// Links that were closed, and their queued messages refused, because the peer did not read enough.
+    pub(crate) links_given_up: SharedCounter,
+    /// The send queue lengths of each thread.
+    queues: Mutex<Vec<Arc<PeerQueues>>>,
+}
+
+/// One thread's unsent bytes for each peer, as last published by its event loop.
+pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
+
+impl LinkBudget {
+    /// Creates the budget of a node with these `-I` and `-m`.
+    pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
+        let largest = item_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
+        let incoming_bytes_max = largest.max(memory_limit_bytes / 8);
+        Self {
+            incoming: Arc::new(Semaphore::new(units(incoming_bytes_max) as usize)),
+            incoming_bytes_max,
+            replies_bytes: AtomicUsize::new(0),
+            requests_bytes_max: largest.max(memory_limit_bytes / 4),
+            links_given_up: SharedCounter::default(),
+            queues: Mutex::default(),
+        }
+    }
+
+    /// Registers a thread, and returns where it publishes its queue lengths.
+    pub(super) fn add_queues(&self) -> Arc<PeerQueues> {
+        let queues = Arc::new(PeerQueues::default());
+        self.queues.lock().push(Arc::clone(&queues));
+        queues
+    }
+
+    /// Returns the unsent bytes of all threads for each peer that has a link. The numbers are at most a second old.
+    pub(crate) fn queued(&self) -> BTreeMap<SocketAddr, usize> {
+        let mut sums = BTreeMap::new();
+        for queues in self.queues.lock().iter() {
+            for (peer, bytes) in queues.lock().iter() {
+                *sums.entry(*peer).or_default() += bytes;
+            }
+        }
+        sums
+    }
+
+    /// Whether a message exceeds the entire budget.
+    pub(super) fn never_fits(&self, bytes: usize) -> bool {
+        bytes > self.incoming_bytes_max
+    }
+
+    /// Reserves budget for an incoming message, if enough is free and nobody is waiting.
+    pub(super) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.incoming).try_acquire_many_owned(units(bytes)).ok()
+    }
+
+    /// Waits for budget for an incoming message, first come, first served. Never returns `None`, since the semaphore is
+    /// never closed.
+    pub(super) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.incoming).acquire_many_owned(units(bytes)).await.ok()
+    }
+
+    pub(super) fn add_reply(&self, bytes: usize) {
+        self.replies_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn remove_reply(&self, bytes: usize) {
+        self.replies_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether so many reply bytes are unsent that no further request may be answered. One reply may exceed the limit.
+    pub(super) fn is_full_of_replies(&self) -> bool {
+        self.replies_bytes.load(Ordering::Relaxed) > self.incoming_bytes_max
+    }
+
+    pub(super) fn requests_bytes_max(&self) -> usize {
+        self.requests_bytes_max
+    }
+}
+
+/// Converts bytes to permits. Only messages that fit get here, so the result is far below a semaphore's maximum.
+fn units(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1024 * 1024;
+
+    #[test]
+    fn the_largest_item_always_fits_alone() {
+        for (item, memory) in [(10 * 1024, 64 * MIB), (128 * MIB, 256 * MIB), (ITEM_BYTES_MAX, 2 * ITEM_BYTES_MAX)] {
+            let budget = LinkBudget::new(item, memory);
+            let largest = item + MESSAGE_OVERHEAD_BYTES;
+            assert!(!budget.never_fits(largest) && budget.never_fits(largest.max(memory / 8) + 1));
+            let taken = budget.try_acquire(largest).expect("nothing is taken");
+            assert!(budget.try_acquire(memory / 8 + 1).is_none());
+            drop(taken);
+            assert!(budget.try_acquire(largest).is_some());
+        }
+    }
+
+    #[test]
+    fn what_threads_have_to_send_is_summed_by_peer() {
+        let budget = LinkBudget::new(MIB, 8 * MIB);
+        let [a, b] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let (one, other) = (budget.add_queues(), budget.add_queues());
+        *one.lock() = BTreeMap::from([(a, 5), (b, 7)]);
+        *other.lock() = BTreeMap::from([(b, 1)]);
+        assert_eq!(budget.queued(), BTreeMap::from([(a, 5), (b, 8)]));
+        one.lock().clear();
+        assert_eq!(budget.queued(), BTreeMap::from([(b, 1)]));
+    }
+
+    #[test]
+    fn one_reply_may_pass_the_limit() {
+        let budget = LinkBudget::new(MIB, 8 * MIB);
+        budget.add_reply(2 * MIB);
+        assert!(!budget.is_full_of_replies());
+        budget.add_reply(1);
+        assert!(budget.is_full_of_replies());
+        budget.remove_reply(2 * MIB);
+        assert!(!budget.is_full_of_replies());
+    }
+}

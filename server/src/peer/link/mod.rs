@@ -1,0 +1,238 @@
+//! Links between nodes: one from each thread to each peer that it talks to, and those that peers have dialled.
+//!
+//! Each thread has its own links, so a reply arrives at the worker that sent the request. The side that dials sends
+//! requests, and the other side replies. When an outgoing link closes, its requests in flight are lost, and the state
+//! machine is notified once. A long message is sent in fragments: the receiver reserves memory after the first one, and
+//! then grants credit for the rest. Must not know what messages mean.
+//!
+//! ```text
+//! outgoing   dials, sends requests         outbox      the bounded send queue
+//! incoming   serves requests               long_queue  its fragmented messages
+//! handshake  checks the preamble           inbox       incoming fragments and credit
+//! channel    the I/O of both sides         budget      the process's memory for large messages
+//! ```
+
+mod budget;
+mod channel;
+pub(crate) mod handshake;
+mod inbox;
+mod incoming;
+mod long_queue;
+mod outbox;
+mod outgoing;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use memring_engine::effect::LinkId;
+use memring_engine::now::Mono;
+use memring_engine::state::PeerAddresses;
+use memring_protocol::message::{Acknowledgement, Message, RequestId};
+use socket2::TcpKeepalive;
+
+pub(crate) use self::budget::LinkBudget;
+use self::budget::PeerQueues;
+pub(crate) use self::incoming::{Caller, serve};
+pub(crate) use self::outbox::Outbox;
+pub(crate) use self::outgoing::send;
+use crate::net::reactor::{ReadResult, Socket};
+use crate::runtime::rng::Rng;
+use crate::security::Security;
+
+/// Set in a preamble's features by a control thread: the link is for the other side's control thread.
+pub(crate) const CONTROL_LINK: u64 = 1 << 63;
+
+/// The amount of unsent complete frames at which an outgoing link is closed and its peer counts as lost. Long messages
+/// have a limit of their own ([`LinkBudget`]).
+const LINK_QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The amount of unsent replies in complete frames at which an incoming link is no longer read. One frame may exceed
+/// it. Long replies have a limit of their own ([`LinkBudget`]).
+const LINK_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// How long a dial may take: a node of the same cluster answers within milliseconds.
+const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The additional time for a TLS handshake, which needs CPU time and may be queued.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The first backoff after a failed dial, or after a link that closed as soon as it was up. Meanwhile the peer counts
+/// as lost and is not dialled. It doubles with each failure, and random jitter shortens it by up to half so that not
+/// all nodes redial at once.
+const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// The longest backoff, which bounds how long a node that is back waits for its traffic.
+const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// A link that was up for this long resets the backoff.
+const STABLE_LINK_MIN: Duration = Duration::from_secs(1);
+
+/// How long a peer's backoff is remembered after its last failed dial, so that dead addresses do not accumulate.
+const BACKOFF_RETENTION: Duration = Duration::from_secs(60);
+
+/// How long sent bytes may stay unacknowledged. After a network partition the kernel would otherwise retry for a
+/// quarter of an hour, and resume only a minute after it healed. It is longer than any stall that is not a failure.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
+
+/// The idle time before TCP keepalive probes start: in large clusters most links are mostly idle. Gossip detects failed
+/// nodes; keepalive frees their links, and keeps live links open in firewalls.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+
+/// How many unsent bytes the kernel may hold. It keeps a fast network busy between two iterations. Together with the
+/// bytes in transit, it bounds the wait of a small message that overtakes a large one.
+#[cfg(target_os = "linux")]
+const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
+
+/// How often the lengths of the send queues are published.
+const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most bytes of one read.
+const READ_BYTES: usize = 64 * 1024;
+
+/// A thread's links.
+pub(crate) struct Links {
+    preamble: Bytes,
+    addresses: Arc<PeerAddresses>,
+    security: Arc<Security>,
+    /// A read buffer that all links share, since one link reads at a time.
+    read_buffer: RefCell<Vec<u8>>,
+    budget: Arc<LinkBudget>,
+    outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
+    backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
+    incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
+    next_link: Cell<u64>,
+    queues: Arc<PeerQueues>,
+    queues_reported: Cell<Option<Mono>>,
+    rng: Rng,
+}
+
+/// The redial backoff of a peer whose last dial failed.
+#[derive(Clone, Copy)]
+struct Backoff {
+    until: Mono,
+    wait: Duration,
+}
+
+impl Links {
+    /// Creates a thread's links. `preamble` is the encoded preamble that it sends, `budget` is shared by the process,
+    /// and `seed` is unique to the thread.
+    pub(crate) fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
+        Self {
+            preamble,
+            addresses: Arc::default(),
+            security,
+            read_buffer: RefCell::default(),
+            queues: budget.add_queues(),
+            queues_reported: Cell::new(None),
+            budget,
+            outgoing: RefCell::default(),
+            backoffs: RefCell::default(),
+            incoming: RefCell::default(),
+            next_link: Cell::new(1),
+            rng: Rng::new(seed),
+        }
+    }
+
+    /// Makes the links that this thread dials name the node's ring, and close when the node leaves it.
+    pub(crate) fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
+        Self { addresses: Arc::clone(addresses), ..self }
+    }
+
+    /// Reads once, and appends the bytes to `input`.
+    fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
+        let mut read_buffer = self.read_buffer.borrow_mut();
+        // Allocates once, and never on a thread without links.
+        read_buffer.resize(READ_BYTES, 0);
+        let arrived = socket.read(&mut read_buffer)?;
+        if let ReadResult::Bytes(count) = arrived {
+            input.extend_from_slice(&read_buffer[..count]);
+        }
+        Ok(arrived)
+    }
+
+    /// Queues a reply on the link of its request, or drops it if the link is closed.
+    pub(crate) fn answer(&self, link: LinkId, message: &Message) {
+        if let Some(outbox) = self.incoming.borrow().get(&link) {
+            outbox.push(message);
+        }
+    }
+
+    /// Like [`Self::answer`], for an acknowledgement.
+    pub(crate) fn acknowledge(&self, link: LinkId, id: RequestId, ack: Acknowledgement) {
+        if let Some(outbox) = self.incoming.borrow().get(&link) {
+            outbox.acknowledge(id, ack);
+        }
+    }
+
+    /// Publishes the unsent bytes for each peer, at most once in [`QUEUE_REPORT_INTERVAL`].
+    pub(crate) fn report_queues(&self, now: Mono) {
+        if self.queues_reported.get().is_some_and(|reported| now.since(reported) < QUEUE_REPORT_INTERVAL) {
+            return;
+        }
+        self.queues_reported.set(Some(now));
+        let outgoing = self.outgoing.borrow();
+        *self.queues.lock() = outgoing.iter().map(|(peer, outbox)| (*peer, outbox.queued_bytes())).collect();
+    }
+
+    fn add_incoming(&self, outbox: &Rc<Outbox>) -> LinkId {
+        let link = LinkId(self.next_link.replace(self.next_link.get() + 1));
+        self.incoming.borrow_mut().insert(link, Rc::clone(outbox));
+        link
+    }
+
+    fn remove_incoming(&self, link: LinkId) {
+        self.incoming.borrow_mut().remove(&link);
+    }
+
+    fn remove_outgoing(&self, peer: SocketAddr) {
+        self.outgoing.borrow_mut().remove(&peer);
+    }
+
+    fn is_backing_off(&self, peer: SocketAddr, now: Mono) -> bool {
+        self.backoffs.borrow().get(&peer).is_some_and(|backoff| now < backoff.until)
+    }
+
+    fn dial_failed(&self, peer: SocketAddr, now: Mono) {
+        let mut backoffs = self.backoffs.borrow_mut();
+        backoffs.retain(|_, backoff| now.since(backoff.until) < BACKOFF_RETENTION);
+        let wait = backoffs.get(&peer).map_or(REDIAL_PAUSE_MIN, |backoff| (backoff.wait * 2).min(REDIAL_PAUSE_MAX));
+        let until = now.after(wait / 2).after(self.jitter(wait / 2));
+        backoffs.insert(peer, Backoff { until, wait });
+    }
+
+    /// Updates the backoff for a link that came up at `since` and has closed.
+    fn link_closed(&self, peer: SocketAddr, since: Mono, now: Mono) {
+        if now.since(since) >= STABLE_LINK_MIN {
+            self.backoffs.borrow_mut().remove(&peer);
+        } else {
+            self.dial_failed(peer, now);
+        }
+    }
+
+    /// Returns a random duration below `time`.
+    fn jitter(&self, time: Duration) -> Duration {
+        let fraction = self.rng.next_u64() % 1024;
+        time * fraction as u32 / 1024
+    }
+}
+
+/// Sets the options of a link's socket. If that fails the link still works, but detects a network partition later.
+fn set_socket_options(socket: &Socket) {
+    let socket = socket.options();
+    let _ = socket.set_tcp_nodelay(true);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(Duration::from_secs(1));
+    let _ = socket.set_tcp_keepalive(&keepalive);
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,326 @@
+//! The send queue of one link: complete frames, batches of acknowledgements, and fragments of long messages.
+//!
+//! A complete frame overtakes long messages, and waits for one fragment at most. Long messages are interleaved, so a
+//! shorter one does not wait for the longest. Messages whose encoding depends on the peer's release are held until its
+//! features are known.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, IoSlice};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Waker;
+
+use bytes::{Buf, BytesMut};
+use memring_protocol::frame::{
+    self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError,
+    MILLISECONDS, PREFIX_FLUSHES, SendCredit, TraceContext, put_context, put_credit,
+};
+use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
+
+use super::budget::LinkBudget;
+use super::long_queue::LongQueue;
+use crate::net::reactor::{LocalWaker, Socket};
+
+/// An empty outbox with more capacity than this frees it.
+const SPARE_BYTES_MAX: usize = 64 * 1024;
+
+/// The most bytes of long messages in one flush, so that a fast peer cannot keep the thread from its other tasks.
+const FLUSH_BYTES_MAX: usize = 1024 * 1024;
+
+/// The protocol features that the peer supports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum PeerFeatures {
+    /// Not known yet. Long messages are held, and so are those with an expiry in fractions of a second.
+    Unknown,
+    /// The feature bits of the peer's preamble.
+    Known(u64),
+}
+
+impl PeerFeatures {
+    fn has_fragments(self) -> bool {
+        matches!(self, Self::Known(features) if features & FRAGMENTS != 0)
+    }
+
+    fn has_evictions(self) -> bool {
+        matches!(self, Self::Known(features) if features & EVICTIONS != 0)
+    }
+
+    fn has_prefix_flushes(self) -> bool {
+        matches!(self, Self::Known(features) if features & PREFIX_FLUSHES != 0)
+    }
+
+    /// The message without some fields that the peer cannot decode, if it has any.
+    #[cold]
+    fn downgrade(self, message: &Message) -> Option<Message> {
+        let downgraded = message.without_prefix_fields();
+        if downgraded.is_some() || self.has_evictions() { downgraded } else { message.without_eviction_fields() }
+    }
+
+    /// Returns how expiry times are encoded for this peer.
+    fn expiry_format(self) -> ExpiryFormat {
+        match self {
+            Self::Unknown => ExpiryFormat::WholeSecondsOnly,
+            Self::Known(features) if features & MILLISECONDS != 0 => ExpiryFormat::Milliseconds,
+            Self::Known(_) => ExpiryFormat::Seconds,
+        }
+    }
+}
+
+/// The send queue of one link. Effects fill it, and the link's task drains it.
+pub(crate) struct Outbox {
+    unsent: RefCell<BytesMut>,
+    /// The acknowledgements that the next flush sends in one frame. `None` for a peer that does not support batches.
+    acknowledgements: Option<RefCell<AckBatch>>,
+    long: RefCell<LongQueue>,
+    /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
+    held: RefCell<Vec<Message>>,
+    held_bytes: Cell<usize>,
+    peer: Cell<PeerFeatures>,
+    waker: Rc<LocalWaker>,
+    /// The link's task is about to flush, so a push need not wake it.
+    will_flush: Cell<bool>,
+    closed: Cell<bool>,
+}
+
+impl Outbox {
+    /// Creates the outbox of a link that is being dialled. `first` is sent before any request.
+    pub(super) fn for_requests(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        Self::new(first, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
+    }
+
+    /// Creates the outbox of a link that a peer with these features has dialled.
+    pub(super) fn for_replies(first: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        let batches = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
+        Self::new(first, PeerFeatures::Known(features), batches, LongQueue::of_replies(budget), waker)
+    }
+
+    fn new(first: &[u8], peer: PeerFeatures, batches: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
+        Self {
+            unsent: RefCell::new(BytesMut::from(first)),
+            acknowledgements: batches.then(RefCell::default),
+            long: RefCell::new(long),
+            held: RefCell::default(),
+            held_bytes: Cell::new(0),
+            peer: Cell::new(peer),
+            waker,
+            will_flush: Cell::new(false),
+            closed: Cell::new(false),
+        }
+    }
+
+    /// Queues a message. Everything that is queued in one loop iteration is sent together.
+    pub(crate) fn push(&self, message: &Message) {
+        if !self.peer.get().has_prefix_flushes()
+            && let Some(downgraded) = self.peer.get().downgrade(message)
+        {
+            return self.push(&downgraded);
+        }
+        let (peer, unsent) = (self.peer.get(), &mut *self.unsent.borrow_mut());
+        let start = unsent.len();
+        let encoded = if peer == PeerFeatures::Unknown || peer.has_fragments() {
+            frame::encode_or_fragment(message, peer.expiry_format(), unsent)
+        } else {
+            frame::encode_unfragmented(message, peer.expiry_format(), unsent).map(|()| None)
+        };
+        self.queued(unsent, start, encoded, || message.clone());
+    }
+
+    /// Like [`Outbox::push`], for a borrowed replicate request that other peers get too.
+    pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
+        let (peer, message) = (self.peer.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
+        if (peer != PeerFeatures::Unknown && !peer.has_fragments())
+            || (replicate.resend.is_some() && !peer.has_evictions())
+        {
+            return self.push(&message());
+        }
+        let unsent = &mut *self.unsent.borrow_mut();
+        let start = unsent.len();
+        let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), unsent);
+        self.queued(unsent, start, encoded, message);
+    }
+
+    /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
+    pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
+        if matches!(self.peer.get(), PeerFeatures::Known(features) if features & CONTEXTS != 0) {
+            put_context(id, context, &mut self.unsent.borrow_mut());
+        }
+    }
+
+    /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in `unsent`.
+    fn queued(
+        &self,
+        unsent: &mut BytesMut,
+        start: usize,
+        encoded: Result<Option<FragmentedMessage>, FrameError>,
+        message: impl FnOnce() -> Message,
+    ) {
+        match encoded {
+            Ok(None) if self.held_bytes.get() > 0 => {
+                // It must not overtake the messages that are held.
+                let bytes = unsent.len() - start;
+                unsent.truncate(start);
+                return self.hold(message(), bytes);
+            }
+            Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
+            Ok(None) => {}
+            Ok(Some(long)) => self.long.borrow_mut().push(long),
+            Err(error) => {
+                // The requester will time out.
+                tracing::warn!(%error, "cannot send a message to a peer");
+                return;
+            }
+        }
+        self.wake_to_send();
+    }
+
+    fn hold(&self, message: Message, bytes: usize) {
+        self.held.borrow_mut().push(message);
+        self.held_bytes.set(self.held_bytes.get() + bytes);
+    }
+
+    /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
+    pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
+        match &self.acknowledgements {
+            Some(batch) => {
+                batch.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut());
+                self.wake_to_send();
+            }
+            None => self.push(&Message::Reply(id, Reply::Replicate(ack))),
+        }
+    }
+
+    /// Grants or refuses the peer the credit to send the rest of a long message.
+    pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: SendCredit) {
+        put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut());
+        self.wake_to_send();
+    }
+
+    /// Sets the peer's features, and queues the messages that were held for them.
+    pub(super) fn set_features(&self, features: u64) {
+        let peer = PeerFeatures::Known(features);
+        self.peer.set(peer);
+        if !peer.has_fragments() {
+            self.long.borrow_mut().disable_fragments();
+        }
+        self.held_bytes.set(0);
+        // A separate statement ends the borrow before the messages are queued.
+        let held = self.held.take();
+        held.iter().for_each(|message| self.push(message));
+    }
+
+    /// Whether any message is held until the peer's features are known.
+    pub(super) fn awaits_features(&self) -> bool {
+        self.peer.get() == PeerFeatures::Unknown && (self.long.borrow().bytes() > 0 || self.held_bytes.get() > 0)
+    }
+
+    /// Handles the peer's credit for a long message. Returns a substitute reply if the peer refuses the message.
+    pub(super) fn on_credit(&self, id: RequestId, credit: SendCredit) -> Option<Message> {
+        self.long.borrow_mut().on_credit(id, credit)
+    }
+
+    /// Takes the substitute replies to requests that were not sent, because too much was queued or the peer cannot
+    /// receive them.
+    pub(super) fn take_refused(&self) -> Vec<Message> {
+        self.long.borrow_mut().take_refused()
+    }
+
+    /// Takes the ids of the long messages that have made progress since the last call.
+    pub(super) fn take_progressed(&self) -> Vec<RequestId> {
+        self.long.borrow_mut().take_progressed()
+    }
+
+    /// Returns how many frames of long messages have been started, or `None` if none is waiting.
+    pub(super) fn long_frames(&self) -> Option<u64> {
+        let long = self.long.borrow();
+        (long.bytes() > 0).then(|| long.frames())
+    }
+
+    /// Returns the size of the complete frames and batched acknowledgements.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent.borrow().len() + self.acknowledgements.as_ref().map_or(0, |batch| batch.borrow().bytes())
+    }
+
+    /// Returns [`Self::unsent_bytes`] plus the size of the held messages.
+    pub(super) fn short_bytes(&self) -> usize {
+        self.unsent_bytes() + self.held_bytes.get()
+    }
+
+    /// Returns the size of everything queued, including long messages.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.short_bytes() + self.long.borrow().bytes()
+    }
+
+    /// Whether there is something that could be sent now.
+    pub(super) fn has_sendable(&self) -> bool {
+        self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.peer.get().has_fragments())
+    }
+
+    /// Closes the link, and discards whatever is queued.
+    pub(super) fn close(&self) {
+        self.closed.set(true);
+        self.waker.wake();
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.get()
+    }
+
+    /// Records that the link's task is running and will flush before it waits.
+    pub(super) fn expect_flush(&self) {
+        self.will_flush.set(true);
+    }
+
+    fn wake_to_send(&self) {
+        if !self.will_flush.get() {
+            self.waker.wake();
+        }
+    }
+
+    /// Wakes the link's task.
+    pub(super) fn wake(&self) {
+        self.waker.wake();
+    }
+
+    /// Returns a waker of the link's task for a future.
+    pub(super) fn waker(&self) -> Waker {
+        self.waker.remote()
+    }
+
+    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages.
+    pub(super) fn flush(&self, socket: &mut Socket) -> io::Result<()> {
+        self.will_flush.set(false);
+        let mut unsent = self.unsent.borrow_mut();
+        if let Some(batch) = &self.acknowledgements {
+            batch.borrow_mut().flush(&mut unsent);
+        }
+        let mut long = self.long.borrow_mut();
+        let mut remaining = FLUSH_BYTES_MAX;
+        loop {
+            // Frames must not interleave, so a started frame is finished first.
+            let sent = if long.is_inside_frame() {
+                let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
+                remaining = remaining.saturating_sub(sent.unwrap_or(0));
+                long.advance(sent.unwrap_or(0));
+                sent
+            } else if !unsent.is_empty() {
+                let sent = socket.write(&unsent)?;
+                unsent.advance(sent.unwrap_or(0));
+                sent
+            } else if remaining > 0 && long.begin_frame(self.peer.get().has_fragments()) {
+                continue;
+            } else {
+                break;
+            };
+            if sent.is_none() {
+                return Ok(());
+            }
+        }
+        if unsent.capacity() > SPARE_BYTES_MAX {
+            *unsent = BytesMut::new();
+        }
+        Ok(())
+    }
+}
+
+/// The slices of one vectored write. A fragment has few.
+pub(super) type Slices<'a> = smallvec::SmallVec<[IoSlice<'a>; 8]>;

@@ -1,0 +1,186 @@
+//! The links that this thread dials: requests out, replies in.
+//!
+//! However a link closes, the state machine is notified once that the peer is lost.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use bytes::BytesMut;
+use memring_engine::now::{Mono, Now};
+use memring_protocol::frame::BorrowedMessage;
+use memring_protocol::message::Message;
+use mio::net::TcpStream;
+
+use super::channel::{Channel, LinkError, LinkEvent, Side};
+use super::handshake::with_ring;
+use super::outbox::Outbox;
+use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, set_socket_options};
+use crate::net::reactor::{RawStream, Readiness, Schedule, Socket, Task};
+use crate::peer::event_loop::{EffectHandler, EventLoop};
+use crate::runtime::machine::Machine;
+
+/// Queues a request for a peer through `push`, dialling first if there is no link. Returns false if a dial has just
+/// failed.
+///
+/// Whatever is queued on a link that closes is lost. A link with more than [`LINK_QUEUE_BYTES_MAX`] unsent is closed,
+/// and the request is lost with it.
+pub(crate) fn send<M: Machine, S: EffectHandler>(
+    thread: &Rc<EventLoop<M, S>>,
+    peer: SocketAddr,
+    push: impl FnOnce(&Outbox),
+) -> bool {
+    let links = &thread.links;
+    let known = links.outgoing.borrow().get(&peer).cloned();
+    let outbox = match known {
+        Some(outbox) => outbox,
+        None if links.is_backing_off(peer, thread.clock.mono()) => return false,
+        None => match dial(thread, peer) {
+            Ok(outbox) => {
+                links.outgoing.borrow_mut().insert(peer, Rc::clone(&outbox));
+                outbox
+            }
+            Err(error) => {
+                links.dial_failed(peer, thread.clock.mono());
+                LinkError::Socket(error).log(peer, "outgoing");
+                return false;
+            }
+        },
+    };
+    if outbox.short_bytes() > LINK_QUEUE_BYTES_MAX {
+        // The link's task reports the loss, which covers this message, when it next runs.
+        if !outbox.is_closed() {
+            links.budget.links_given_up.increment();
+        }
+        outbox.close();
+    } else {
+        push(&outbox);
+    }
+    true
+}
+
+/// A link that this thread dials.
+struct OutgoingLink<M, S> {
+    thread: Rc<EventLoop<M, S>>,
+    peer: SocketAddr,
+    outbox: Rc<Outbox>,
+    state: DialState,
+    /// How often the node had left a ring when it dialled.
+    rings_left: u64,
+}
+
+enum DialState {
+    /// The socket is taken out when it is connected.
+    Dialling {
+        socket: Option<Socket>,
+        until: Mono,
+    },
+    Up {
+        since: Mono,
+        channel: Box<Channel>,
+    },
+}
+
+fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
+    let (links, mut dialled) = (&thread.links, None);
+    let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
+    thread.reactor.register(RawStream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
+        let rings_left = links.addresses.rings_left();
+        let preamble = with_ring(&links.preamble, links.addresses.own_ring());
+        let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
+        dialled = Some(Rc::clone(&outbox));
+        let socket = match session {
+            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
+            None => socket,
+        };
+        let state = DialState::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
+        Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left })
+    })?;
+    dialled.ok_or_else(|| io::ErrorKind::Other.into())
+}
+
+impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
+    fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
+        self.poll(now, ready).unwrap_or_else(|error| {
+            let links = &self.thread.links;
+            if let LinkError::Unauthenticated(why) | LinkError::Socket(why) = &error
+                && matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
+            {
+                links.security.refuse_peer(self.peer, why);
+            }
+            match self.state {
+                DialState::Dialling { .. } => links.dial_failed(self.peer, now.mono),
+                DialState::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
+            }
+            error.log(self.peer, "outgoing");
+            links.remove_outgoing(self.peer);
+            self.thread.peer_lost(self.peer);
+            Schedule::Done
+        })
+    }
+}
+
+impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
+    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Schedule, LinkError> {
+        let Self { thread, peer, outbox, state, rings_left } = self;
+        if *rings_left != thread.links.addresses.rings_left() {
+            return Err(LinkError::Replaced);
+        }
+        if let DialState::Dialling { socket, until } = state {
+            let Some(mut dialled) = socket.take() else { return Err(LinkError::Overflowed) };
+            dialled.add_readiness(ready);
+            if !dialled.is_connected()? {
+                if now.mono >= *until {
+                    return Err(LinkError::Socket(io::ErrorKind::TimedOut.into()));
+                }
+                *socket = Some(dialled);
+                return Ok(Schedule::Wait(Some(*until)));
+            }
+            if !dialled.is_established()? {
+                let deadline = until.after(HANDSHAKE_TIMEOUT);
+                if now.mono >= deadline {
+                    return Err(LinkError::Socket(io::ErrorKind::TimedOut.into()));
+                }
+                let continues = dialled.is_readable();
+                *socket = Some(dialled);
+                return Ok(if continues { Schedule::Yield } else { Schedule::Wait(Some(deadline)) });
+            }
+            tracing::debug!(%peer, "link up");
+            set_socket_options(&dialled);
+            let channel = Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
+            *state = DialState::Up { since: now.mono, channel: Box::new(channel) };
+        }
+        let DialState::Up { channel, .. } = state else { return Ok(Schedule::Yield) };
+        let mut deliver = |event: LinkEvent<'_>| deliver(thread, *peer, now, event);
+        channel.poll(now, ready, &thread.links, &mut deliver)
+    }
+}
+
+fn deliver<M: Machine, S: EffectHandler>(
+    thread: &Rc<EventLoop<M, S>>,
+    peer: SocketAddr,
+    now: Now,
+    event: LinkEvent<'_>,
+) -> Result<(), LinkError> {
+    match event {
+        LinkEvent::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
+            let on_acks = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
+            thread.call_at(now, on_acks, |_effects| {});
+            Ok(())
+        }
+        LinkEvent::Message(Message::Reply(id, reply)) => {
+            thread.call_at(now, |machine, now, fx| machine.on_peer_reply(now, peer, id, reply, fx), |_effects| {});
+            Ok(())
+        }
+        LinkEvent::Progress(id) => {
+            thread.call_at(now, |machine, now, fx| machine.on_peer_moved(now, peer, id, fx), |_effects| {});
+            Ok(())
+        }
+        LinkEvent::Message(Message::Request(..))
+        | LinkEvent::Refusable(_)
+        | LinkEvent::Trace(..)
+        | LinkEvent::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => {
+            Err(LinkError::WrongSide)
+        }
+    }
+}

@@ -1,0 +1,454 @@
+//! Links over real sockets, between machines that only echo and note.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use memring_engine::effect::{Effect, LinkId};
+use memring_engine::now::{Mono, Now};
+use memring_engine::state::PeerAddresses;
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
+use memring_protocol::frame::{ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, encode, encode_preamble};
+use memring_protocol::key::Key;
+use memring_protocol::message::{
+    Acknowledgement, ControlReply, ControlRequest, Message, ReadResult, Replicate, Reply, Request, RequestId,
+};
+use memring_protocol::ring::{Epoch, NodeName};
+use memring_protocol::version::Version;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use super::handshake::handshake;
+use super::{BACKOFF_RETENTION, Caller, LinkBudget, Links, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
+use crate::config::Config;
+use crate::net::reactor::Poller;
+use crate::peer::event_loop::{EffectHandler, EventLoop, LoopParts};
+use crate::runtime::clock::Clock;
+use crate::runtime::machine::Machine;
+use crate::runtime::threads;
+use crate::security::Security;
+
+/// What a machine saw.
+#[derive(Default)]
+struct Notes {
+    replies: Vec<RequestId>,
+    /// Replies that say that nothing was done.
+    refused: usize,
+    /// The values of large requests, in the order in which they were whole.
+    values: Vec<(RequestId, Bytes)>,
+    /// When the items of requests end, in the order of these.
+    ends: Vec<Expiry>,
+    moves: usize,
+    lost: usize,
+}
+
+struct Echo(Rc<RefCell<Notes>>);
+
+/// Without TLS.
+fn open() -> Arc<Security> {
+    let name = NodeName::new("n1").expect("legal");
+    Arc::new(Security::new(&Config::default(), &name, Clock::start()).expect("there are no files"))
+}
+
+impl Machine for Echo {
+    fn on_peer_request(&mut self, _now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>) {
+        let reply = match request {
+            Request::Replicate(Replicate { entry: None, .. }) => {
+                fx.push(Effect::Acknowledge(link, id, Acknowledgement::Held { synced: true }));
+                return;
+            }
+            Request::Replicate(Replicate { entry: Some(entry), .. }) => {
+                if let Body::Item(item) = &entry.body {
+                    self.0.borrow_mut().values.push((id, item.value.clone()));
+                    self.0.borrow_mut().ends.push(item.expiry);
+                }
+                Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
+            }
+            _ => Reply::Control(ControlReply::Done),
+        };
+        fx.push(Effect::Answer(link, Message::Reply(id, reply)));
+    }
+
+    fn on_peer_reply(&mut self, _now: Now, _from: SocketAddr, id: RequestId, reply: Reply, _fx: &mut Vec<Effect>) {
+        let mut notes = self.0.borrow_mut();
+        notes.replies.push(id);
+        match reply {
+            Reply::Replicate(Acknowledgement::Refused(_)) | Reply::Control(ControlReply::Refused(_)) => {
+                notes.refused += 1
+            }
+            Reply::Read(results) => {
+                if let Some(ReadResult::Found(Entry { body: Body::Item(item), .. }, _)) = results.into_iter().next() {
+                    notes.values.push((id, item.value));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_peer_moved(&mut self, _now: Now, _from: SocketAddr, _id: RequestId, _fx: &mut Vec<Effect>) {
+        self.0.borrow_mut().moves += 1;
+    }
+
+    fn on_peer_lost(&mut self, _now: Now, _peer: SocketAddr, _fx: &mut Vec<Effect>) {
+        self.0.borrow_mut().lost += 1;
+    }
+
+    fn on_timer(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
+
+    fn next_deadline(&self) -> Option<Mono> {
+        None
+    }
+}
+
+/// The largest item of these machines.
+const ITEM_MAX: usize = 32 * 1024 * 1024;
+
+struct Nobody;
+
+impl EffectHandler for Nobody {
+    fn perform(&self, _now: Now, _effect: Effect) {}
+}
+
+fn preamble() -> BytesMut {
+    preamble_of(None)
+}
+
+/// That of a node with these features; by default with all.
+fn preamble_of(features: Option<u64>) -> BytesMut {
+    let (mut bytes, all) = (BytesMut::new(), Preamble::new("test", NodeName::new("n1").expect("legal"), 1));
+    encode_preamble(&Preamble { features: features.unwrap_or(all.features), ..all }, &mut bytes);
+    bytes
+}
+
+fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
+    machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 8 * ITEM_MAX)), None)
+}
+
+fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
+    let notes = Rc::<RefCell<Notes>>::default();
+    let wiring = LoopParts {
+        clock: Clock::start(),
+        links: Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1),
+        poller: Poller::new().expect("a poller"),
+        tracer: None,
+        heartbeat: Arc::new(AtomicU64::new(0)),
+    };
+    let machine = EventLoop::new(Echo(Rc::clone(&notes)), Nobody, wiring);
+    tokio::task::spawn_local(Rc::clone(&machine).run_in_tokio());
+    (machine, notes)
+}
+
+fn caller(features: u64) -> Caller {
+    let name = NodeName::new("n1").expect("legal");
+    Caller { features, pass: Arc::<PeerAddresses>::default().permit(name, None), session: None }
+}
+
+fn request(id: u64) -> Message {
+    Message::Request(RequestId(id), Request::Control(ControlRequest::FlushProbe))
+}
+
+fn large(id: u64, bytes: usize) -> Message {
+    ending(id, bytes, Expiry::NEVER)
+}
+
+fn ending(id: u64, bytes: usize, expiry: Expiry) -> Message {
+    let value = Bytes::from(vec![id as u8; bytes]);
+    let item = Item { value, flags: 0, cas: 0, expiry, marks: ItemMarks::NONE };
+    let entry = Some(Entry { version: Version::default(), body: Body::Item(item) });
+    let key = Key::copy_from(b"key").expect("legal");
+    Message::Request(
+        RequestId(id),
+        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry, resend: None }),
+    )
+}
+
+/// A request that is answered by a mere acknowledgement.
+fn confirm(id: u64) -> Message {
+    let key = Key::copy_from(b"key").expect("legal");
+    Message::Request(
+        RequestId(id),
+        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry: None, resend: None }),
+    )
+}
+
+fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message: &Message) -> bool {
+    send(machine, peer, |outbox| outbox.push(message))
+}
+
+/// Accepts the next link and serves it with a machine that has this budget. Returns the machine and what it records.
+async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>, features: Option<u64>) -> Served {
+    let (mut stream, _from) = listener.accept().await.expect("a link");
+    let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
+    let (answering, notes) = machine_with(budget, features);
+    let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("a permit");
+    let caller = caller(features.unwrap_or(hello.features));
+    serve(&answering, stream.into_std().expect("a socket"), caller, rest, permit);
+    (notes, answering)
+}
+
+type Served = (Rc<RefCell<Notes>>, Rc<EventLoop<Echo, Nobody>>);
+
+fn on_one_thread(scenario: impl Future<Output = ()>) {
+    let runtime = threads::runtime().expect("a runtime");
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), scenario).await.expect("in time") });
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+async fn listener() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("its address");
+    (listener, address)
+}
+
+#[test]
+fn requests_are_answered_over_one_link_until_it_ends() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        for id in 0..1000 {
+            assert!(send_request(&requester, address, &request(id)));
+        }
+        let (mut stream, _from) = listener.accept().await.expect("a link");
+        let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
+        assert_eq!(hello.sender.as_str(), "n1");
+        let (answering, _) = machine();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("a permit");
+        serve(&answering, stream.into_std().expect("a socket"), caller(hello.features), rest, permit);
+        until(|| notes.borrow().replies.len() == 1000).await;
+        assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
+        answering.reactor.drop_tasks();
+        until(|| notes.borrow().lost == 1).await;
+    });
+}
+
+#[test]
+fn a_peer_that_refuses_is_lost_at_once_and_then_left_alone() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        drop(listener);
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &request(1)));
+        until(|| notes.borrow().lost == 1).await;
+        assert!(!send_request(&requester, address, &request(2)));
+        tokio::time::sleep(REDIAL_PAUSE_MIN).await;
+        assert!(send_request(&requester, address, &request(3)));
+    });
+}
+
+#[test]
+fn a_peer_that_never_reads_is_given_up() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        // Without an await nothing leaves the outbox.
+        for id in 0..super::LINK_QUEUE_BYTES_MAX as u64 / 16 {
+            assert!(send_request(&requester, address, &request(id)));
+        }
+        assert!(requester.links.outgoing.borrow().values().all(|outbox| outbox.is_closed()));
+        until(|| notes.borrow().lost == 1).await;
+        drop(listener);
+    });
+}
+
+#[test]
+fn strangers_are_turned_away() {
+    let other_cluster = {
+        let mut bytes = BytesMut::new();
+        encode_preamble(&Preamble::new("other", NodeName::new("n1").expect("legal"), 1), &mut bytes);
+        bytes
+    };
+    for hello in [&b"get a\r\n"[..], b"", &preamble()[..20], &other_cluster] {
+        on_one_thread(async {
+            let (listener, address) = listener().await;
+            let mut stranger = TcpStream::connect(address).await.expect("a connection");
+            stranger.write_all(hello).await.expect("sent");
+            stranger.shutdown().await.expect("ended");
+            let (mut stream, _from) = listener.accept().await.expect("a link");
+            assert!(handshake(&mut stream, "test").await.is_err(), "{:?}", hello.escape_ascii());
+            drop(stream);
+            assert!(stranger.read(&mut [0]).await.is_ok_and(|count| count == 0));
+        });
+    }
+}
+
+#[test]
+fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
+    let links = Links::new(Bytes::new(), open(), Arc::new(LinkBudget::new(1024, 1024)), 1);
+    let peer: SocketAddr = "127.0.0.1:1".parse().expect("an address");
+    let mut now = Mono(1_000_000);
+    for wait_ms in [100, 200, 400, 400] {
+        links.dial_failed(peer, now);
+        assert!(links.is_backing_off(peer, now.after(Duration::from_millis(wait_ms / 2 - 1))), "half of it at least");
+        now = now.after(Duration::from_millis(wait_ms));
+        assert!(!links.is_backing_off(peer, now));
+    }
+    let waits = |links: &Links| links.backoffs.borrow().get(&peer).map(|pause| pause.until.0 - now.0);
+    links.link_closed(peer, now, now);
+    assert!(waits(&links) >= Some(200_000), "a link that ends at once is a failure like others");
+    let chances: BTreeSet<_> = (0..20).map(|_| links.dial_failed(peer, now)).map(|()| waits(&links)).collect();
+    assert!(chances.len() > 15, "no two threads come back together: {chances:?}");
+    links.link_closed(peer, now, now.after(STABLE_LINK_MIN));
+    assert_eq!(waits(&links), None);
+    links.dial_failed(peer, now);
+    assert!(!links.is_backing_off(peer, now.after(REDIAL_PAUSE_MIN)));
+    let other: SocketAddr = "127.0.0.1:2".parse().expect("an address");
+    links.dial_failed(other, now.after(BACKOFF_RETENTION * 2));
+    assert_eq!(links.backoffs.borrow().len(), 1);
+}
+
+#[test]
+fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        // The budget fits one of the large messages at a time.
+        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
+        let (requester, notes) = machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 64 * ITEM_MAX)), None);
+        let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000];
+        for (id, size) in sizes.iter().enumerate() {
+            assert!(send_request(&requester, address, &large(id as u64, *size)));
+        }
+        for id in 100..200 {
+            assert!(send_request(&requester, address, &request(id)));
+        }
+        let (_seen, _link) = answer_next(&listener, &budget, None).await;
+        until(|| notes.borrow().replies.len() == sizes.len() + 100).await;
+        let notes = notes.borrow();
+        let position = |id: u64| notes.replies.iter().position(|reply| reply.0 == id).expect("answered");
+        assert!((100..200).all(|small| position(small) < position(0)), "{:?}", notes.replies);
+        assert_eq!(notes.values.len(), sizes.len());
+        for (id, value) in &notes.values {
+            assert_eq!(value.len(), sizes[id.0 as usize]);
+            assert!(value.iter().all(|byte| u64::from(*byte) == id.0), "the bytes of {id:?} are its own");
+        }
+        assert!(notes.lost == 0 && notes.refused == 0 && notes.moves > 2 * ITEM_MAX / (256 * 1024));
+        assert!(budget.try_acquire(ITEM_MAX).is_some(), "the room is given back");
+    });
+}
+
+#[test]
+fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &large(1, 10_000_000)));
+        assert!(send_request(&requester, address, &large(2, 400_000)));
+        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(1024 * 1024, 1024 * 1024)), None).await;
+        until(|| notes.borrow().replies.len() == 2).await;
+        assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
+        assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([2]));
+    });
+}
+
+#[test]
+fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
+        let (requester, notes) = machine();
+        assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
+        let (seen, link) = answer_next(&listener, &budget, None).await;
+        until(|| notes.borrow().moves > 8).await;
+        link.reactor.drop_tasks();
+        until(|| notes.borrow().lost == 1).await;
+        assert!(seen.borrow().values.is_empty() && notes.borrow().replies.is_empty());
+        until(|| budget.try_acquire(ITEM_MAX).is_some()).await;
+    });
+}
+
+#[test]
+fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        // An earlier release says nothing before its first reply.
+        assert!(send_request(&requester, address, &request(9)));
+        assert!(send_request(&requester, address, &large(1, 3_000_000)));
+        assert!(send_request(&requester, address, &large(2, 9_000_000)));
+        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), Some(0)).await;
+        until(|| notes.borrow().replies.len() == 3).await;
+        assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
+        assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([1]));
+    });
+}
+
+#[test]
+fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        for (features, kinds) in
+            [(FRAGMENTS | ACKNOWLEDGEMENTS, vec![0x88]), (FRAGMENTS, vec![0x83; 3]), (0, vec![0x83; 3])]
+        {
+            let mut stream = TcpStream::connect(address).await.expect("a link");
+            let mut requests = BytesMut::new();
+            let name = NodeName::new("n2").expect("legal");
+            encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut requests);
+            (1..4).for_each(|id| encode(&confirm(id), &mut requests).expect("it fits"));
+            stream.write_all(&requests).await.expect("sent");
+            let (_seen, link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+            let mut heard = BytesMut::new();
+            // Beside the preamble, which an older release does not get.
+            let said = |heard: &[u8]| frames(heard).map(|kinds| kinds.into_iter().filter(|kind| *kind != 0).collect());
+            while said(&heard).is_none_or(|heard: Vec<u8>| heard.len() < kinds.len()) {
+                assert!(stream.read_buf(&mut heard).await.expect("bytes") > 0);
+            }
+            assert_eq!(said(&heard), Some(kinds), "features {features}");
+            link.reactor.drop_tasks();
+        }
+    });
+}
+
+#[test]
+fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
+    on_one_thread(async {
+        let (exact, whole) = (Expiry::at_millis(1_800_000_000_001), Expiry::at(1_800_000_001));
+        for (features, second) in [(None, exact), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), whole)] {
+            let (listener, address) = listener().await;
+            let (requester, notes) = machine();
+            // All before the peer has said a word; the last does not overtake the one before it.
+            for (id, ends) in [(1, whole), (2, exact), (3, Expiry::NEVER)] {
+                assert!(send_request(&requester, address, &ending(id, 10, ends)));
+            }
+            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), features).await;
+            until(|| notes.borrow().replies.len() == 3).await;
+            assert_eq!(seen.borrow().ends, [whole, second, Expiry::NEVER]);
+            assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
+            until(|| notes.borrow().replies.len() == 4).await;
+            assert_eq!(seen.borrow().ends.last(), Some(&second), "in fragments");
+        }
+    });
+}
+
+#[test]
+fn every_acknowledgement_of_a_frame_is_heard() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        for id in 0..5000 {
+            assert!(send_request(&requester, address, &confirm(id << 20)));
+        }
+        let (_seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        until(|| notes.borrow().replies.len() == 5000).await;
+        assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
+    });
+}
+
+/// The kinds of frames; `None` if the last is not whole.
+fn frames(mut bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut kinds = Vec::new();
+    while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
+        kinds.push(*rest.get(1)?);
+        bytes = bytes.get(HEADER_BYTES + u32::from_le_bytes(*length) as usize..)?;
+    }
+    bytes.is_empty().then_some(kinds)
+}

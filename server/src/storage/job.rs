@@ -1,0 +1,147 @@
+//! Runs the saving or restoring of items on another thread, while the calling thread keeps answering probes and
+//! signals.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+use memring_engine::now::Mono;
+use tokio::sync::mpsc;
+
+use crate::runtime::clock::Clock;
+use crate::runtime::signals::Signals;
+use crate::runtime::threads;
+
+/// How often the heartbeats of the event loops are updated while those do not run.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+
+/// The number of heartbeats between two log lines about the progress.
+const LOG_EVERY: u32 = 10;
+
+/// How much of the saved items has been restored, for the health probes.
+#[derive(Debug)]
+pub(crate) struct RestoreProgress(AtomicU8);
+
+impl RestoreProgress {
+    /// No restore is in progress.
+    const NONE: u8 = u8::MAX;
+
+    pub(crate) fn new() -> Self {
+        Self(AtomicU8::new(Self::NONE))
+    }
+
+    /// Returns the percentage, or `None` if no restore is in progress.
+    pub(crate) fn percent(&self) -> Option<u8> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|&percent| percent != Self::NONE)
+    }
+}
+
+/// The progress and cancellation flag of one save or restore, shared between its threads and the one that waits.
+pub(crate) struct FileJob {
+    pub(crate) clock: Clock,
+    started: Mono,
+    cancelled: AtomicBool,
+    done: AtomicU64,
+    total: AtomicU64,
+}
+
+impl FileJob {
+    fn new(clock: Clock) -> Self {
+        let (done, total) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self { clock, started: clock.mono(), cancelled: AtomicBool::new(false), done, total }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.clock.mono().since(self.started)
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Relaxed)
+    }
+
+    /// Records that `done` of `total` is finished.
+    pub(crate) fn set_progress(&self, done: u64, total: u64) {
+        self.total.store(total, Ordering::Relaxed);
+        self.done.fetch_max(done, Ordering::Relaxed);
+    }
+
+    fn percent(&self) -> u8 {
+        let total = self.total.load(Ordering::Relaxed).max(1);
+        (self.done.load(Ordering::Relaxed).min(total) * 100 / total) as u8
+    }
+}
+
+/// Runs a [`FileJob`] and waits for it, handling signals and heartbeats meanwhile.
+pub(crate) struct JobRunner<'a> {
+    pub(crate) clock: Clock,
+    /// The heartbeats of the event loops that are not running. The waiting thread updates them instead.
+    pub(crate) heartbeats: &'a [Arc<AtomicU64>],
+    pub(crate) signals: &'a mut Signals,
+}
+
+impl JobRunner<'_> {
+    /// Runs a job that saves items.
+    pub(crate) async fn save(&mut self, work: impl FnOnce(&FileJob) + Send + 'static) {
+        let report = |percent, should_log: bool| {
+            if should_log {
+                tracing::info!("saving items: {percent} %")
+            }
+        };
+        if let Err(error) = self.run(work, report).await {
+            tracing::error!("cannot save items: {error}");
+        }
+    }
+
+    /// Runs a job that restores items. Returns false if the node must stop instead.
+    pub(crate) async fn restore(
+        &mut self,
+        progress: &RestoreProgress,
+        work: impl FnOnce(&FileJob) + Send + 'static,
+    ) -> io::Result<bool> {
+        let report = |percent, should_log: bool| {
+            progress.0.store(percent, Ordering::Relaxed);
+            if should_log {
+                tracing::info!("restoring items: {percent} %");
+            }
+        };
+        report(0, false);
+        let outcome = self.run(work, report).await;
+        progress.0.store(RestoreProgress::NONE, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Runs `work` on a new thread and waits for it. A stop signal cancels it, and then the result is false.
+    async fn run(
+        &mut self,
+        work: impl FnOnce(&FileJob) + Send + 'static,
+        report: impl Fn(u8, bool),
+    ) -> io::Result<bool> {
+        let job = Arc::new(FileJob::new(self.clock));
+        let (working, mut finished) = mpsc::channel::<()>(1);
+        let shared = Arc::clone(&job);
+        threads::spawn("items".to_owned(), move || {
+            work(&shared);
+            drop(working);
+        })?;
+        let (mut beats, mut beat) = (0, tokio::time::interval(HEARTBEAT));
+        loop {
+            tokio::select! {
+                _ = finished.recv() => return Ok(!job.is_cancelled()),
+                stop = self.signals.next() => {
+                    tracing::info!("{stop}");
+                    // A second signal does not wait for a disk that hangs.
+                    if job.cancelled.swap(true, Ordering::Relaxed) {
+                        return Ok(false);
+                    }
+                }
+                _ = beat.tick() => {
+                    let now = self.clock.mono().0;
+                    self.heartbeats.iter().for_each(|heartbeat| heartbeat.store(now, Ordering::Relaxed));
+                    beats += 1;
+                    report(job.percent(), beats % LOG_EVERY == 0);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The snapshot file, in which a node keeps its items across a planned restart.
+//!
+//! A stopping node writes it for as long as the stop may take, starting with the items that would be evicted last. The
+//! next start restores and removes it before the node serves, so that no stale items come back after a crash. If that
+//! start is interrupted, the file stays for the next one. A file of an unknown version, or older than `--remove-after`,
+//! is ignored with a log line.
+//!
+//! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
+//! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
+//! not at all. The engine decides which of its partitions count.
+//!
+//! Until the items are restored, only the admin port is open: clients and peers are refused instead of waiting. Other
+//! threads do the file I/O, while the calling thread answers probes.
+//!
+//! ```text
+//! "memring snapshot" 16 bytes, version u16, restore attempts u16, cluster u64, written at u64 (unix milliseconds)
+//! from version 2 on: items held u64; flushes: floor u64, pending (stamp u64, at u64), paced (stamp u64, from u64, over u64);
+//!     crc32 u32 of all from the cluster on
+//! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes;
+//!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
+//! from version 2 on: 0 u32, crc32 u32 of the count, count of the items u64; missing if not all of them were written
+//! version 2, only while a prefix flush is delayed: one more page, with the exported table of prefix flushes
+//! ```
+//!
+//! All numbers are little-endian. Must not know the content of a page.
+
+mod header;
+mod read;
+mod write;
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use memring_engine::now::Mono;
+use memring_engine::state::Shared;
+use memring_engine::state::saved::SavedCopies;
+
+use self::read::{OpenedSnapshot, SnapshotReader};
+use crate::runtime::data_dir::DataDir;
+use crate::runtime::threads;
+use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
+
+/// The file's name in the data directory.
+const NAME: &str = "items.snapshot";
+
+/// More threads would wait for the disk, or for each other.
+const READERS_MAX: u16 = 8;
+
+/// The time that a member gets for writing even if it has used up `--stop-wait` waiting for other nodes.
+const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
+
+/// The path of a node's snapshot, with the operations that save and restore it.
+pub(crate) struct SnapshotFile {
+    path: PathBuf,
+    location: SnapshotLocation,
+}
+
+#[derive(Clone, Copy)]
+enum SnapshotLocation {
+    /// In the data directory, which an earlier process may have used.
+    InDataDir { was_used: bool },
+    /// Beside the first disk file, which records the id of its last run's snapshot. Releases that do not know this
+    /// location leave the snapshot there while they run.
+    BesideDisk { id: u64 },
+}
+
+/// What a stopping node has saved in its snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SnapshotContent {
+    Nothing,
+    /// The items of a ring's only member.
+    Items,
+    /// The copies of any other member, in the snapshot with this id.
+    Copies(u64),
+}
+
+impl SnapshotFile {
+    pub(crate) fn in_data_dir(dir: &DataDir) -> Self {
+        Self { path: dir.path().join(NAME), location: SnapshotLocation::InDataDir { was_used: !dir.is_new() } }
+    }
+
+    /// Returns the snapshot of a node without a data directory, or `None` if the disk is not a regular file.
+    pub(crate) fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
+        disk.is_file()
+            .then(|| Self { path: with_suffix(disk, ".snapshot"), location: SnapshotLocation::BesideDisk { id } })
+    }
+
+    /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
+    /// larger ring.
+    pub(crate) async fn save(
+        &self,
+        shared: &Arc<Shared>,
+        saved: Option<SavedCopies>,
+        deadline: Mono,
+        mut waiting: JobRunner<'_>,
+    ) -> SnapshotContent {
+        let (path, shared) = (self.path.clone(), Arc::clone(shared));
+        if let Some(saved) = saved {
+            let (deadline, id) = (deadline.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
+            let written = Arc::clone(&id);
+            let work = move |attempt: &FileJob| {
+                written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, deadline));
+            };
+            waiting.save(work).await;
+            return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
+        }
+        if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
+            return SnapshotContent::Nothing;
+        }
+        waiting.save(move |attempt| write::write_items(&path, &shared, attempt, deadline)).await;
+        SnapshotContent::Items
+    }
+
+    /// Restores the last run's items if the snapshot is usable, and removes the file. Returns false if the node must
+    /// stop instead.
+    pub(crate) async fn restore(
+        &self,
+        shared: &Arc<Shared>,
+        progress: &RestoreProgress,
+        mut waiting: JobRunner<'_>,
+    ) -> io::Result<bool> {
+        let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
+        let work = move |attempt: &FileJob| {
+            let settings = shared.settings();
+            let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
+            match SnapshotReader::open(&path, id, &shared, attempt) {
+                OpenedSnapshot::Readable(reading) => {
+                    threads::run_parallel("snapshot", settings.workers.min(READERS_MAX), || reading.work());
+                    reading.finish();
+                }
+                OpenedSnapshot::Missing
+                    if matches!(location, SnapshotLocation::InDataDir { was_used: true }) && !settings.joining =>
+                {
+                    let dir = path.parent().unwrap_or(&path).display();
+                    tracing::info!("{dir} has no saved items; a node saves them at a planned stop (SIGTERM)");
+                }
+                OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
+            }
+        };
+        let result = waiting.restore(progress, work).await;
+        if matches!(result, Ok(true)) {
+            // Discard the file on the thread that sees signals. A stop before this line leaves the file, and a later
+            // one saves a new snapshot.
+            self.discard();
+        }
+        result
+    }
+
+    /// Renames the snapshot at once, and deletes it in the background, because that is slow for a large file.
+    pub(crate) fn discard(&self) {
+        // The first releases gave this name to a snapshot that was being written, which is equally useless.
+        let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
+        if std::fs::rename(path, &discarded).is_ok() {
+            // A power failure must not bring it back.
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            if let Err(error) = File::open(dir).and_then(|dir| dir.sync_all()) {
+                tracing::warn!("cannot sync {}: {error}", dir.display());
+            }
+        } else if path.exists() {
+            read::remove(path, File::options().write(true).open(path).ok().as_ref());
+        }
+        let remove = move || drop(std::fs::remove_file(discarded));
+        if let Err(error) = threads::spawn("snapshot".to_owned(), remove) {
+            tracing::warn!("{} stays until the next start: {error}", path.display());
+        }
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}

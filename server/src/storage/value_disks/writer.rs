@@ -1,0 +1,127 @@
+//! The lifecycle of each disk file's writer: it restores the last run's values, writes new ones, and saves them at a
+//! planned stop.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use memring_engine::disk::DiskScan;
+use memring_engine::now::Mono;
+use parking_lot::Mutex;
+
+use super::{Disk, ValueDisks};
+use crate::runtime::clock::Clock;
+use crate::runtime::threads;
+use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
+use crate::storage::snapshot::SnapshotContent;
+
+/// How long values wait at most to be batched with others. A crash loses the writes of this interval.
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time for writing footers even if `--stop-wait` is over. Without them, a standalone node loses all its values.
+const CLOSING_MIN: Duration = Duration::from_secs(2);
+
+impl ValueDisks {
+    /// Restores the values in the files, and starts the writer threads. Returns false if the node must stop instead.
+    pub(crate) async fn restore(&self, progress: &RestoreProgress, mut waiting: JobRunner<'_>) -> Result<bool, String> {
+        let no_thread = |error| format!("cannot start a thread: {error}");
+        if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
+            return Ok(false);
+        }
+        if let Some(disk) = self.disks.iter().find(|disk| disk.stays_closed.load(Ordering::Relaxed)) {
+            return Err(format!(
+                "cannot mark the disk file {} as in use, so a later start would serve its outdated values; make the file writable \
+                 or delete it",
+                disk.file.name()
+            ));
+        }
+        for (number, disk) in self.disks.iter().enumerate() {
+            let (own, clock) = (Arc::clone(disk), self.clock);
+            let writer =
+                threads::spawn(format!("disk-{number}-write"), move || own.run_writer(clock)).map_err(no_thread)?;
+            disk.tier.on_work(move || writer.thread().unpark());
+        }
+        Ok(true)
+    }
+
+    /// The id of the snapshot that the last run with the first file has written; 0 if none.
+    pub(crate) fn last_snapshot(&self) -> u64 {
+        self.disks.first().map_or(0, |disk| disk.snapshot.load(Ordering::Relaxed))
+    }
+
+    /// Closes the files for the next run, within the deadline or until the next stop signal. The values in memory are
+    /// written too, unless a snapshot holds them.
+    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: JobRunner<'_>) {
+        let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
+        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, deadline, snapshot_content)));
+        if tokio::time::timeout(self.clock.until(deadline) + CLOSING_MIN, saved).await.is_err() {
+            tracing::error!("a disk for values does not answer; exiting without it");
+        }
+    }
+
+    /// Returns a job that runs `work` on all disks in parallel.
+    fn on_each<F: Fn(&Disk, &FileJob) + Send + Sync>(&self, work: F) -> impl FnOnce(&FileJob) + use<F> {
+        let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
+        move |attempt| {
+            let next = || remaining.lock().pop();
+            threads::run_parallel("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
+        }
+    }
+}
+
+impl Disk {
+    fn open(&self, attempt: &FileJob) {
+        let on_progress = |done: u64, total: u64| {
+            attempt.set_progress(done * 100 / total, 100);
+            !attempt.is_cancelled()
+        };
+        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), on_progress));
+        let Some(DiskScan { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
+        self.snapshot.store(snapshot, Ordering::Relaxed);
+        self.stays_closed.store(stays_closed, Ordering::Relaxed);
+        let (name, took) = (self.file.name(), attempt.elapsed().as_millis());
+        if damaged > 0 {
+            tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
+        }
+        if is_trusted {
+            tracing::info!("restored {count} values of {name} in {took} ms");
+        } else if count > 0 {
+            tracing::info!("found {count} values in {name} in {took} ms; those count that other nodes hold too");
+        }
+    }
+
+    fn run_writer(&self, clock: Clock) {
+        let work = || self.writer.lock().as_mut().map(|writer| writer.work(clock.now()));
+        while !self.is_stopping.load(Ordering::Relaxed) && work().is_some() {
+            std::thread::park_timeout(WRITE_INTERVAL);
+        }
+    }
+
+    fn close(&self, attempt: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
+        let Some(mut writer) = self.writer.lock().take() else { return };
+        let (clock, name) = (attempt.clock, self.file.name());
+        // Writing out and closing each get half of the time and of the progress range.
+        let on_progress = |from: u64, deadline: Mono| {
+            move |done: u64, total: u64| {
+                attempt.set_progress(from + done * 50 / total.max(1), 100);
+                !attempt.is_cancelled() && clock.mono() < deadline
+            }
+        };
+        match snapshot_content {
+            SnapshotContent::Nothing => {
+                writer.write_out(clock.now(), on_progress(0, clock.mono().after(clock.until(deadline) / 2)))
+            }
+            SnapshotContent::Items => {}
+            SnapshotContent::Copies(snapshot) => {
+                if let Err(error) = writer.record_snapshot(snapshot) {
+                    tracing::error!("cannot write to {name}: {error}");
+                }
+            }
+        }
+        match writer.close(clock.now(), on_progress(50, deadline)) {
+            Ok(0) => tracing::info!("closed {name} in {} ms", attempt.elapsed().as_millis()),
+            Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
+            Err(error) => tracing::error!("cannot close {name}: {error}"),
+        }
+    }
+}
