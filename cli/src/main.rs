@@ -2,46 +2,11 @@
 //!
 //! This crate parses arguments and formats results. Must not know how a node works (`memring_server`).
 
-mod bench;
-mod certs;
-mod cluster;
-mod cluster_health;
-mod completions;
-mod count;
-mod delete;
-mod doctor;
-mod drain;
-mod explain;
-mod export;
-mod flush;
-mod get;
-mod http;
-mod import;
+mod args;
+mod commands;
 mod items;
-mod json;
-mod key_list;
-mod keys;
-mod kubernetes;
-mod level;
-mod manual;
-mod members;
-mod memcached;
-mod outcome;
-mod ping;
-mod pod_start;
-mod prestop;
-mod remove;
-mod ring;
-mod serve;
-mod servers;
-mod set;
-mod stats;
-mod status;
-mod tls;
-mod top;
-mod touch;
-mod ttl;
-mod version;
+mod output;
+mod remote;
 
 use std::io::Write;
 use std::path::Path;
@@ -50,7 +15,7 @@ use std::process::ExitCode;
 use clap::Command;
 use memring_client::Direction;
 
-use crate::outcome::USAGE;
+use crate::output::outcome::USAGE;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -77,11 +42,11 @@ Any memcached client works:
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let program = arguments.next().unwrap_or_default();
-    if Path::new(&program).file_name().is_some_and(|name| name == memcached::NAME) {
-        return memcached::run(memcached::NAME, arguments.collect());
+    if Path::new(&program).file_name().is_some_and(|name| name == commands::memcached::NAME) {
+        return commands::memcached::run(commands::memcached::NAME, arguments.collect());
     }
-    if std::env::args_os().nth(1).is_some_and(|word| word == memcached::NAME) {
-        return memcached::run("memring memcached", arguments.skip(1).collect());
+    if std::env::args_os().nth(1).is_some_and(|word| word == commands::memcached::NAME) {
+        return commands::memcached::run("memring memcached", arguments.skip(1).collect());
     }
     let matches = match command().try_get_matches() {
         Ok(matches) => matches,
@@ -90,33 +55,33 @@ fn main() -> ExitCode {
         Err(shown) => shown.exit(),
     };
     match matches.subcommand() {
-        Some(("serve", matches)) => serve::run(matches),
-        Some(("cluster", matches)) => cluster::run(matches),
-        Some(("status", matches)) => status::run(matches),
-        Some(("doctor", matches)) => doctor::run(matches),
-        Some(("flush", matches)) => flush::run(matches),
-        Some(("drain", matches)) => drain::run(matches),
-        Some(("remove", matches)) => remove::run(matches),
-        Some(("prestop", matches)) => prestop::run(matches),
-        Some(("get", matches)) => get::run(matches),
-        Some(("set", matches)) => set::run(matches),
-        Some(("delete", matches)) => delete::run(matches),
-        Some(("touch", matches)) => touch::run(matches),
-        Some(("incr", matches)) => count::run(Direction::Increase, matches),
-        Some(("decr", matches)) => count::run(Direction::Decrease, matches),
-        Some(("ping", matches)) => ping::run(matches),
-        Some(("stats", matches)) => stats::run(matches),
-        Some(("top", matches)) => top::run(matches),
-        Some(("bench", matches)) => bench::run(matches),
-        Some(("certs", matches)) => certs::run(matches),
-        Some(("ring", matches)) => ring::run(matches),
-        Some(("explain", matches)) => explain::run(matches),
-        Some(("keys", matches)) => key_list::run(matches),
-        Some(("export", matches)) => export::run(matches),
-        Some(("import", matches)) => import::run(matches),
-        Some(("completions", matches)) => completions::run(matches),
-        Some(("manual", matches)) => manual::run(matches),
-        Some(("version", _)) => version::run(),
+        Some(("serve", matches)) => commands::serve::run(matches),
+        Some(("cluster", matches)) => commands::cluster::run(matches),
+        Some(("status", matches)) => commands::status::run(matches),
+        Some(("doctor", matches)) => commands::doctor::run(matches),
+        Some(("flush", matches)) => commands::flush::run(matches),
+        Some(("drain", matches)) => commands::drain::run(matches),
+        Some(("remove", matches)) => commands::remove::run(matches),
+        Some(("prestop", matches)) => commands::prestop::run(matches),
+        Some(("get", matches)) => commands::get::run(matches),
+        Some(("set", matches)) => commands::set::run(matches),
+        Some(("delete", matches)) => commands::delete::run(matches),
+        Some(("touch", matches)) => commands::touch::run(matches),
+        Some(("incr", matches)) => commands::count::run(Direction::Increase, matches),
+        Some(("decr", matches)) => commands::count::run(Direction::Decrease, matches),
+        Some(("ping", matches)) => commands::ping::run(matches),
+        Some(("stats", matches)) => commands::stats::run(matches),
+        Some(("top", matches)) => commands::top::run(matches),
+        Some(("bench", matches)) => commands::bench::run(matches),
+        Some(("certs", matches)) => commands::certs::run(matches),
+        Some(("ring", matches)) => commands::ring::run(matches),
+        Some(("explain", matches)) => commands::explain::run(matches),
+        Some(("keys", matches)) => commands::key_list::run(matches),
+        Some(("export", matches)) => commands::export::run(matches),
+        Some(("import", matches)) => commands::import::run(matches),
+        Some(("completions", matches)) => commands::completions::run(matches),
+        Some(("manual", matches)) => commands::manual::run(matches),
+        Some(("version", _)) => commands::version::run(),
         None => help(),
         _ => ExitCode::from(USAGE),
     }
@@ -127,34 +92,34 @@ fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .about("A distributed cache for any memcached client")
         .after_help(EXAMPLES)
-        .subcommand(serve::command())
-        .subcommand(memcached::command())
-        .subcommand(cluster::command())
-        .subcommand(status::command())
-        .subcommand(doctor::command())
-        .subcommand(flush::command())
-        .subcommand(drain::command())
-        .subcommand(remove::command())
-        .subcommand(prestop::command())
-        .subcommand(get::command())
-        .subcommand(set::command())
-        .subcommand(delete::command())
-        .subcommand(touch::command())
-        .subcommand(count::increase())
-        .subcommand(count::decrease())
-        .subcommand(ping::command())
-        .subcommand(stats::command())
-        .subcommand(top::command())
-        .subcommand(bench::command())
-        .subcommand(certs::command())
-        .subcommand(ring::command())
-        .subcommand(explain::command())
-        .subcommand(key_list::command())
-        .subcommand(export::command())
-        .subcommand(import::command())
-        .subcommand(completions::command())
-        .subcommand(manual::command())
-        .subcommand(version::command())
+        .subcommand(commands::serve::command())
+        .subcommand(commands::memcached::command())
+        .subcommand(commands::cluster::command())
+        .subcommand(commands::status::command())
+        .subcommand(commands::doctor::command())
+        .subcommand(commands::flush::command())
+        .subcommand(commands::drain::command())
+        .subcommand(commands::remove::command())
+        .subcommand(commands::prestop::command())
+        .subcommand(commands::get::command())
+        .subcommand(commands::set::command())
+        .subcommand(commands::delete::command())
+        .subcommand(commands::touch::command())
+        .subcommand(commands::count::increase())
+        .subcommand(commands::count::decrease())
+        .subcommand(commands::ping::command())
+        .subcommand(commands::stats::command())
+        .subcommand(commands::top::command())
+        .subcommand(commands::bench::command())
+        .subcommand(commands::certs::command())
+        .subcommand(commands::ring::command())
+        .subcommand(commands::explain::command())
+        .subcommand(commands::key_list::command())
+        .subcommand(commands::export::command())
+        .subcommand(commands::import::command())
+        .subcommand(commands::completions::command())
+        .subcommand(commands::manual::command())
+        .subcommand(commands::version::command())
 }
 
 fn help() -> ExitCode {
@@ -177,7 +142,7 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
 
 /// Prints clap's multi-line usage error as a single line, and returns the usage exit code.
 fn report_usage_error(error: &clap::Error) -> ExitCode {
-    outcome::print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
+    output::outcome::print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
     ExitCode::from(USAGE)
 }
 

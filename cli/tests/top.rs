@@ -1,6 +1,6 @@
 //! `memring top` in a real terminal, on real nodes.
 
-#[path = "../src/top/screen.rs"]
+#[path = "../src/commands/top/screen.rs"]
 #[expect(dead_code, reason = "here it only panics")]
 mod screen;
 

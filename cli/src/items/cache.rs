@@ -9,9 +9,9 @@ use serde::Deserialize;
 
 use super::listing::{DumpGroup, Listing};
 use super::retry::{CopyError, Retry, is_temporary_refusal};
-use crate::members::ClusterState;
-use crate::outcome::{self, Failure};
-use crate::servers::Servers;
+use crate::output::outcome::{self, Failure};
+use crate::remote::members::ClusterState;
+use crate::remote::servers::Servers;
 
 /// Why a server cannot be the source of a copy.
 const BINARY_ONLY: &str = "it allows only the binary protocol (-S or -B binary), which has no command to list keys";

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::cache::Cache;
 use super::progress::CopyProgress;
-use crate::outcome;
+use crate::output::outcome;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use memring_client::{Dump, Error, Listed, Partition, Token};
 
 use super::retry::{CopyError, Retry};
-use crate::servers::Servers;
+use crate::remote::servers::Servers;
 
 /// The servers of one origin, whose dumps are merged.
 pub(super) struct DumpGroup {

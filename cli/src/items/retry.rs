@@ -5,7 +5,7 @@ use std::time::Duration;
 use memring_client::Error;
 use tokio::time::{Instant, sleep};
 
-use crate::servers::Servers;
+use crate::remote::servers::Servers;
 
 /// How long a server may fail: a restart of a node takes less.
 const FAILING_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,5 @@
+//! Arguments that several commands accept.
+
+pub(crate) mod keys;
+pub(crate) mod level;
+pub(crate) mod ttl;

@@ -1,0 +1,57 @@
+//! `memring doctor`: looks for common mistakes in the setup of a cluster, and names the remedy for each.
+//!
+//! This module collects the nodes' reports and prints the findings. The rules are in `memring_server::doctor`, which
+//! the admin port uses too.
+
+mod collect;
+
+use std::process::ExitCode;
+
+use clap::{ArgMatches, Command};
+use memring_server::doctor::{DoctorFinding, findings};
+
+use crate::output::json;
+use crate::output::outcome::{self, FAILED, Failure};
+use crate::print;
+use crate::remote::servers::{self, Servers};
+
+pub(crate) fn command() -> Command {
+    Command::new("doctor")
+        .about("Look for mistakes in the setup of a cluster")
+        .args(servers::arguments())
+        .arg(json::argument("Print one JSON array of objects with node, finding and remedy"))
+        .after_help(
+            "Asks all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
+             The exit code is 1 if there are findings.\n\n\
+             Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
+        )
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+    outcome::block_on(async {
+        let servers = Servers::from_args(matches)?.with_cluster()?;
+        let visits = collect::all(&servers).await;
+        if visits.iter().all(|visit| visit.report.is_err()) {
+            let why =
+                visits.iter().filter_map(|visit| Some(format!("{}: {}", visit.server, visit.report.as_ref().err()?)));
+            return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
+        }
+        let found = findings(&visits);
+        print(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    })
+}
+
+fn as_json(found: &[DoctorFinding]) -> String {
+    format!("{}\n", serde_json::json!(found))
+}
+
+fn as_text(found: &[DoctorFinding], nodes: usize) -> String {
+    if found.is_empty() {
+        return format!("{nodes} {} asked, nothing found\n", if nodes == 1 { "node" } else { "nodes" });
+    }
+    let lines = |DoctorFinding { finding, remedy, .. }: &DoctorFinding| {
+        format!("{}\n  {}\n", outcome::one_line(finding), outcome::one_line(&remedy.to_string()))
+    };
+    found.iter().map(lines).collect()
+}

@@ -1,0 +1,133 @@
+//! Imports a file that `memring export` wrote.
+//!
+//! A regular file is validated first, so that a damaged one changes nothing unless `--partial` is given. A pipe can be
+//! read only once: its items are stored as they arrive, each after its checksum is verified.
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal, Seek, SeekFrom};
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::ArgMatches;
+
+use super::{prefix_of, rate_of, report};
+use crate::items::cache::Cache;
+use crate::items::copy::{BatchClient, ItemRecord};
+use crate::items::counts::CopyCounts;
+use crate::items::evictions::EvictionMonitor;
+use crate::items::item_file::{ItemFileError, ItemReader};
+use crate::items::progress::CopyProgress;
+use crate::items::rate_limit::RateLimiter;
+use crate::output::json;
+use crate::output::outcome::{self, Failure, INTERRUPTED};
+use crate::remote::servers::Servers;
+
+/// The size of the input buffer.
+const BUFFER_BYTES: usize = 1024 * 1024;
+
+/// A batch is full at this many items, or at `BATCH_BYTES` of values.
+const BATCH_ITEMS: usize = 20;
+const BATCH_BYTES: usize = 256 * 1024;
+
+/// The result of validating a file before the import.
+#[derive(Default)]
+struct Validation {
+    /// The number of intact items; `None` for a pipe.
+    count: Option<u64>,
+    /// The error that follows the intact items, if any.
+    damage: Option<ItemFileError>,
+}
+
+pub(super) async fn import(matches: &ArgMatches, path: &Path) -> Result<ExitCode, Failure> {
+    let is_stdin = path == Path::new("-");
+    let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
+    let file = if is_stdin { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(path) };
+    let file = file.map_err(|error| format!("{name}: {error}"))?;
+    if file.is_terminal() {
+        return Err(Failure::Usage(format!("{name} is a terminal; pipe the output of memring export into it")));
+    }
+    let Validation { count, damage } = check(&file).map_err(|damage| format!("{name}: {damage}"))?;
+    if let (Some(count), Some(damage)) = (count, &damage) {
+        let message = format!("{name}: {damage} after {count} whole items");
+        if !matches.get_flag("partial") {
+            return Err(Failure::Failed(format!("{message}; nothing was imported (--partial imports these items)")));
+        }
+        outcome::print_error(&message);
+    }
+    let to = Cache::target(Servers::from_args(matches)?).await?;
+    let mut items = reader(&file).map_err(|damage| format!("{name}: {damage}"))?;
+    let (mut counts, as_json) = (CopyCounts::default(), json::is_enabled(matches));
+    let (mut progress, mut evictions) = (CopyProgress::new(as_json), EvictionMonitor::watch(&to).await);
+    let result = tokio::select! {
+        result = copy(matches, &mut items, count, &to, &mut counts, &mut progress, &mut evictions) => Some(result),
+        // A read from a pipe can block this thread, so Ctrl-C keeps its default action there.
+        _ = tokio::signal::ctrl_c(), if count.is_some() => None,
+    };
+    progress.end();
+    let Some(result) = result else {
+        outcome::print_error(&format!("stopped: {}", counts.line()));
+        return Ok(ExitCode::from(INTERRUPTED));
+    };
+    let late_damage = result?;
+    if let Some(damage) = &late_damage {
+        outcome::print_error(&format!("{name}: {damage} after {} whole items; only these were imported", items.count));
+    }
+    evictions.finish().await;
+    Ok(report(&counts, as_json, damage.is_none() && late_damage.is_none()))
+}
+
+fn reader(file: &File) -> Result<ItemReader<BufReader<&File>>, ItemFileError> {
+    ItemReader::new(BufReader::with_capacity(BUFFER_BYTES, file))
+}
+
+/// Validates a regular file by reading it to its end, and then restores the file position.
+fn check(mut file: &File) -> Result<Validation, ItemFileError> {
+    if !file.metadata()?.is_file() {
+        return Ok(Validation::default());
+    }
+    let start = file.stream_position()?;
+    let mut items = reader(file)?;
+    let damage = loop {
+        match items.next() {
+            Ok(Some(_)) => {}
+            end => break end.err(),
+        }
+    };
+    file.seek(SeekFrom::Start(start))?;
+    Ok(Validation { count: Some(items.count), damage })
+}
+
+/// Stores `count` items, or all if the count is unknown. Returns the file error that stopped the copy early, if any.
+async fn copy(
+    matches: &ArgMatches,
+    items: &mut ItemReader<BufReader<&File>>,
+    count: Option<u64>,
+    to: &Cache,
+    counts: &mut CopyCounts,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
+) -> Result<Option<ItemFileError>, String> {
+    let (prefix, mut limiter) = (prefix_of(matches).as_bytes(), RateLimiter::new(rate_of(matches)));
+    let mut target = BatchClient::new(to, 0);
+    loop {
+        let (mut batch, mut bytes, mut end) = (Vec::<ItemRecord>::new(), 0, None);
+        while end.is_none() && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
+            match if Some(items.count) == count { Ok(None) } else { items.next() } {
+                Ok(Some(record)) if record.key.starts_with(prefix) => {
+                    bytes += record.item.bytes.len();
+                    batch.push(record);
+                }
+                Ok(Some(_)) => {}
+                last => end = Some(last.err()),
+            }
+        }
+        limiter.wait(batch.len(), bytes as u64).await;
+        target.add(batch, counts).await?;
+        evictions.check(progress).await;
+        progress.show(items.count, count);
+        if let Some(damage) = end {
+            return Ok(damage);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Imports from a running cache.
+//!
+//! All keys are listed first, and then copied in small batches, so that the source's clients hardly notice. A second,
+//! short pass copies what was stored during the first.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::ArgMatches;
+use tokio::time::Instant;
+
+use super::{prefix_of, rate_of, report};
+use crate::items::cache::Cache;
+use crate::items::checkpoint::{Checkpoint, ImportJob, Watermark};
+use crate::items::copy::BatchClient;
+use crate::items::duplicates::Duplicates;
+use crate::items::evictions::EvictionMonitor;
+use crate::items::progress::CopyProgress;
+use crate::items::rate_limit::RateLimiter;
+use crate::items::retry::{CopyError, Retry};
+use crate::items::source::SourceReader;
+use crate::output::json;
+use crate::output::outcome::{self, Failure, INTERRUPTED};
+use crate::print;
+use crate::remote::servers::Servers;
+
+/// How often the checkpoint is saved.
+const SAVE_EVERY: Duration = Duration::from_millis(500);
+
+/// The first pass copies all keys, and the second those that were stored during the first.
+const PASSES: u32 = 2;
+
+/// Long enough for a server's clock to advance by a second, even if it is updated late.
+const CLOCK_TICK: Duration = Duration::from_millis(1100);
+
+pub(super) async fn import(matches: &ArgMatches, from: Servers) -> Result<ExitCode, Failure> {
+    let from = Cache::source(from).await?;
+    let to = Cache::target(Servers::from_args(matches)?).await?;
+    if from.name() == to.name() {
+        return Err(Failure::Usage(format!("--from and --server are the same cache ({})", to.name())));
+    }
+    let rate = rate_of(matches);
+    let as_json = json::is_enabled(matches);
+    let path = matches.get_one::<PathBuf>("state").map_or(Path::new(""), PathBuf::as_path);
+    let job = ImportJob { from: from.name(), to: to.name(), prefix: prefix_of(matches).to_owned() };
+    let mut checkpoint = Checkpoint::open(path, job)?;
+    if checkpoint.is_resumed() && !as_json {
+        print(&format!("continuing the import that {} describes\n", path.display()));
+    }
+    let mut progress = CopyProgress::new(as_json);
+    let mut evictions = EvictionMonitor::watch(&to).await;
+    let result = tokio::select! {
+        result = copy(&from, &to, rate, &mut checkpoint, &mut progress, &mut evictions) => Some(result),
+        _ = tokio::signal::ctrl_c() => None,
+    };
+    progress.end();
+    let hint = "run the same command again to continue";
+    match result {
+        Some(Ok(())) => {
+            let state = checkpoint.remove();
+            evictions.finish().await;
+            Ok(report(&state.counts, as_json, state.is_complete))
+        }
+        Some(Err(why)) => {
+            checkpoint.save()?;
+            Err(Failure::Failed(format!("{why}; {hint}")))
+        }
+        None => {
+            checkpoint.save()?;
+            outcome::print_error(&format!("stopped: {}; {hint}", checkpoint.state.counts.line()));
+            Ok(ExitCode::from(INTERRUPTED))
+        }
+    }
+}
+
+/// Runs the passes that remain, starting from the checkpoint.
+async fn copy(
+    from: &Cache,
+    to: &Cache,
+    rate: u32,
+    checkpoint: &mut Checkpoint,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
+) -> Result<(), String> {
+    while checkpoint.state.lists_done < PASSES {
+        let mut retry = Retry::default();
+        while checkpoint.state.listed.is_none() {
+            progress.begin(0);
+            if let Err(error) = list(from, checkpoint, progress).await {
+                retry.wait(error).await?;
+            }
+        }
+        progress.begin(checkpoint.state.done);
+        copy_listed(from, to, RateLimiter::new(rate), checkpoint, progress, evictions).await?;
+        checkpoint.state.lists_done += 1;
+        checkpoint.state.listed = None;
+    }
+    Ok(())
+}
+
+/// Lists the keys of the current pass into the checkpoint's key file.
+async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut CopyProgress) -> Result<(), CopyError> {
+    let (prefix, before) = (checkpoint.state.prefix().to_owned(), checkpoint.state.marks.clone());
+    // After this wait, everything stored so far has a timestamp before the watermarks taken below.
+    tokio::time::sleep(CLOCK_TICK).await;
+    let mut marks = Vec::new();
+    for origin in 0..from.origin_count() {
+        marks.push(Watermark { second: from.time(origin).await?, cas: 0 });
+    }
+    let mut keys = checkpoint.write_list()?;
+    let mut listing = from.list().await;
+    while let Some(entry) = listing.next().await? {
+        marks[entry.origin].observe(&entry.listed);
+        let is_new = before.get(entry.origin).is_none_or(|mark| mark.is_before(&entry.listed));
+        if is_new && entry.listed.key.starts_with(prefix.as_bytes()) {
+            keys.add(&entry)?;
+            progress.show(keys.count, None);
+        }
+    }
+    checkpoint.state.is_complete &= listing.is_complete();
+    Ok(checkpoint.finish_list(keys, marks)?)
+}
+
+async fn copy_listed(
+    from: &Cache,
+    to: &Cache,
+    mut limiter: RateLimiter,
+    checkpoint: &mut Checkpoint,
+    progress: &mut CopyProgress,
+    evictions: &mut EvictionMonitor<'_>,
+) -> Result<(), String> {
+    let duplicates = match checkpoint.state.lists_done {
+        0 => Duplicates::find(from, checkpoint.read_full_list()?, checkpoint.state.listed.unwrap_or_default())?,
+        // A later list has only new items. Other servers may hold older ones with the same keys.
+        _ => Duplicates::Any,
+    };
+    let (mut list, mut saved) = (checkpoint.read_list()?, Instant::now());
+    let (mut source, mut target) = (SourceReader::new(from, duplicates), BatchClient::new(to, 0));
+    while let Some((keys, bytes)) = list.batch()? {
+        limiter.wait(keys.len(), bytes).await;
+        let mut counts = checkpoint.state.counts.clone();
+        let items = source.read(&keys, &mut counts).await?;
+        target.add(items, &mut counts).await?;
+        checkpoint.state.add(&keys);
+        checkpoint.state.counts = counts;
+        if saved.elapsed() >= SAVE_EVERY {
+            checkpoint.save()?;
+            saved = Instant::now();
+        }
+        evictions.check(progress).await;
+        progress.show(checkpoint.state.done, checkpoint.state.listed);
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! `memring import`: copies the items of a running cache, or of a file, into this one.
+
+mod file;
+mod live;
+mod source;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
+use serde_json::json;
+
+use crate::items::counts::CopyCounts;
+use crate::output::json;
+use crate::output::outcome::{self, FAILED};
+use crate::print;
+use crate::remote::servers;
+
+/// The default of `--rate`, in items per second.
+const DEFAULT_RATE: &str = "5000";
+
+pub(crate) fn command() -> Command {
+    Command::new("import")
+        .about("Copy the items of a running memcached, of another cluster or of a file")
+        .arg(
+            Arg::new("file")
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+                .help("File that memring export wrote, or - for standard input"),
+        )
+        .args(source::arguments())
+        .group(ArgGroup::new("source").args(["file", "from"]).required(true))
+        .arg(prefix_argument("Copy only keys that begin with this text"))
+        .arg(rate_argument())
+        .arg(
+            Arg::new("state")
+                .long("state")
+                .value_name("FILE")
+                .default_value("memring-import.json")
+                .value_parser(value_parser!(PathBuf))
+                .help("With --from: file that keeps the progress, so that an interrupted import can continue"),
+        )
+        .arg(
+            Arg::new("partial")
+                .long("partial")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("from")
+                .help("Of a damaged file, import the whole items before the damage"),
+        )
+        .args(servers::arguments())
+        .arg(json::argument("Print one JSON object with the numbers of items"))
+        .after_help(
+            "Values keep their flags and their time to live. A key that already has a value keeps that value. If an import from\n\
+             running servers is interrupted, run the same command again in the same folder to continue. The exit code is 1 if an\n\
+             item was refused.\n\n\
+             Examples:\n  memring import --from old-cache\n  memring import --from mc-1:11211,mc-2:11211 --server memring-0 --rate 20000\n  \
+             memring import items.memring --prefix session:\n  rclone cat s3:backups/items.memring | memring import -",
+        )
+}
+
+/// The `--prefix` flag.
+pub(crate) fn prefix_argument(help: &'static str) -> Arg {
+    Arg::new("prefix").long("prefix").value_name("TEXT").default_value("").hide_default_value(true).help(help)
+}
+
+/// Returns the value of `--prefix`.
+pub(crate) fn prefix_of(matches: &ArgMatches) -> &str {
+    matches.get_one::<String>("prefix").map(String::as_str).unwrap_or_default()
+}
+
+/// The `--rate` flag.
+pub(crate) fn rate_argument() -> Arg {
+    Arg::new("rate")
+        .long("rate")
+        .value_name("ITEMS")
+        .default_value(DEFAULT_RATE)
+        .value_parser(value_parser!(u32))
+        .help("Items to copy per second; large values count more; 0 means no limit")
+}
+
+/// Returns the value of `--rate`.
+pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
+    matches.get_one("rate").copied().unwrap_or_default()
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+    outcome::block_on(async {
+        match (source::from_args(matches)?, matches.get_one::<PathBuf>("file")) {
+            (Some(from), _) => live::import(matches, from).await,
+            (None, path) => file::import(matches, path.map_or(Path::new(""), PathBuf::as_path)).await,
+        }
+    })
+}
+
+/// Prints the result of an import, and returns its exit code.
+fn report(counts: &CopyCounts, as_json: bool, is_complete: bool) -> ExitCode {
+    if as_json {
+        let CopyCounts { copied, already_there, gone, conflicting, refused } = counts;
+        let object = json!({
+            "copied": copied, "already_there": already_there, "gone": gone, "conflicting": conflicting, "refused": refused,
+        });
+        print(&format!("{object}\n"));
+    } else {
+        print(&format!("{}\n", counts.line()));
+    }
+    counts.reasons().for_each(|reason| outcome::print_error(&reason));
+    if is_complete && counts.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) }
+}

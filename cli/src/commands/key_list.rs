@@ -1,0 +1,182 @@
+//! `memring keys`: lists the keys of a cache, each once.
+
+use std::ffi::OsString;
+use std::io::{BufWriter, IsTerminal, Write};
+use std::process::ExitCode;
+
+use clap::{Arg, ArgMatches, Command, value_parser};
+use memring_client::{Listed, needs_binary_protocol};
+use serde_json::{Map, Value};
+
+use crate::args::keys;
+use crate::items::cache::Cache;
+use crate::items::copy::{BatchClient, now_ms};
+use crate::items::listing::ListedKey;
+use crate::items::progress::format_duration;
+use crate::output::json;
+use crate::output::outcome::{self, FAILED, Failure};
+use crate::remote::servers::{self, Servers};
+
+/// The size of the output buffer.
+const WRITE_BYTES: usize = 64 * 1024;
+
+/// Keys that are checked together.
+const BATCH_KEYS: usize = 100;
+
+/// Uncertain keys are checked at the end of the listing, because checking them can evict others. This many take up to
+/// 35 MB.
+const UNCERTAIN_KEYS_MAX: usize = 100_000;
+
+pub(crate) fn command() -> Command {
+    Command::new("keys")
+        .about("List the keys of a cluster, with their size, time to live and last access")
+        .arg(
+            Arg::new("prefix")
+                .value_name("PATTERN")
+                .value_parser(value_parser!(OsString))
+                .help("List only keys with this prefix, or that match this pattern, in which * stands for any text"),
+        )
+        .args(servers::arguments())
+        .arg(json::argument(
+            "Print one JSON object per key: size in bytes, time to live in seconds, and last access as a Unix time",
+        ))
+        .after_help(
+            "The command asks all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
+             includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
+             answer. The header is printed only to a terminal.\n\n\
+             Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \
+             memring keys --json --server memring-0:11211",
+        )
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+    outcome::block_on(list(matches))
+}
+
+async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let pattern = matches.get_one::<OsString>("prefix").map_or(&b""[..], |pattern| pattern.as_encoded_bytes());
+    let as_json = json::is_enabled(matches);
+    let cache = Cache::source(Servers::from_args(matches)?).await?;
+    // Listed times are by the server's clock.
+    let ahead_s = cache.time(0).await? as i64 - now_s();
+    let mut listing = cache.list().await;
+    let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
+    let has_header = !as_json && std::io::stdout().is_terminal();
+    let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
+    let mut is_empty = true;
+    let mut clients: Vec<BatchClient<'_>> =
+        (0..cache.origin_count()).map(|origin| BatchClient::new(&cache, origin)).collect();
+    let mut print = |listed: &Listed| {
+        is_empty = false;
+        let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
+        writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
+    };
+    let (mut uncertain, mut is_done) = (Vec::new(), false);
+    // The reader may close the pipe at any time, which is not an error.
+    while written.is_ok() && !is_done {
+        match listing.next().await.map_err(|error| error.why)? {
+            Some(entry) if !is_match(pattern, &entry.listed.key) => {}
+            // A binary get would count as a use of the item, so keys that need one are not checked.
+            Some(entry) if entry.is_certain || needs_binary_protocol(&entry.listed.key) => {
+                written = print(&entry.listed)
+            }
+            Some(entry) => uncertain.push(entry),
+            None => is_done = true,
+        }
+        if is_done || uncertain.len() == UNCERTAIN_KEYS_MAX {
+            written = hits(&uncertain, &mut clients).await?.into_iter().try_for_each(&mut print);
+            uncertain.clear();
+        }
+    }
+    let _ = out.flush();
+    if is_empty && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
+        outcome::print_error("no key matches; the only wildcard is *, and text without it is a prefix");
+    }
+    Ok(if listing.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// A pattern with `*` must match the whole key; any other is a prefix. `?` and `[` are common in keys, so they are plain text.
+fn is_match(pattern: &[u8], key: &[u8]) -> bool {
+    let mut parts = pattern.split(|byte| *byte == b'*');
+    let Some(rest) = key.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    let Some(rest) = rest.strip_suffix(parts.next_back().unwrap_or_default()) else { return false };
+    let mut inner = parts.filter(|part| !part.is_empty());
+    inner
+        .try_fold(rest, |rest, part| {
+            rest.windows(part.len()).position(|window| window == part).map(|start| &rest[start + part.len()..])
+        })
+        .is_some()
+}
+
+/// The keys that a get would hit.
+async fn hits<'a>(entries: &'a [ListedKey], clients: &mut [BatchClient<'_>]) -> Result<Vec<&'a Listed>, String> {
+    let mut hits = Vec::new();
+    for batch in entries.chunk_by(|a, b| a.origin == b.origin).flat_map(|entries| entries.chunks(BATCH_KEYS)) {
+        let keys: Vec<_> = batch.iter().map(|entry| &entry.listed.key).collect();
+        let exist = clients[batch[0].origin].exist(&keys).await?;
+        hits.extend(batch.iter().zip(exist).filter(|(_, exists)| *exists).map(|(entry, _)| &entry.listed));
+    }
+    Ok(hits)
+}
+
+fn now_s() -> i64 {
+    (now_ms() / 1000) as i64
+}
+
+fn row(size: &str, left: &str, accessed: &str, key: &str) -> String {
+    format!("{size:>10}  {left:>12}  {accessed:>16}  {key}")
+}
+
+fn line(listed: &Listed, now: u64) -> String {
+    let left = listed.expires.map_or_else(|| "-".to_owned(), |expires| format_duration(expires.saturating_sub(now)));
+    let accessed = format!("{} ago", format_duration(now.saturating_sub(listed.accessed)));
+    row(&listed.bytes.to_string(), &left, &accessed, &keys::escaped(&listed.key))
+}
+
+fn object(listed: &Listed, now: u64) -> Value {
+    let mut object = Map::new();
+    json::put_bytes(&mut object, "key", &listed.key);
+    object.insert("bytes".to_owned(), listed.bytes.into());
+    object.insert("ttl".to_owned(), listed.expires.map(|expires| expires.saturating_sub(now)).into());
+    object.insert("accessed".to_owned(), listed.accessed.into());
+    Value::Object(object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_is_a_prefix_or_has_wildcards() {
+        for (pattern, key, expected) in [
+            ("", "a", true),
+            ("gr", "greeting", true),
+            ("gr", "agree", false),
+            ("gr*", "gr", true),
+            ("*", "a", true),
+            ("*ing", "greeting", true),
+            ("*ing", "greetings", false),
+            ("a*a", "a", false),
+            ("user:*:*:name", "user:1:2:name", true),
+            ("user:*:*:name", "user:1:name", false),
+            ("**b*c*", "abac", true),
+            ("*c*b*", "abac", false),
+            ("page?id=", "page?id=7", true),
+            ("a?", "ab", false),
+        ] {
+            assert_eq!(is_match(pattern.as_bytes(), key.as_bytes()), expected, "{pattern} {key}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_a_line_or_an_object() {
+        let listed = Listed { key: "a\x1b[2J".into(), expires: Some(1600), accessed: 997, cas: 1, bytes: 65 };
+        let shown = line(&listed, 1000);
+        assert_eq!(shown, "        65    10 min 0 s           3 s ago  a\\u{1b}[2J");
+        let shown = object(&listed, 1000).to_string();
+        assert_eq!(shown, r#"{"accessed":997,"bytes":65,"key":"a\u001b[2J","ttl":600}"#);
+        let for_ever = Listed { expires: None, key: "a".into(), ..listed };
+        assert_eq!(line(&for_ever, 1000).split_whitespace().collect::<Vec<_>>(), ["65", "-", "3", "s", "ago", "a"]);
+        assert!(object(&for_ever, 1000)["ttl"].is_null());
+    }
+}

@@ -1,0 +1,196 @@
+//! `memring remove`: removes members that are down from the ring, and waits until that is done.
+//!
+//! The node works out what would be lost, and the removal continues without this command.
+
+use std::io;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use memring_client::Partition;
+use memring_server::doctor::{RingStatus, join_names};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+
+use crate::commands::drain;
+use crate::output::json;
+use crate::output::outcome::{self, Failure, INTERRUPTED};
+use crate::print;
+use crate::remote::http::{AdminClient, describe_status};
+use crate::remote::servers::{self, Servers};
+use crate::remote::tls;
+
+/// How often the node is polled for whether the members have been removed.
+const POLL_PERIOD: Duration = Duration::from_millis(200);
+
+/// A quorum that gets lost during a removal may return: a slow member can count as failed for a moment.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The answer of `/api/remove`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+struct RemovalPlan {
+    remove: Vec<String>,
+    remain: Vec<String>,
+    quorum: bool,
+    partitions_lost: usize,
+    partitions_at_risk: usize,
+    #[serde(skip_serializing)]
+    error: Option<String>,
+}
+
+pub(crate) fn command() -> Command {
+    Command::new("remove")
+        .about("Remove members that are down from the ring")
+        .arg(Arg::new("name").value_name("NAME").num_args(1..).required(true).help("Name of a member that is down"))
+        .arg(Arg::new("force").long("force").action(ArgAction::SetTrue).help(
+            "If the ring has lost its quorum, remove all members that are down, and continue as a new ring; this can lose items",
+        ))
+        .args(servers::arguments())
+        .arg(tls::token_argument())
+        .arg(json::argument("Print one JSON object: who was removed, who remains, and how many partitions are affected"))
+        .after_help(
+            "The other members copy the data of a removed member from its replicas, without waiting for --remove-after. If the\n\
+             node returns, it joins empty. To remove a node that is up, use memring drain.\n\n\
+             If the ring has lost its quorum, the command says what --force would lose, and changes nothing. It needs the admin\n\
+             port of a member.\n\n\
+             Examples:\n  memring remove n3\n  memring remove --force n2 n3 --server n1:11211",
+        )
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+    outcome::block_on(async {
+        let (servers, token) = (Servers::from_args(matches)?.with_cluster()?, tls::token(matches)?);
+        let names: Vec<String> = matches.get_many::<String>("name").into_iter().flatten().cloned().collect();
+        if let Some(name) = names.iter().find(|name| name.contains(',')) {
+            return Err(Failure::Usage(format!("{name}: expected names separated by spaces")));
+        }
+        let admin = servers.try_each(async |server| member_admin(&servers, server, token.clone()).await).await?;
+        let removal = Removal { admin, force: matches.get_flag("force"), json: json::is_enabled(matches) };
+        tokio::select! {
+            removed = removal.run(names) => removed?,
+            _ = tokio::signal::ctrl_c() => {
+                outcome::print_error("the removal continues without this command; memring status shows the members");
+                return Ok(ExitCode::from(INTERRUPTED));
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// The admin port of this server, or of a member if the server is still waiting to join.
+async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
+    let admin = drain::admin_of(servers, server, token.clone()).await?;
+    let RingStatus { node, members, .. } = drain::fetch_cluster(&admin).await?;
+    let is_member = members.iter().any(|member| member.name == node);
+    let other = members.into_iter().find(|member| !is_member && !member.is_down() && !member.admin.is_empty());
+    Ok(other.map_or(admin, |member| servers.admin(member.admin, token)))
+}
+
+struct Removal {
+    admin: AdminClient,
+    force: bool,
+    json: bool,
+}
+
+impl Removal {
+    async fn run(&self, names: Vec<String>) -> Result<(), String> {
+        let mut plan = self.plan(&names).await?;
+        self.start(&plan, &names).await?;
+        let mut without_quorum = Duration::ZERO;
+        loop {
+            let members = drain::fetch_cluster(&self.admin).await?.members;
+            let left: Vec<_> = members.iter().filter(|member| plan.remove.contains(&member.name)).collect();
+            if left.is_empty() {
+                break;
+            }
+            // A member that returns in time is emptied and joins again, so its name may never be seen missing.
+            if let Some(back) = left.iter().find(|member| matches!(member.state.as_str(), "alive" | "joining")) {
+                return Err(format!("{} is up again; if it has been removed meanwhile, it joins empty", back.name));
+            }
+            // The quorum can get lost meanwhile. Other errors concern a member that has just gone or returned.
+            let left: Vec<String> = left.into_iter().map(|member| member.name.clone()).collect();
+            match self.plan(&left).await {
+                Ok(RemovalPlan { quorum: false, .. }) if without_quorum < QUORUM_TIMEOUT => {
+                    without_quorum += POLL_PERIOD
+                }
+                Ok(latest @ RemovalPlan { quorum: false, .. }) => {
+                    self.start(&latest, &left).await?;
+                    plan = latest;
+                }
+                _ => without_quorum = Duration::ZERO,
+            }
+            tokio::time::sleep(POLL_PERIOD).await;
+        }
+        match (self.json, plan.remove.is_empty()) {
+            (true, _) => print(&format!("{}\n", serde_json::json!(plan))),
+            (false, true) => self.print(&format!("already removed: {}", join_names(&names))),
+            (false, false) => {
+                self.print(&format!("removed {}; members: {}", join_names(&plan.remove), join_names(&plan.remain)))
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints what may be lost, and then starts the removal.
+    async fn start(&self, plan: &RemovalPlan, names: &[String]) -> Result<(), String> {
+        if !plan.remove.is_empty() {
+            consequences(plan).iter().for_each(|line| self.print(line));
+        }
+        if !plan.quorum && !self.force {
+            return Err(format!("nothing was removed: start {} again, or add --force", join_names(&plan.remove)));
+        }
+        // The node may force only what has been printed.
+        let path = format!("{}&force={}", path(names), !plan.quorum);
+        self.parse_response(self.admin.post(&path).await).map(drop)
+    }
+
+    async fn plan(&self, names: &[String]) -> Result<RemovalPlan, String> {
+        self.parse_response(self.admin.request("GET", &path(names), "").await)
+    }
+
+    fn parse_response(&self, answer: io::Result<(u16, Vec<u8>)>) -> Result<RemovalPlan, String> {
+        let failed = |why: &str| format!("admin port at {}: {why}", self.admin.address());
+        let (status, body) = answer.map_err(|error| failed(&error.to_string()))?;
+        match (status, serde_json::from_slice::<RemovalPlan>(&body)) {
+            (_, Ok(RemovalPlan { error: Some(error), .. })) => Err(error),
+            (200 | 202, Ok(plan)) => Ok(plan),
+            (401, _) => Err(failed(drain::TOKEN_HINT)),
+            (404, _) => Err(failed("this release cannot remove members: ask a member of a later release")),
+            _ => Err(failed(&describe_status(status, &body))),
+        }
+    }
+
+    /// With `--json`, standard output has only the JSON.
+    fn print(&self, line: &str) {
+        if self.json { outcome::print_error(line) } else { print(&format!("{}\n", outcome::one_line(line))) }
+    }
+}
+
+fn path(names: &[String]) -> String {
+    format!("/api/remove?name={}", utf8_percent_encode(&names.join(","), NON_ALPHANUMERIC))
+}
+
+fn consequences(plan: &RemovalPlan) -> Vec<String> {
+    let (remove, remain) = (join_names(&plan.remove), join_names(&plan.remain));
+    let share = |partitions: usize| (partitions * 100).div_ceil(Partition::all().count());
+    let mut lines = vec![match plan.quorum {
+        true => format!("removing {remove}: the other members copy the data"),
+        false => format!("the ring has no quorum: --force removes {remove}, and a new ring continues with {remain}"),
+    }];
+    if plan.partitions_lost > 0 {
+        lines.push(format!("  {} % of the keys are lost: all their replicas are down", share(plan.partitions_lost)));
+    }
+    if plan.partitions_at_risk > 0 {
+        let share = share(plan.partitions_at_risk);
+        lines.push(format!(
+            "  {share} % of the keys may lose their last writes and deletes, so older values can return"
+        ));
+    }
+    if !plan.quorum {
+        lines.push(format!(
+            "  if {remove} only cannot be reached, two rings result, and merging them can empty the cache"
+        ));
+    }
+    lines
+}

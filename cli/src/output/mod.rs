@@ -1,0 +1,4 @@
+//! Output and exit codes.
+
+pub(crate) mod json;
+pub(crate) mod outcome;

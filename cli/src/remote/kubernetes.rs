@@ -1,0 +1,299 @@
+//! Reads a StatefulSet from the Kubernetes API server (`apps/v1`, GET by namespace and name).
+//!
+//! It authenticates with the service account token that Kubernetes mounts into a pod, and trusts only the cluster's own
+//! CA.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use memring_tls::{ClientFiles, SecureStream, Session, TlsError, client_config, server_name};
+use serde::Deserialize;
+use tokio::net::TcpStream;
+
+use crate::remote::http;
+use crate::remote::tls::read_token;
+
+/// The directory where Kubernetes mounts a pod's service account credentials.
+pub(crate) const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// The longest name of an object, as in RFC 1123.
+const NAME_BYTES_MAX: usize = 253;
+
+/// A pod of a StatefulSet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Pod {
+    pub(crate) stateful_set: String,
+    pub(crate) namespace: String,
+    pub(crate) ordinal: u32,
+}
+
+impl Pod {
+    /// Validates the names, and takes the ordinal from the pod's name, which is `SET-ORDINAL`.
+    pub(crate) fn new(stateful_set: String, pod: &str, namespace: String) -> Result<Self, String> {
+        for (flag, name) in [("statefulset", stateful_set.as_str()), ("namespace", &namespace)] {
+            let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+            if name.len() > NAME_BYTES_MAX || !name.bytes().all(fits) {
+                return Err(format!("--{flag} {name}: expected a Kubernetes name"));
+            }
+        }
+        let number = pod.strip_prefix(&stateful_set).and_then(|rest| rest.strip_prefix('-'));
+        // `parse` would also accept a sign.
+        let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
+        let ordinal = number.and_then(|number| number.parse().ok());
+        let ordinal = ordinal.ok_or_else(|| format!("--pod {pod}: not a pod of --statefulset {stateful_set}"))?;
+        Ok(Self { stateful_set, namespace, ordinal })
+    }
+}
+
+/// The address of the API server, and the credentials for it.
+pub(crate) struct ApiServer<'a> {
+    /// An IP address or a host name.
+    pub(crate) host: &'a str,
+    pub(crate) port: u16,
+    /// The directory with the files `token` and `ca.crt`.
+    pub(crate) credentials: &'a Path,
+    /// The timeout of a request, including connecting.
+    pub(crate) timeout: Duration,
+}
+
+/// The fields of a StatefulSet that are used here. The API server fills in the defaults.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+pub(crate) struct StatefulSet {
+    metadata: ObjectMeta,
+    spec: Spec,
+    #[serde(default)]
+    status: SetStatus,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ObjectMeta {
+    deletion_timestamp: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Spec {
+    replicas: u32,
+    #[serde(default)]
+    pod_management_policy: String,
+    #[serde(default)]
+    ordinals: Ordinals,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Ordinals {
+    start: u32,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SetStatus {
+    /// Includes pods that are terminating.
+    replicas: u32,
+    ready_replicas: u32,
+}
+
+impl StatefulSet {
+    /// Whether the StatefulSet itself is being deleted.
+    pub(crate) fn is_being_deleted(&self) -> bool {
+        self.metadata.deletion_timestamp.is_some()
+    }
+
+    /// Returns the desired number of pods.
+    pub(crate) fn replicas(&self) -> u32 {
+        self.spec.replicas
+    }
+
+    /// Whether pods that a scale-in removes still exist.
+    pub(crate) fn is_scaling_in(&self) -> bool {
+        self.status.replicas > self.replicas()
+    }
+
+    /// How many pods start before any is ready. `None` if this pod is not among them, or a pod may be in a ring already.
+    pub(crate) fn first_pods(&self, ordinal: u32) -> Option<u32> {
+        let first = if self.spec.pod_management_policy == "OrderedReady" { 1 } else { self.replicas() };
+        let is_among_them = self.has_ordinal(ordinal) && ordinal - self.spec.ordinals.start < first;
+        (is_among_them && !self.has_ready_pod() && self.status.replicas <= first).then_some(first)
+    }
+
+    pub(crate) fn has_ready_pod(&self) -> bool {
+        self.status.ready_replicas > 0
+    }
+
+    /// Whether the spec includes a pod with this ordinal. Ordinals begin at `spec.ordinals.start`, which may be raised
+    /// later.
+    pub(crate) fn has_ordinal(&self, ordinal: u32) -> bool {
+        ordinal.checked_sub(self.spec.ordinals.start).is_some_and(|index| index < self.replicas())
+    }
+}
+
+/// A failed request to the API server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ApiError {
+    /// A one-line description.
+    pub(crate) why: String,
+    /// Whether a retry may succeed: the server is busy, restarting or unreachable.
+    pub(crate) is_transient: bool,
+    /// Whether the account does not exist, or may not read the StatefulSet.
+    pub(crate) is_forbidden: bool,
+}
+
+impl ApiError {
+    /// 429 and 5xx reflect the server's state and are transient. Other statuses are caused by the request.
+    fn status(status: u16) -> Self {
+        let is_transient = status == 429 || (500..600).contains(&status);
+        Self { why: format!("HTTP status {status}"), is_transient, is_forbidden: matches!(status, 401 | 403) }
+    }
+}
+
+impl From<String> for ApiError {
+    fn from(why: String) -> Self {
+        Self { why, is_transient: false, is_forbidden: false }
+    }
+}
+
+impl From<TlsError> for ApiError {
+    fn from(error: TlsError) -> Self {
+        error.to_string().into()
+    }
+}
+
+impl From<io::Error> for ApiError {
+    /// `InvalidData` is a protocol or certificate error, and permanent. Anything else is a network error.
+    fn from(error: io::Error) -> Self {
+        Self { why: error.to_string(), is_transient: error.kind() != io::ErrorKind::InvalidData, is_forbidden: false }
+    }
+}
+
+impl ApiServer<'_> {
+    /// Fetches a StatefulSet; `None` if it does not exist.
+    pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, ApiError> {
+        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
+        let timed_out = || ApiError {
+            why: format!("no answer within {:?}", self.timeout),
+            is_transient: true,
+            is_forbidden: false,
+        };
+        match tokio::time::timeout(self.timeout, self.get(&path)).await.map_err(|_elapsed| timed_out())?? {
+            (200, body) => serde_json::from_slice(&body)
+                .map(Some)
+                .map_err(|error| format!("cannot parse the answer: {error}").into()),
+            (404, _) => Ok(None),
+            (status, _) => Err(ApiError::status(status)),
+        }
+    }
+
+    async fn get(&self, path: &str) -> Result<(u16, Vec<u8>), ApiError> {
+        let token = read_token(&self.credentials.join("token"))?;
+        // The cluster's own CAs are trusted, and no others.
+        let config = client_config(&ClientFiles { ca: Some(self.credentials.join("ca.crt")), own: None })?;
+        let session = Session::client(config, server_name(self.host)?)?;
+        let stream = TcpStream::connect((self.host, self.port)).await?;
+        let stream = SecureStream::establish(stream, session).await?;
+        let head = format!(
+            "GET {path} HTTP/1.0\r\nHost: {}\r\nAuthorization: Bearer {token}\r\nAccept: application/json\r\n\r\n",
+            self.authority()
+        );
+        Ok(http::over(stream, &head).await?)
+    }
+
+    /// Formats host and port as in a URL.
+    fn authority(&self) -> String {
+        match self.host.parse::<IpAddr>() {
+            Ok(IpAddr::V6(address)) => format!("[{address}]:{}", self.port),
+            _ => format!("{}:{}", self.host, self.port),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(json: &str) -> StatefulSet {
+        serde_json::from_str(json).expect("understood")
+    }
+
+    fn ordinal(set: &str, pod: &str) -> Option<u32> {
+        Pod::new(set.to_owned(), pod, "default".to_owned()).ok().map(|pod| pod.ordinal)
+    }
+
+    #[test]
+    fn a_pod_is_its_set_and_a_number() {
+        for (set, pod, expected) in [
+            ("memring", "memring-0", Some(0)),
+            ("r-memring", "r-memring-12", Some(12)),
+            ("memring", "memring-1-2", None),
+            ("memring", "memring-", None),
+            ("memring", "memring-+1", None),
+            ("memring", "memring-4294967296", None),
+            ("memring", "memring0", None),
+            ("memring", "other-0", None),
+            ("memring/x", "memring/x-0", None),
+        ] {
+            assert_eq!(ordinal(set, pod), expected, "{set} {pod}");
+        }
+    }
+
+    #[test]
+    fn a_set_wants_the_numbers_from_its_start_on() {
+        for (spec, wanted, unwanted) in [
+            (r#"{"replicas": 3, "later": 1}"#, &[0, 1, 2][..], &[3, 9][..]),
+            (r#"{"replicas": 0}"#, &[], &[0, 1]),
+            (r#"{"replicas": 2, "ordinals": {"start": 5}}"#, &[5, 6], &[0, 4, 7]),
+            (r#"{"replicas": 2, "ordinals": {}}"#, &[0, 1], &[2]),
+            (r#"{"replicas": 4294967295, "ordinals": {"start": 4294967295}}"#, &[u32::MAX], &[0]),
+        ] {
+            let set = set(&format!(r#"{{"metadata": {{}}, "spec": {spec}}}"#));
+            for (ordinals, expected) in [(wanted, true), (unwanted, false)] {
+                for &ordinal in ordinals {
+                    assert_eq!(set.has_ordinal(ordinal), expected, "{spec} {ordinal}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_set_that_is_being_deleted_says_so() {
+        let deleted =
+            r#"{"metadata": {"name": "a", "deletionTimestamp": "2026-11-23T00:00:00Z"}, "spec": {"replicas": 3}}"#;
+        assert!(set(deleted).is_being_deleted());
+        assert!(!set(r#"{"metadata": {"name": "a"}, "spec": {"replicas": 3}}"#).is_being_deleted());
+    }
+
+    #[test]
+    fn what_does_not_say_how_many_is_no_set() {
+        for json in
+            ["{}", "[]", "null", r#"{"metadata": {}, "spec": {}}"#, r#"{"metadata": {}, "spec": {"replicas": -1}}"#]
+        {
+            assert!(serde_json::from_str::<StatefulSet>(json).is_err(), "{json}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_busy_or_restarts_may_answer_later() {
+        for (status, expected) in [(400, false), (401, false), (403, false), (429, true), (500, true), (503, true)] {
+            assert_eq!(ApiError::status(status).is_transient, expected, "{status}");
+        }
+        for (kind, expected) in [
+            (io::ErrorKind::ConnectionRefused, true),
+            (io::ErrorKind::UnexpectedEof, true),
+            (io::ErrorKind::InvalidData, false),
+        ] {
+            assert_eq!(ApiError::from(io::Error::from(kind)).is_transient, expected, "{kind}");
+        }
+    }
+
+    #[test]
+    fn an_address_is_written_as_in_a_url() {
+        let authority =
+            |host| ApiServer { host, port: 443, credentials: Path::new(""), timeout: Duration::ZERO }.authority();
+        assert_eq!(authority("10.0.0.1"), "10.0.0.1:443");
+        assert_eq!(authority("fd00::1"), "[fd00::1]:443");
+        assert_eq!(authority("kubernetes.default.svc"), "kubernetes.default.svc:443");
+    }
+}

@@ -1,0 +1,9 @@
+//! Connections to nodes and to the Kubernetes API.
+
+pub(crate) mod cluster_health;
+pub(crate) mod http;
+pub(crate) mod kubernetes;
+pub(crate) mod members;
+pub(crate) mod pod_start;
+pub(crate) mod servers;
+pub(crate) mod tls;

@@ -1,0 +1,121 @@
+//! What `memring serve` learns from its StatefulSet before it starts in a pod.
+//!
+//! A pod's arguments cannot contain the number of pods: a change would restart them all, and `kubectl scale` does not
+//! update it. So the node queries the API server. Without an answer it starts as it would outside Kubernetes.
+
+use std::path::Path;
+use std::time::Duration;
+
+use memring_server::config::Config;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::output::outcome;
+use crate::remote::kubernetes::{ApiServer, CREDENTIALS, Pod, StatefulSet};
+
+/// How long the API server may delay a start.
+const API_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a new pod's address takes to reach the cluster's DNS. An earlier lookup of a Service without any address is
+/// answered with "no such name", which DNS caches keep for 30 s.
+const DNS_DELAY: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct StartupPlan {
+    /// The number of pods, if all are new. They found their ring as soon as they have found each other.
+    nodes_total: Option<usize>,
+    waits_for_dns: bool,
+}
+
+impl StartupPlan {
+    fn new(ordinal: u32, set: &StatefulSet) -> Self {
+        let nodes_total = set.first_pods(ordinal).map(|pods| pods as usize);
+        // A single pod has no peers to resolve.
+        Self { nodes_total, waits_for_dns: !set.has_ready_pod() && nodes_total != Some(1) }
+    }
+}
+
+/// Waits until the node may start, and returns its configuration. `None` if SIGTERM came meanwhile.
+pub(crate) fn prepare(config: Config) -> Option<Config> {
+    let Some(pod) = own_pod().filter(|pod| joins_own_pods(&config, pod)) else { return Some(config) };
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Some(config) };
+    let start = runtime.block_on(async {
+        // The first process of a container ignores signals that it has no handler for.
+        let Ok(mut terminate) = signal(SignalKind::terminate()) else { return Some(StartupPlan::default()) };
+        tokio::select! {
+            start = wait(&pod) => Some(start),
+            _ = terminate.recv() => None,
+        }
+    });
+    runtime.shutdown_background();
+    let nodes_total = start?.nodes_total.filter(|_| config.expect.is_none());
+    Some(Config { nodes_total, ..config })
+}
+
+async fn wait(pod: &Pod) -> StartupPlan {
+    let Some(host) = variable("KUBERNETES_SERVICE_HOST") else { return StartupPlan::default() };
+    let port = variable("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok()).unwrap_or(443);
+    let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), timeout: API_TIMEOUT };
+    let start = match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
+        Ok(set) => set.map(|set| StartupPlan::new(pod.ordinal, &set)).unwrap_or_default(),
+        Err(error) => {
+            outcome::print_error(&format!(
+                "cannot read StatefulSet {}, starting anyway: {}",
+                pod.stateful_set, error.why
+            ));
+            StartupPlan::default()
+        }
+    };
+    if start.waits_for_dns {
+        tokio::time::sleep(DNS_DELAY).await;
+    }
+    start
+}
+
+/// Whether `--join` is the chart's Service for these pods. Another name may lead to the ring of another release.
+fn joins_own_pods(config: &Config, pod: &Pod) -> bool {
+    let own = format!("{}-peers.{}.svc", pod.stateful_set, pod.namespace);
+    matches!(&config.join[..], [only] if only.host.starts_with(&own))
+}
+
+/// Identifies this pod from the environment variables that `memring prestop` also reads.
+fn own_pod() -> Option<Pod> {
+    Pod::new(variable("MEMRING_STATEFULSET")?, &variable("POD_NAME")?, variable("POD_NAMESPACE")?).ok()
+}
+
+#[expect(clippy::disallowed_methods, reason = "Kubernetes describes the pod in its environment")]
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pods_know_their_number_only_if_none_can_be_in_a_ring() {
+        for (ordinal, wanted, policy, existing, ready, nodes_total, waits_for_dns) in [
+            (0, 1, "Parallel", 0, 0, Some(1), false),
+            (0, 1, "Parallel", 1, 0, Some(1), false),
+            (0, 1, "Parallel", 3, 0, None, true),
+            (1, 1, "Parallel", 1, 0, None, true),
+            (0, 3, "Parallel", 1, 0, Some(3), true),
+            (2, 3, "Parallel", 3, 2, None, false),
+            (0, 3, "OrderedReady", 1, 0, Some(1), false),
+            (1, 3, "OrderedReady", 1, 0, None, true),
+            (1, 3, "OrderedReady", 1, 1, None, false),
+            (0, 3, "OrderedReady", 3, 0, None, true),
+        ] {
+            let json = serde_json::json!({
+                "metadata": {},
+                "spec": { "replicas": wanted, "podManagementPolicy": policy },
+                "status": { "replicas": existing, "readyReplicas": ready },
+            });
+            let set = serde_json::from_value(json.clone()).expect("valid");
+            assert_eq!(
+                StartupPlan::new(ordinal, &set),
+                StartupPlan { nodes_total, waits_for_dns },
+                "pod {ordinal} of {json}"
+            );
+        }
+    }
+}
