@@ -107,6 +107,7 @@ impl Membership {
         }
         let mut output = FocaOutput::default();
         let is_accepted = self.foca.handle_data(&body, &mut output).is_ok();
+        self.repeat_missed_failures(now, &mut output);
         self.apply_foca_output(now, output, out);
 
         let GossipSummary { sender, incarnation, .. } = summary;

@@ -46,6 +46,8 @@ struct RosterEntry {
     /// The last state that was reported.
     reported: MemberState,
     reports: FailureReports,
+    /// Whether another member has reported it as a suspect although it is down.
+    has_late_report: bool,
     /// The generation that has sent a goodbye.
     goodbye: Option<u64>,
     /// The generation that has announced that it is stopping.
@@ -108,6 +110,7 @@ impl Roster {
                 down_since: now,
                 reported: MemberState::Alive,
                 reports: FailureReports::default(),
+                has_late_report: false,
                 goodbye: None,
                 stopping: None,
                 heard_at: None,
@@ -154,6 +157,7 @@ impl Roster {
         let Some(known) = self.members.get_mut(subject) else {
             return false;
         };
+        known.has_late_report |= known.liveness == Liveness::Down && generation == known.id.generation;
         if known.liveness == Liveness::Down || generation != known.id.generation || incarnation < known.incarnation {
             return false;
         }
@@ -207,6 +211,18 @@ impl Roster {
         // This node counts as one reporter: it only checks because its own probe has failed.
         let by_others = reports.by.iter().filter(|name| **name != self.me && self.is_active(name)).count();
         1 + if counts { by_others } else { 0 } >= needed
+    }
+
+    /// Returns the members that have been down for at least `age` and that another member has since reported as suspects.
+    pub(super) fn take_late_reports(&mut self, now: Mono, age: Duration) -> Vec<(NodeId, u16)> {
+        let mut reported = Vec::new();
+        for known in self.members.values_mut() {
+            let is_long_down = known.liveness == Liveness::Down && now.since(known.down_since) >= age;
+            if std::mem::take(&mut known.has_late_report) && is_long_down {
+                reported.push((known.id.clone(), known.incarnation));
+            }
+        }
+        reported
     }
 
     /// Whether exactly this generation is suspected in exactly this incarnation.

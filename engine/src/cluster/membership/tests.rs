@@ -240,6 +240,20 @@ fn a_crash_is_known_in_clusters_of_other_sizes_and_with_loss() {
 }
 
 #[test]
+fn a_node_that_was_isolated_during_a_crash_learns_of_the_failure() {
+    for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 4), (seed, 6)]) {
+        let (isolated, victim) = (count - 1, count - 2);
+        let cut = at(20.0)..at(40.0);
+        let loss = move |now, a, b| if cut.contains(&now) && (a == isolated || b == isolated) { 1.0 } else { 0.0 };
+        let mut world = World::new(count, seed, Box::new(loss));
+        world.run_until(at(25.0));
+        world.nodes[victim].machine = None;
+        world.run_until(at(60.0));
+        assert_eq!(world.state(isolated, victim), Some(MemberState::Failed), "{count} nodes, seed {seed}");
+    }
+}
+
+#[test]
 fn an_isolated_node_judges_nobody_and_comes_back_after_the_cut() {
     let mut times = Vec::new();
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 3), (seed, 5)]) {

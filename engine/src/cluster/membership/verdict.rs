@@ -4,6 +4,7 @@
 //! that was paused past a verdict waits for one more probe period before it decides.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use foca::{Member, State};
 use memring_protocol::gossip::{NodeId, Rumour};
@@ -12,6 +13,9 @@ use super::foca_hooks::FocaOutput;
 use super::timers::{DueTimer, TimerKind};
 use super::{Membership, MembershipEffect};
 use crate::now::Mono;
+
+/// How long gossip may take to spread a failure. A later report comes from a member that has missed it.
+const FAILURE_SPREAD_TIME: Duration = Duration::from_secs(3);
 
 impl Membership {
     /// Suspects a peer whose link has closed, as after a failed probe, which in a large cluster may come only some
@@ -52,6 +56,17 @@ impl Membership {
         // incarnation, or from before this node got a new identity (the token).
         let earlier = self.timers.armed(&kind).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
         self.timers.arm(kind, earlier.unwrap_or(at), Some(timer));
+    }
+
+    /// Gossips a failure again if a member has missed it, for example during a network partition. That member would
+    /// otherwise wait forever for a second report, because the others no longer probe the failed node.
+    pub(super) fn repeat_missed_failures(&mut self, now: Mono, output: &mut FocaOutput) {
+        let missed = self.roster.lock().take_late_reports(now, FAILURE_SPREAD_TIME);
+        for (id, incarnation) in missed {
+            // foca gossips only changes, so it must forget the member first. Neither call fails for a known identity.
+            let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut *output);
+            let _ = self.foca.apply_many([Member::new(id, incarnation, State::Down)].into_iter(), true, &mut *output);
+        }
     }
 
     /// Handles the timer at which foca would count a suspect as down. It is passed on only once enough members report
