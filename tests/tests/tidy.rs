@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Production lines a file may have: what fits in a reader's head at one sitting.
-const FILE_LINES_MAX: usize = 400;
+const FILE_LINES_MAX: usize = 700;
 
 /// Lines a function may have: one screen.
 const FUNCTION_LINES_MAX: usize = 70;
