@@ -13,6 +13,9 @@ PADDING = b"." * 500
 FILLER = b"f" * 16_000
 FILL_BATCH = 32
 FILL_BATCHES_MAX = 4000
+WARM_UP_BATCHES = 10
+# Eviction counts up to three reads of an item.
+WARM_UP_READS = 3
 CONNECTIONS = 6
 PAUSE_SECONDS = 0.01
 TIMEOUT_SECONDS = 5
@@ -190,6 +193,14 @@ class Client:
     def write_all(self):
         for key in self.keys:
             self.set(key)
+
+    def warm_up(self, is_full):
+        """Stores the keys and makes them hot. A full node does not count reads right after a write, so fillers come between."""
+        self.write_all()
+        for _ in range(WARM_UP_BATCHES if is_full else 0):
+            self.write_fillers()
+        for _ in range(WARM_UP_READS):
+            self.read_all()
 
     def read_all(self):
         self.counts = Counts()

@@ -176,8 +176,7 @@ class Release:
         wait_until("the Service answers", lambda: self.client.ask(b"mn\r\n")[0])
         if fill:
             self.check(self.client.fill(), "the cache does not fill")
-        self.client.write_all()
-        self.client.read_all()
+        self.client.warm_up(is_full=fill)
         self.calm = self.client.read_all().hit_rate()
         self.check(self.calm >= 100 - HIT_RATE_LOSS_MAX, f"only {self.calm:.1f} % hits in a calm cluster")
         self.figures.append(f"calm {self.calm:.1f} %")
