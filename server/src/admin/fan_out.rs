@@ -9,18 +9,16 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use futures_util::future::join_all;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use memring_engine::report::{ClusterView, MemberRow};
 use memring_protocol::ring::NodeName;
 use memring_tls::SecureStream;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::Admin;
 use super::live::NodeQuery;
+use crate::net::http::HttpConnection;
 
 /// How long each node has to respond.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -106,36 +104,22 @@ pub(super) async fn get(
         request = request.header(header::AUTHORIZATION, token);
     }
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
-    match security.dial(peer) {
-        None => exchange(stream, request).await,
+    let connection = match security.dial(peer) {
+        None => HttpConnection::start(stream).await,
         Some(session) => {
             let session = session.map_err(|error| error.to_string())?;
             let secure = SecureStream::establish(stream, session).await.map_err(|error| error.to_string())?;
             let name = NodeName::new(&member.name).map_err(|error| error.to_string())?;
             security.check_peer(Some(secure.session()), &name).map_err(|error| error.to_string())?;
-            exchange(secure, request).await
-        }
-    }
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-    request: Request<Body>,
-) -> Result<Value, String> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    let answer = async {
-        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-        let status = response.status();
-        let body = axum::body::to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX).await;
-        match (status, body) {
-            (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-            (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
-            (status, Ok(_)) => Err(format!("it answers {status}")),
-            (_, Err(error)) => Err(error.to_string()),
+            HttpConnection::start(secure).await
         }
     };
-    tokio::select! {
-        answer = answer => answer,
-        Err(error) = connection => Err(error.to_string()),
+    let mut connection = connection.map_err(|error| error.to_string())?;
+    let (head, body) = connection.send(request).await.map_err(|error| error.to_string())?.into_parts();
+    match (head.status, axum::body::to_bytes(body, RESPONSE_BYTES_MAX).await) {
+        (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
+        (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
+        (status, Ok(_)) => Err(format!("it answers {status}")),
+        (_, Err(error)) => Err(error.to_string()),
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod advertise;
 pub(crate) mod gossip_socket;
+pub(crate) mod http;
 pub(crate) mod listener;
 pub(crate) mod probe;
 pub(crate) mod reactor;

@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderValue, Request, Response, header};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use memring_tls::{SecureStream, Session, client_config, server_name};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
 
 use crate::config::TraceExport;
+use crate::net::http::HttpConnection;
 
 /// The longest body of a response that is read. Receivers answer with one sentence.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
@@ -26,12 +23,6 @@ const USER_AGENT: &str = concat!("memring/", env!("CARGO_PKG_VERSION"), " (Rust)
 pub(super) struct OtlpTransport {
     export: TraceExport,
     idle: Option<HttpConnection>,
-}
-
-/// An HTTP/1 connection, which is closed when it is dropped.
-struct HttpConnection {
-    sender: SendRequest<Body>,
-    driver: JoinHandle<()>,
 }
 
 impl OtlpTransport {
@@ -72,11 +63,11 @@ impl OtlpTransport {
         let stream = TcpStream::connect((to.host(), to.port)).await?;
         stream.set_nodelay(true)?;
         if !to.is_secure {
-            return HttpConnection::start(stream).await;
+            return HttpConnection::start(stream).await.map_err(with_cause);
         }
         // The files are read for each connection, so that renewed ones count.
         let session = Session::client(client_config(tls)?, server_name(to.host())?)?;
-        HttpConnection::start(SecureStream::establish(stream, session).await?).await
+        HttpConnection::start(SecureStream::establish(stream, session).await?).await.map_err(with_cause)
     }
 
     fn request(&self, body: &Bytes) -> io::Result<Request<Body>> {
@@ -92,26 +83,6 @@ impl OtlpTransport {
             request.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
         Ok(request)
-    }
-}
-
-impl HttpConnection {
-    async fn start(stream: impl AsyncRead + AsyncWrite + Unpin + 'static) -> io::Result<Self> {
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(with_cause)?;
-        // The request that is under way gets the connection's error too.
-        let driver = tokio::task::spawn_local(async move { drop(connection.await) });
-        Ok(Self { sender, driver })
-    }
-
-    async fn send(&mut self, request: Request<Body>) -> hyper::Result<Response<Body>> {
-        self.sender.ready().await?;
-        Ok(self.sender.send_request(request).await?.map(Body::new))
-    }
-}
-
-impl Drop for HttpConnection {
-    fn drop(&mut self) {
-        self.driver.abort();
     }
 }
 
