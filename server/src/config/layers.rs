@@ -8,9 +8,9 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::options::{Arity, OPTIONS, OptionSpec};
+use super::options::{Arity, OPTIONS, OptionSpec, headings};
 use super::suggestion::nearest;
-use super::{Config, ConfigError, ConfigSources, Otlp, check, headings, limits, namespaces};
+use super::{Config, ConfigError, ConfigSources, Otlp, check, limits, namespaces};
 
 /// The largest config file: far above any real one, and still harmless to read.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -21,7 +21,7 @@ const CONFIG: &str = "config";
 pub fn command(command: Command) -> Command {
     let mut options: Vec<Arg> = OPTIONS.iter().map(argument).collect();
     // The help lists headings and options in the order in which they are added.
-    options.sort_by_cached_key(|option| headings::grouped().position(|(_, name)| option.get_id() == name));
+    options.sort_by_cached_key(|option| headings().position(|(_, name)| option.get_id() == name));
     command.args(options).arg(
         Arg::new(CONFIG)
             .long(CONFIG)
@@ -39,7 +39,7 @@ fn argument(spec: &OptionSpec) -> Arg {
         "" => spec.help.to_owned(),
         default => format!("{} [{default}]", spec.help),
     };
-    let heading = headings::grouped().find(|(_, name)| *name == spec.name).map(|(heading, _)| heading);
+    let heading = headings().find(|(_, name)| *name == spec.name).map(|(heading, _)| heading);
     argument = argument.help(help).help_heading(heading);
     match spec.arity {
         Arity::Value(name) => argument.value_name(name).allow_hyphen_values(true),

@@ -8,7 +8,6 @@ mod check;
 mod ciphers;
 mod disks;
 mod effective;
-mod headings;
 mod join;
 mod layers;
 mod limits;

@@ -53,77 +53,215 @@ type Setter = fn(&mut Config, &str) -> Result<(), String>;
 
 use Arity::{Count, Switch, Value, Values};
 
-/// All options. The module `headings` groups them for the help.
+/// The headings of `--help`, each with its options, in the order of the help.
+#[rustfmt::skip]
+const HEADINGS: &[(&str, &[&str])] = &[
+    ("Clients", &[
+        "port", "listen", "socket", "socket-mode", "protocol", "conn-limit", "conn-limit-per-address", "request-timeout",
+        "idle-timeout",
+    ]),
+    ("Memory and disks", &[
+        "memory-limit", "max-item-size", "disable-evictions", "data-dir", "disk", "disk-min-value", "disk-threads",
+    ]),
+    ("Cluster", &[
+        "name", "join", "expect", "cluster-name", "zone", "weight", "peer-port", "peer-listen", "advertise",
+        "advertise-client-port", "advertise-admin-port", "rejoin-empty",
+    ]),
+    ("Replication and consistency", &["replicas", "read", "write", "unmet", "sloppy"]),
+    ("Failures and restarts", &["refound-after", "remove-after", "stop-wait", "hint-memory", "hint-disk", "hint-rate"]),
+    ("Access control", &[
+        "auth-file", "admin-token-file", "enable-shutdown", "disable-flush-all", "disable-drain", "disable-dumping",
+        "disable-watch",
+    ]),
+    ("TLS for clients", &["tls-cert", "tls-key", "tls-ca", "tls-verify", "tls-min-version", "tls-ciphers", "open-probes"]),
+    ("TLS between nodes", &["gossip-keys", "peer-cert", "peer-key", "peer-ca", "allow-plain-peers"]),
+    ("Monitoring and logging", &["admin-port", "metrics", "traces-to", "traces-ratio", "profiling", "verbose", "log-format"]),
+    ("Performance", &["threads", "io"]),
+];
+
+/// Returns each option that has a heading as `(heading, option)`, in the order of the help.
+pub(super) fn headings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    HEADINGS.iter().flat_map(|(heading, options)| options.iter().map(|option| (*heading, *option)))
+}
+
+/// All options, in the order in which they are applied and reported.
 #[rustfmt::skip]
 pub(super) const OPTIONS: &[OptionSpec] = &[
     option("port", Some('p'), Value("PORT"), "11211", "Client port", |c, t| put(&mut c.port, number(t, 0, 65_535))),
-    option("listen", Some('l'), Values("ADDRESS[:PORT[/PREFIX]],…"), "127.0.0.1", "Addresses to listen on for clients; 0.0.0.0 or :: for all addresses. Keys named at a port with a PREFIX get that before them", |c, t| put(&mut c.listen, listen::addresses(t))),
-    option("socket", Some('s'), Value("PATH"), "", "Unix socket for clients, instead of TCP; with --port or --listen, clients can use both", |c, t| put(&mut c.socket, socket_path(t).map(Some))),
-    option("socket-mode", Some('a'), Value("MODE"), "0700", "Access mode of the Unix socket, in octal", |c, t| put(&mut c.socket_mode, mode(t))),
-    option("memory-limit", Some('m'), Value("SIZE"), "64m", "Memory for items; megabytes without a unit", |c, t| put(&mut c.memory_limit_bytes, memory(t))),
-    option("max-item-size", Some('I'), Value("SIZE"), "10k", "Largest item (key and value); up to 1024m and half of the memory limit", |c, t| put(&mut c.item_bytes_max, size(t, 1, 1024, ITEM_MAX))),
-    option("disable-evictions", Some('M'), Switch, "", "Return an error when memory is full, instead of evicting items", |c, t| put(&mut c.disable_evictions, boolean(t))),
-    option("conn-limit", Some('c'), Value("NUMBER"), "16384", "Maximum number of client connections", |c, t| put(&mut c.conn_limit, number(t, 1, 1_000_000))),
-    option("conn-limit-per-address", None, Value("NUMBER"), "0", "Maximum number of client connections from one address; 0 for no limit", |c, t| put(&mut c.conn_limit_per_address, number(t, 0, 1_000_000))),
-    option("request-timeout", None, Value("TIME"), "300", "Close client connections that take longer to send one request; values above 64k have limits of their own; 0 for never", |c, t| put(&mut c.request_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
-    option("idle-timeout", None, Value("TIME"), "0", "Close client connections without a command for this time; 0 for never", |c, t| put(&mut c.idle_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
-    option("protocol", Some('B'), Value("NAME"), "auto", "Protocol of clients: auto, ascii or binary", |c, t| put(&mut c.compat.protocol, protocol(t))),
-    option("auth-file", Some('Y'), Value("FILE"), "", "Require clients to log in with a user:password line of this file; SIGHUP reloads it", |c, t| put(&mut c.auth_file, auth_file(t, c.user.as_ref()).map(Some))),
-    option("tls-cert", None, Value("FILE"), "", "Certificate (PEM): with it, the client port and the admin port speak TLS. Files of certificates and keys are read again when they change", |c, t| put(&mut c.security.tls_cert, file(t))),
-    option("tls-key", None, Value("FILE"), "the file of --tls-cert", "Private key of --tls-cert", |c, t| put(&mut c.security.tls_key, file(t))),
-    option("tls-ca", None, Value("FILE"), "", "CA certificates of clients, and of other nodes", |c, t| put(&mut c.security.tls_ca, file(t))),
-    option("tls-verify", None, Value("WHEN"), "none", "Whether clients need a certificate: none, request (a wrong one is refused) or require", |c, t| put(&mut c.security.tls_verify, verify(t))),
-    option("tls-min-version", None, Value("VERSION"), "1.2", "Oldest TLS version for clients: 1.2 or 1.3", |c, t| put(&mut c.security.tls_min_version, min_version(t))),
-    option("tls-ciphers", None, Value("LIST"), "", "Cipher suites of TLS 1.2 for clients, as an OpenSSL cipher list", |c, t| put(&mut c.security.tls_ciphers, ciphers::suites(t).map(Some))),
-    option("enable-shutdown", Some('A'), Switch, "", "Let clients stop the node with the shutdown command", |c, t| put(&mut c.enable_shutdown, boolean(t))),
-    option("disable-flush-all", Some('F'), Switch, "", "Refuse the flush_all command", |c, t| put(&mut c.disable_flush_all, boolean(t))),
-    option("disable-drain", None, Switch, "", "Refuse memring drain on the client port; the admin port still accepts it", |c, t| put(&mut c.disable_drain, boolean(t))),
-    option("disable-dumping", Some('X'), Switch, "", "Refuse commands that list keys (stats cachedump, lru_crawler metadump)", |c, t| put(&mut c.disable_dumping, boolean(t))),
-    option("disable-watch", Some('W'), Switch, "", "Refuse the watch command", |c, t| put(&mut c.disable_watch, boolean(t))),
-    option("threads", Some('t'), Value("NUMBER"), "one per core", "Number of worker threads", |c, t| put(&mut c.threads, number(t, 1, THREADS_MAX.into()).map(Some))),
-    option("name", None, Value("NAME"), "the host name", "Name of this node on the ring; two running nodes cannot have the same name", |c, t| put(&mut c.name, NodeName::new(t).map(Some).map_err(|error| error.to_string()))),
-    option("zone", None, Value("ZONE"), "", "Failure domain of this node; copies go to distinct zones first. Can change at a restart", |c, t| put(&mut c.zone, label(t))),
-    option("weight", None, Value("WEIGHT"), "1", "Share of the data, relative to the other nodes. Can change at a restart", |c, t| put(&mut c.weight, weight(t))),
-    option("peer-port", None, Value("PORT"), "11212", "Port for other nodes, TCP and UDP", |c, t| put(&mut c.peer_port, number(t, 0, 65_535))),
-    option("peer-listen", None, Value("ADDRESS"), "the first address of --listen", "Address to listen on for other nodes and for HTTP", |c, t| put(&mut c.peer_listen, one_host(t).map(Some))),
-    option("admin-port", None, Value("PORT"), "11213", "HTTP port for probes, /metrics and /api/cluster", |c, t| put(&mut c.admin_port, number(t, 0, 65_535))),
-    option("admin-token-file", None, Value("FILE"), "", "File with a token that HTTP requests need to change something (Authorization: Bearer TOKEN); a client certificate of --tls-ca serves too", |c, t| put(&mut c.security.admin_token_file, file(t))),
-    option("open-probes", None, Switch, "", "Answer probes and /metrics without TLS, too", |c, t| put(&mut c.security.open_probes, boolean(t))),
-    option("gossip-keys", None, Value("FILE"), "", "Keys of the cluster, one a line: with them, nodes talk to each other over TLS only, and seal what they send over UDP", |c, t| put(&mut c.security.gossip_keys, file(t))),
-    option("peer-cert", None, Value("FILE"), "as --tls-cert", "Certificate for other nodes", |c, t| put(&mut c.security.peer_cert, file(t))),
-    option("peer-key", None, Value("FILE"), "the file of --peer-cert", "Private key of --peer-cert", |c, t| put(&mut c.security.peer_key, file(t))),
-    option("peer-ca", None, Value("FILE"), "as --tls-ca", "CA certificates of other nodes", |c, t| put(&mut c.security.peer_ca, file(t))),
-    option("allow-plain-peers", None, Switch, "", "Also talk to nodes without --gossip-keys, while a cluster moves to TLS or back", |c, t| put(&mut c.security.allow_plain_peers, boolean(t))),
-    option("advertise", None, Value("HOST[:PEERPORT]"), "detected at the start", "Address at which other nodes and clients reach this node, and its peer port if that is published under another number", |c, t| put(&mut c.advertise.peer, join::advertised(t).map(Some))),
-    option("advertise-client-port", None, Value("PORT"), "as --port", "Client port that is advertised to clients, if it is published under another number", |c, t| put(&mut c.advertise.client_port, number(t, 1, 65_535).map(Some))),
-    option("advertise-admin-port", None, Value("PORT"), "as --admin-port", "Admin port that is advertised to other nodes and tools, if it is published under another number", |c, t| put(&mut c.advertise.admin_port, number(t, 1, 65_535).map(Some))),
-    option("join", None, Values("HOST[:PEERPORT],…"), "", "Nodes to join; a host name stands for all its addresses", |c, t| put(&mut c.join, join::targets(t))),
-    option("expect", None, Value("NUMBER"), "two nodes, after 10 s", "Number of nodes in a new cluster. It starts when all nodes have found each other, or after 10 s with more than half of them; 1 starts alone", |c, t| put(&mut c.expect, number(t, 1, 1024).map(Some))),
-    option("replicas", None, Value("NUMBER"), "3", "Copies of each item; a running ring changes to a number that all its nodes are given", |c, t| put(&mut c.replicas, number(t, 1, 15))),
+    option("listen", Some('l'), Values("ADDRESS[:PORT[/PREFIX]],…"), "127.0.0.1",
+        "Addresses to listen on for clients; 0.0.0.0 or :: for all addresses. Keys named at a port with a PREFIX get \
+         that before them", |c, t| put(&mut c.listen, listen::addresses(t))),
+    option("socket", Some('s'), Value("PATH"), "",
+        "Unix socket for clients, instead of TCP; with --port or --listen, clients can use both",
+        |c, t| put(&mut c.socket, socket_path(t).map(Some))),
+    option("socket-mode", Some('a'), Value("MODE"), "0700", "Access mode of the Unix socket, in octal",
+        |c, t| put(&mut c.socket_mode, mode(t))),
+    option("memory-limit", Some('m'), Value("SIZE"), "64m", "Memory for items; megabytes without a unit",
+        |c, t| put(&mut c.memory_limit_bytes, memory(t))),
+    option("max-item-size", Some('I'), Value("SIZE"), "10k",
+        "Largest item (key and value); up to 1024m and half of the memory limit",
+        |c, t| put(&mut c.item_bytes_max, size(t, 1, 1024, ITEM_MAX))),
+    option("disable-evictions", Some('M'), Switch, "", "Return an error when memory is full, instead of evicting items",
+        |c, t| put(&mut c.disable_evictions, boolean(t))),
+    option("conn-limit", Some('c'), Value("NUMBER"), "16384", "Maximum number of client connections",
+        |c, t| put(&mut c.conn_limit, number(t, 1, 1_000_000))),
+    option("conn-limit-per-address", None, Value("NUMBER"), "0",
+        "Maximum number of client connections from one address; 0 for no limit",
+        |c, t| put(&mut c.conn_limit_per_address, number(t, 0, 1_000_000))),
+    option("request-timeout", None, Value("TIME"), "300",
+        "Close client connections that take longer to send one request; values above 64k have limits of their own; 0 \
+         for never", |c, t| put(&mut c.request_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
+    option("idle-timeout", None, Value("TIME"), "0",
+        "Close client connections without a command for this time; 0 for never",
+        |c, t| put(&mut c.idle_timeout_s, seconds(t, IDLE_TIMEOUT_MAX_S))),
+    option("protocol", Some('B'), Value("NAME"), "auto", "Protocol of clients: auto, ascii or binary",
+        |c, t| put(&mut c.compat.protocol,
+        keyword(t, &[("auto", "auto-negotiate"), ("ascii", "ascii"), ("binary", "binary")]))),
+    option("auth-file", Some('Y'), Value("FILE"), "",
+        "Require clients to log in with a user:password line of this file; SIGHUP reloads it",
+        |c, t| put(&mut c.auth_file, auth_file(t, c.user.as_ref()).map(Some))),
+    option("tls-cert", None, Value("FILE"), "",
+        "Certificate (PEM): with it, the client port and the admin port speak TLS. Files of certificates and keys are \
+         read again when they change", |c, t| put(&mut c.security.tls_cert, file(t))),
+    option("tls-key", None, Value("FILE"), "the file of --tls-cert", "Private key of --tls-cert",
+        |c, t| put(&mut c.security.tls_key, file(t))),
+    option("tls-ca", None, Value("FILE"), "", "CA certificates of clients, and of other nodes",
+        |c, t| put(&mut c.security.tls_ca, file(t))),
+    option("tls-verify", None, Value("WHEN"), "none",
+        "Whether clients need a certificate: none, request (a wrong one is refused) or require",
+        |c, t| put(&mut c.security.tls_verify,
+        keyword(t, &[("none", Verify::None), ("request", Verify::Request), ("require", Verify::Require)]))),
+    option("tls-min-version", None, Value("VERSION"), "1.2", "Oldest TLS version for clients: 1.2 or 1.3",
+        |c, t| put(&mut c.security.tls_min_version,
+        keyword(t, &[("1.2", MinVersion::V1_2), ("1.3", MinVersion::V1_3)]))),
+    option("tls-ciphers", None, Value("LIST"), "", "Cipher suites of TLS 1.2 for clients, as an OpenSSL cipher list",
+        |c, t| put(&mut c.security.tls_ciphers, ciphers::suites(t).map(Some))),
+    option("enable-shutdown", Some('A'), Switch, "", "Let clients stop the node with the shutdown command",
+        |c, t| put(&mut c.enable_shutdown, boolean(t))),
+    option("disable-flush-all", Some('F'), Switch, "", "Refuse the flush_all command",
+        |c, t| put(&mut c.disable_flush_all, boolean(t))),
+    option("disable-drain", None, Switch, "",
+        "Refuse memring drain on the client port; the admin port still accepts it",
+        |c, t| put(&mut c.disable_drain, boolean(t))),
+    option("disable-dumping", Some('X'), Switch, "",
+        "Refuse commands that list keys (stats cachedump, lru_crawler metadump)",
+        |c, t| put(&mut c.disable_dumping, boolean(t))),
+    option("disable-watch", Some('W'), Switch, "", "Refuse the watch command",
+        |c, t| put(&mut c.disable_watch, boolean(t))),
+    option("threads", Some('t'), Value("NUMBER"), "one per core", "Number of worker threads",
+        |c, t| put(&mut c.threads, number(t, 1, THREADS_MAX.into()).map(Some))),
+    option("name", None, Value("NAME"), "the host name",
+        "Name of this node on the ring; two running nodes cannot have the same name",
+        |c, t| put(&mut c.name, NodeName::new(t).map(Some).map_err(|error| error.to_string()))),
+    option("zone", None, Value("ZONE"), "",
+        "Failure domain of this node; copies go to distinct zones first. Can change at a restart",
+        |c, t| put(&mut c.zone, label(t))),
+    option("weight", None, Value("WEIGHT"), "1",
+        "Share of the data, relative to the other nodes. Can change at a restart",
+        |c, t| put(&mut c.weight, weight(t))),
+    option("peer-port", None, Value("PORT"), "11212", "Port for other nodes, TCP and UDP",
+        |c, t| put(&mut c.peer_port, number(t, 0, 65_535))),
+    option("peer-listen", None, Value("ADDRESS"), "the first address of --listen",
+        "Address to listen on for other nodes and for HTTP", |c, t| put(&mut c.peer_listen, one_host(t).map(Some))),
+    option("admin-port", None, Value("PORT"), "11213", "HTTP port for probes, /metrics and /api/cluster",
+        |c, t| put(&mut c.admin_port, number(t, 0, 65_535))),
+    option("admin-token-file", None, Value("FILE"), "",
+        "File with a token that HTTP requests need to change something (Authorization: Bearer TOKEN); a client \
+         certificate of --tls-ca serves too", |c, t| put(&mut c.security.admin_token_file, file(t))),
+    option("open-probes", None, Switch, "", "Answer probes and /metrics without TLS, too",
+        |c, t| put(&mut c.security.open_probes, boolean(t))),
+    option("gossip-keys", None, Value("FILE"), "",
+        "Keys of the cluster, one a line: with them, nodes talk to each other over TLS only, and seal what they send \
+         over UDP", |c, t| put(&mut c.security.gossip_keys, file(t))),
+    option("peer-cert", None, Value("FILE"), "as --tls-cert", "Certificate for other nodes",
+        |c, t| put(&mut c.security.peer_cert, file(t))),
+    option("peer-key", None, Value("FILE"), "the file of --peer-cert", "Private key of --peer-cert",
+        |c, t| put(&mut c.security.peer_key, file(t))),
+    option("peer-ca", None, Value("FILE"), "as --tls-ca", "CA certificates of other nodes",
+        |c, t| put(&mut c.security.peer_ca, file(t))),
+    option("allow-plain-peers", None, Switch, "",
+        "Also talk to nodes without --gossip-keys, while a cluster moves to TLS or back",
+        |c, t| put(&mut c.security.allow_plain_peers, boolean(t))),
+    option("advertise", None, Value("HOST[:PEERPORT]"), "detected at the start",
+        "Address at which other nodes and clients reach this node, and its peer port if that is published under \
+         another number", |c, t| put(&mut c.advertise.peer, join::advertised(t).map(Some))),
+    option("advertise-client-port", None, Value("PORT"), "as --port",
+        "Client port that is advertised to clients, if it is published under another number",
+        |c, t| put(&mut c.advertise.client_port, number(t, 1, 65_535).map(Some))),
+    option("advertise-admin-port", None, Value("PORT"), "as --admin-port",
+        "Admin port that is advertised to other nodes and tools, if it is published under another number",
+        |c, t| put(&mut c.advertise.admin_port, number(t, 1, 65_535).map(Some))),
+    option("join", None, Values("HOST[:PEERPORT],…"), "", "Nodes to join; a host name stands for all its addresses",
+        |c, t| put(&mut c.join, join::targets(t))),
+    option("expect", None, Value("NUMBER"), "two nodes, after 10 s",
+        "Number of nodes in a new cluster. It starts when all nodes have found each other, or after 10 s with more \
+         than half of them; 1 starts alone", |c, t| put(&mut c.expect, number(t, 1, 1024).map(Some))),
+    option("replicas", None, Value("NUMBER"), "3",
+        "Copies of each item; a running ring changes to a number that all its nodes are given",
+        |c, t| put(&mut c.replicas, number(t, 1, 15))),
     option("vnodes", None, Value("NUMBER"), "256", "", |c, t| put(&mut c.vnodes, number(t, 1, 4096))),
-    option("read", None, Value("LEVEL"), "quorum; one with 2 replicas", "Copies that a read waits for: one, quorum, all or a number", |c, t| put(&mut c.read, level(t).map(Some))),
-    option("write", None, Value("LEVEL"), "quorum; one with 2 replicas", "Copies that a write waits for: one, quorum, all or a number", |c, t| put(&mut c.write, level(t).map(Some))),
-    option("unmet", None, Value("ANSWER"), "miss", "Answer to a read that does not reach its level: miss or error", |c, t| put(&mut c.unmet, unmet(t))),
-    option("sloppy", None, Switch, "", "Count hints as copies if too few replicas are there for a set or delete", |c, t| put(&mut c.sloppy, boolean(t))),
-    option("refound-after", None, Value("TIME"), "30s", "How long to wait for a failed replica before the remaining copies count as complete", |c, t| put(&mut c.refound_after, duration(t))),
-    option("remove-after", None, Value("TIME"), "15m", "Remove a member from the ring when it has failed for this time; 0s for never", |c, t| put(&mut c.remove_after, duration(t))),
-    option("stop-wait", None, Value("TIME"), "60s", "Maximum time that SIGTERM waits until other nodes hold enough copies", |c, t| put(&mut c.stop_wait, duration(t))),
-    option("hint-memory", None, Value("SIZE"), "64m", "Memory for hints (writes that a replica missed); megabytes without a unit", |c, t| put(&mut c.hint_memory_bytes, size(t, MIB, 0, u64::MAX))),
-    option("data-dir", None, Value("DIR"), "", "Directory for hints, and for the items of a node while it restarts; each node needs its own", |c, t| put(&mut c.data_dir, data_dir(t, c.user.as_ref()).map(Some))),
-    option("hint-disk", None, Value("SIZE"), "1g", "Disk space in --data-dir for hints that do not fit into memory; megabytes without a unit", |c, t| put(&mut c.hint_disk_bytes, size(t, MIB, MIB, u64::MAX).map(|size| size as u64))),
-    option("hint-rate", None, Value("SIZE"), "64m", "Rate at which a returning replica receives hints, per second; megabytes without a unit", |c, t| put(&mut c.hint_rate_bytes, size(t, MIB, HINT_RATE_MIN, HINT_RATE_MAX).map(|size| size as u64))),
-    option("disk", None, Values("FILE:SIZE,…"), "", "Files for values that do not fit in memory, best on disks of their own; each node needs its own", |c, t| put(&mut c.disks, disks::disks(t))),
-    option("disk-min-value", None, Value("SIZE"), "512", "Smallest value that goes to --disk; bytes without a unit", |c, t| put(&mut c.disk_value_bytes_min, size(t, 1, 1, u64::MAX))),
-    option("disk-threads", None, Value("NUMBER"), "4", "Threads that read each file of --disk", |c, t| put(&mut c.disk_threads, number(t, 1, 256))),
-    option("rejoin-empty", None, Switch, "", "If this node is alone in its ring and finds another ring, delete its items and join that ring", |c, t| put(&mut c.rejoin_empty, boolean(t))),
-    option("cluster-name", None, Value("NAME"), "memring", "Cluster name; nodes with different cluster names never join each other", |c, t| put(&mut c.cluster_name, label(t))),
-    option("traces-to", None, Value("URL"), "", "Receiver of traces by OTLP over HTTP or HTTPS, for example http://tempo:4318", |c, t| put(&mut c.traces_to, receiver(t).map(Some))),
-    option("traces-ratio", None, Value("RATIO"), "0.001", "Share of requests that are traced, from 0 to 1; with 0, only those that clients mark", |c, t| put(&mut c.traces_ratio, ratio(t))),
-    option("metrics", None, Value("on|off"), "on", "Measure response times for /metrics, which always has the other metrics", |c, t| put(&mut c.metrics, on_or_off(t))),
-    option("profiling", None, Switch, "", "Let whoever may see keys on the admin port take CPU profiles there (/debug/flamegraph)", |c, t| put(&mut c.profiling, boolean(t))),
-    option("io", None, Value("WAY"), "auto", "How to wait for clients: epoll, uring (io_uring, Linux 6.1 or later), or auto for io_uring if the system allows it", |c, t| put(&mut c.io, io(t))),
-    option("verbose", Some('v'), Count, "", "Log more; -vv traces each request, and -vvv adds its keys", |c, t| put(&mut c.verbosity, number(t, 0, 255))),
-    option("log-format", None, Value("FORMAT"), "text", "Format of the log on stderr: text or json", |c, t| put(&mut c.log_format, log_format(t))),
+    option("read", None, Value("LEVEL"), "quorum; one with 2 replicas",
+        "Copies that a read waits for: one, quorum, all or a number", |c, t| put(&mut c.read, level(t).map(Some))),
+    option("write", None, Value("LEVEL"), "quorum; one with 2 replicas",
+        "Copies that a write waits for: one, quorum, all or a number", |c, t| put(&mut c.write, level(t).map(Some))),
+    option("unmet", None, Value("ANSWER"), "miss", "Answer to a read that does not reach its level: miss or error",
+        |c, t| put(&mut c.unmet, keyword(t, &[("miss", UnmetPolicy::Miss), ("error", UnmetPolicy::Error)]))),
+    option("sloppy", None, Switch, "", "Count hints as copies if too few replicas are there for a set or delete",
+        |c, t| put(&mut c.sloppy, boolean(t))),
+    option("refound-after", None, Value("TIME"), "30s",
+        "How long to wait for a failed replica before the remaining copies count as complete",
+        |c, t| put(&mut c.refound_after, duration(t))),
+    option("remove-after", None, Value("TIME"), "15m",
+        "Remove a member from the ring when it has failed for this time; 0s for never",
+        |c, t| put(&mut c.remove_after, duration(t))),
+    option("stop-wait", None, Value("TIME"), "60s",
+        "Maximum time that SIGTERM waits until other nodes hold enough copies",
+        |c, t| put(&mut c.stop_wait, duration(t))),
+    option("hint-memory", None, Value("SIZE"), "64m",
+        "Memory for hints (writes that a replica missed); megabytes without a unit",
+        |c, t| put(&mut c.hint_memory_bytes, size(t, MIB, 0, u64::MAX))),
+    option("data-dir", None, Value("DIR"), "",
+        "Directory for hints, and for the items of a node while it restarts; each node needs its own",
+        |c, t| put(&mut c.data_dir, data_dir(t, c.user.as_ref()).map(Some))),
+    option("hint-disk", None, Value("SIZE"), "1g",
+        "Disk space in --data-dir for hints that do not fit into memory; megabytes without a unit",
+        |c, t| put(&mut c.hint_disk_bytes, size(t, MIB, MIB, u64::MAX).map(|size| size as u64))),
+    option("hint-rate", None, Value("SIZE"), "64m",
+        "Rate at which a returning replica receives hints, per second; megabytes without a unit",
+        |c, t| put(&mut c.hint_rate_bytes, size(t, MIB, HINT_RATE_MIN, HINT_RATE_MAX).map(|size| size as u64))),
+    option("disk", None, Values("FILE:SIZE,…"), "",
+        "Files for values that do not fit in memory, best on disks of their own; each node needs its own",
+        |c, t| put(&mut c.disks, disks::disks(t))),
+    option("disk-min-value", None, Value("SIZE"), "512", "Smallest value that goes to --disk; bytes without a unit",
+        |c, t| put(&mut c.disk_value_bytes_min, size(t, 1, 1, u64::MAX))),
+    option("disk-threads", None, Value("NUMBER"), "4", "Threads that read each file of --disk",
+        |c, t| put(&mut c.disk_threads, number(t, 1, 256))),
+    option("rejoin-empty", None, Switch, "",
+        "If this node is alone in its ring and finds another ring, delete its items and join that ring",
+        |c, t| put(&mut c.rejoin_empty, boolean(t))),
+    option("cluster-name", None, Value("NAME"), "memring",
+        "Cluster name; nodes with different cluster names never join each other",
+        |c, t| put(&mut c.cluster_name, label(t))),
+    option("traces-to", None, Value("URL"), "",
+        "Receiver of traces by OTLP over HTTP or HTTPS, for example http://tempo:4318",
+        |c, t| put(&mut c.traces_to, receiver(t).map(Some))),
+    option("traces-ratio", None, Value("RATIO"), "0.001",
+        "Share of requests that are traced, from 0 to 1; with 0, only those that clients mark",
+        |c, t| put(&mut c.traces_ratio, ratio(t))),
+    option("metrics", None, Value("on|off"), "on",
+        "Measure response times for /metrics, which always has the other metrics",
+        |c, t| put(&mut c.metrics, keyword(t, &[("on", true), ("off", false)]))),
+    option("profiling", None, Switch, "",
+        "Let whoever may see keys on the admin port take CPU profiles there (/debug/flamegraph)",
+        |c, t| put(&mut c.profiling, boolean(t))),
+    option("io", None, Value("WAY"), "auto",
+        "How to wait for clients: epoll, uring (io_uring, Linux 6.1 or later), or auto for io_uring if the system \
+         allows it", |c, t| put(&mut c.io,
+        keyword(t, &[("auto", IoBackend::Auto), ("epoll", IoBackend::Epoll), ("uring", IoBackend::Uring)]))),
+    option("verbose", Some('v'), Count, "", "Log more; -vv traces each request, and -vvv adds its keys",
+        |c, t| put(&mut c.verbosity, number(t, 0, 255))),
+    option("log-format", None, Value("FORMAT"), "text", "Format of the log on stderr: text or json",
+        |c, t| put(&mut c.log_format, keyword(t, &[("text", LogFormat::Text), ("json", LogFormat::Json)]))),
     option("until-stdin-closes", None, Switch, "", "", |c, t| put(&mut c.until_stdin_closes, boolean(t))),
 ];
 
@@ -262,13 +400,13 @@ fn file(text: &str) -> Result<Option<PathBuf>, String> {
     }
 }
 
-fn protocol(text: &str) -> Result<&'static str, String> {
-    match text {
-        "auto" => Ok("auto-negotiate"),
-        "ascii" => Ok("ascii"),
-        "binary" => Ok("binary"),
-        _ => Err("expected auto, ascii or binary".to_owned()),
-    }
+/// Parses one of two or more keywords into its value.
+fn keyword<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {
+    choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value).ok_or_else(|| {
+        let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+        let (others, last) = names.split_at(names.len() - 1);
+        format!("expected {} or {}", others.join(", "), last[0])
+    })
 }
 
 fn ratio(text: &str) -> Result<f64, String> {
@@ -278,58 +416,8 @@ fn ratio(text: &str) -> Result<f64, String> {
         .ok_or_else(|| "expected a number from 0 to 1".to_owned())
 }
 
-fn verify(text: &str) -> Result<Verify, String> {
-    match text {
-        "none" => Ok(Verify::None),
-        "request" => Ok(Verify::Request),
-        "require" => Ok(Verify::Require),
-        _ => Err("expected none, request or require".to_owned()),
-    }
-}
-
-fn min_version(text: &str) -> Result<MinVersion, String> {
-    match text {
-        "1.2" => Ok(MinVersion::V1_2),
-        "1.3" => Ok(MinVersion::V1_3),
-        _ => Err("expected 1.2 or 1.3".to_owned()),
-    }
-}
-
 fn level(text: &str) -> Result<memring_protocol::level::Level, String> {
     text.parse().map_err(|error: memring_protocol::level::LevelError| error.to_string())
-}
-
-fn unmet(text: &str) -> Result<UnmetPolicy, String> {
-    match text {
-        "miss" => Ok(UnmetPolicy::Miss),
-        "error" => Ok(UnmetPolicy::Error),
-        _ => Err("expected miss or error".to_owned()),
-    }
-}
-
-fn on_or_off(text: &str) -> Result<bool, String> {
-    match text {
-        "on" => Ok(true),
-        "off" => Ok(false),
-        _ => Err("expected on or off".to_owned()),
-    }
-}
-
-fn io(text: &str) -> Result<IoBackend, String> {
-    match text {
-        "auto" => Ok(IoBackend::Auto),
-        "epoll" => Ok(IoBackend::Epoll),
-        "uring" => Ok(IoBackend::Uring),
-        _ => Err("expected auto, epoll or uring".to_owned()),
-    }
-}
-
-fn log_format(text: &str) -> Result<LogFormat, String> {
-    match text {
-        "text" => Ok(LogFormat::Text),
-        "json" => Ok(LogFormat::Json),
-        _ => Err("expected text or json".to_owned()),
-    }
 }
 
 #[cfg(test)]
@@ -347,5 +435,15 @@ mod tests {
             (option.set)(&mut config, option.default).expect("a default is legal");
             assert_eq!(config, Config::default(), "--{}", option.name);
         }
+    }
+
+    #[test]
+    fn each_option_of_the_help_has_one_heading() {
+        let mut listed: Vec<&str> = headings().map(|(_, option)| option).collect();
+        let visible = OPTIONS.iter().filter(|option| !option.help.is_empty());
+        let mut visible: Vec<&str> = visible.map(|option| option.name).collect();
+        listed.sort_unstable();
+        visible.sort_unstable();
+        assert_eq!(listed, visible);
     }
 }
