@@ -4,7 +4,7 @@
 
 #[cfg_attr(
     not(all(target_os = "linux", target_env = "gnu", any(target_arch = "x86_64", target_arch = "aarch64"))),
-    path = "elsewhere.rs"
+    path = "unsupported.rs"
 )]
 mod sampling;
 
