@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-check bench-rooms bench-memory bench-hits bench-store bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-rooms bench-memory bench-hits bench-store bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -135,9 +135,6 @@ bench-store: ## overwrite a full store for MINUTES, twice; two threads on one st
 
 bench-rooms: ## measure what a request costs, room by room
 	$(CARGO) bench --profile dist --locked --package memring-benches
-
-bench-check: ## `memring bench` beside another generator, YCSB, on the same server at a fixed rate (wants a quiet machine)
-	scripts/bench-check.sh
 
 survive: ## what clients see while nodes come and go, beside memcached, written into docs/survive.md (RUNS=3: medians)
 	scripts/survive.sh --write

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
 # [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|
-# dskit|ycsb|licences|browser|qemu|terminal|linters|kubernetes]…, by default the first five.
+# dskit|licences|browser|qemu|terminal|linters|kubernetes]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
 #            venv of our own), Go (the machine's, else from PyPI), memcached and memjs (npm), memcached_exporter (Go), mtop (crates.io),
@@ -32,7 +32,6 @@
 #   linters  ruff and mypy (PyPI, in .tools/linters) and shellcheck (Debian)
 #   kubernetes  Kubernetes, etcd and CoreDNS (conda-forge, by micromamba), and containerd, runc, CNI plugins, a registry and skopeo
 #            (Debian, unpacked), in .tools/kubernetes
-#   ycsb     YCSB's core (Maven Central), and Java and Maven where there are none (Debian), in .tools/ycsb
 # Everything but the Debian packages lands in .tools/. Quiet unless something fails. Run again, it does nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -79,10 +78,6 @@ install_debian() {
   fi
   if wants charts; then
     command -v npm >/dev/null || missing+=(npm)
-  fi
-  if wants ycsb; then
-    command -v javac >/dev/null || missing+=(default-jdk-headless)
-    command -v mvn >/dev/null || missing+=(maven)
   fi
   if wants browser; then
     command -v chromium >/dev/null || command -v chromium-browser >/dev/null || missing+=(chromium fonts-dejavu-core fonts-inter)
@@ -454,18 +449,6 @@ install_prometheus() {
   echo "install-tools: Debian's prometheus cannot be had ($(tail -n 1 "$log"))" >&2
 }
 
-# The generator that `memring bench` is compared with, and how it speaks memcached.
-install_ycsb() {
-  local from=benches/ycsb folder=$tools/ycsb
-  if cmp -s "$from/pom.xml" "$folder/pom.xml" && cmp -s "$from/Memcached.java" "$folder/Memcached.java"; then return; fi
-  rm -rf "$folder"
-  mkdir -p "$folder"
-  quietly mvn --quiet --batch-mode --file "$from/pom.xml" \
-    org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies "-DoutputDirectory=$folder/lib"
-  quietly javac -cp "$folder/lib/*" -d "$folder/classes" "$from/Memcached.java"
-  cp "$from/pom.xml" "$from/Memcached.java" "$folder/"
-}
-
 # Java is large, and most machines of those who work on memring have none: then this client is left out, and the tests say so.
 install_spymemcached() {
   local from=tests/e2e/calls/java/SpyCalls.java folder=$tools/spymemcached
@@ -528,7 +511,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | ycsb | licences | browser | qemu | terminal | linters | kubernetes) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | licences | browser | qemu | terminal | linters | kubernetes) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -599,7 +582,4 @@ if wants survive; then
 fi
 if wants dskit; then
   build_dskit_load
-fi
-if wants ycsb; then
-  install_ycsb
 fi

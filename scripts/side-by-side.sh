@@ -4,8 +4,7 @@
 # Redis. Tables go to standard output.
 # `speed` takes more options; without a binary, the program it runs lists them all.
 # TRACES="FILE:KEY_BYTES:VALUE_BYTES …" has `hits` replay recorded traces: files of big-endian integers, as they are or as .xz.
-# MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out; MC_CRUSHER names an mc-crusher, for
-# rows that it drives.
+# MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ "${QUICK:-0}" != 0 ]; then set -- "$@" --quick; fi
@@ -23,7 +22,6 @@ if [ "${1:-}" = speed ]; then
   if [ -x "$proxy" ]; then set -- "$@" --nutcracker "$proxy"; fi
   if [ -x .tools/redis/redis-server ]; then set -- "$@" --redis "$PWD/.tools/redis/redis-server"; fi
   set -- "$@" --counter "$PWD/scripts/count-server.py"
-  if [ -n "${MC_CRUSHER:-}" ]; then set -- "$@" --mc-crusher "$(realpath "$MC_CRUSHER")"; fi
 else
   scripts/install-tools.sh debian-memcached
   older=$PWD/.tools/debian-memcached/memcached

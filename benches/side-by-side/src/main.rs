@@ -51,7 +51,6 @@ const USAGE: &str =
   --syscalls           only counts system calls
   --counter SCRIPT     counts instructions by scripts/count-server.py
   --nutcracker BINARY  a column of this proxy beside the cluster of three nodes
-  --mc-crusher BINARY  rows driven by this generator
   --write FILE         also puts the tables of a whole run into this page, between its marks";
 
 /// The command line. Optional values are empty if they are absent.
@@ -71,7 +70,6 @@ struct Arguments {
     redis: String,
     counter: String,
     nutcracker: String,
-    mc_crusher: String,
     page: String,
 }
 
@@ -122,7 +120,6 @@ fn request(args: &Arguments) -> speed::Request {
         syscalls_alone: args.syscalls_alone,
         counter: args.counter.clone(),
         nutcracker: args.nutcracker.clone(),
-        mc_crusher: args.mc_crusher.clone(),
         page: page(args),
         command: command(args),
     }
@@ -139,8 +136,7 @@ fn page(args: &Arguments) -> String {
 
 /// What to type for the same tables, on any machine.
 fn command(args: &Arguments) -> String {
-    let driven = if args.mc_crusher.is_empty() { "" } else { "MC_CRUSHER=mc-crusher " };
-    let mut command = format!("{driven}scripts/side-by-side.sh speed");
+    let mut command = "scripts/side-by-side.sh speed".to_owned();
     let rounds = args.rounds.map(|rounds| format!(" --rounds {rounds}"));
     let only = (!args.only.is_empty()).then(|| format!(" --only '{}'", args.only));
     let flag = |is_given: bool, flag: &str| is_given.then(|| flag.to_owned());
@@ -161,7 +157,6 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--redis" => args.redis = words.next()?,
             "--counter" => args.counter = words.next()?,
             "--nutcracker" => args.nutcracker = words.next()?,
-            "--mc-crusher" => args.mc_crusher = words.next()?,
             "--write" => args.page = words.next()?,
             "--quick" => args.is_quick = true,
             "--memring" => args.memring = words.next()?,
@@ -195,12 +190,6 @@ mod tests {
         let found = args(line).expect("an order");
         assert_eq!(command(&found), "scripts/side-by-side.sh speed --quick --rounds 9 --only 'GET'");
         assert_eq!((found.page.as_str(), found.syscalls_alone), ("/page", false));
-    }
-
-    #[test]
-    fn a_command_for_people_says_that_another_generator_took_part() {
-        let found = args("speed --memring /a --memcached /b --mc-crusher /c/d").expect("an order");
-        assert_eq!(command(&found), "MC_CRUSHER=mc-crusher scripts/side-by-side.sh speed");
     }
 
     #[test]

@@ -1,17 +1,15 @@
 //! `speed`: what an operation costs memring and memcached, by their processor time, under the same load.
 //!
 //! ```text
-//! workloads   what is asked for            rounds     interleaved measuring, medians, ratios
-//! generator   connections and their loop   compared   rows of targets, their table
-//! requests    written once, patched        targets    servers, clusters, proxies
-//! replies     checked as they come         processes  processor time, cores
-//! syscalls    by strace                    idle       memory of idle connections
-//! crusher     mc-crusher's load            page       docs/performance.md
-//! instructions of real servers
+//! workloads   the requests of each row     rounds        interleaved measuring, medians, ratios
+//! generator   connections and their loop   compared      rows of targets, their table
+//! requests    written once, patched        targets       servers, clusters, proxies
+//! replies     checked as they come         processes     processor time, cores
+//! syscalls    by strace                    idle          memory of idle connections
+//! page        docs/performance.md          instructions  of real servers
 //! ```
 
 mod compared;
-mod crusher;
 mod generator;
 mod idle;
 mod instructions;
@@ -64,7 +62,6 @@ pub(crate) struct Request {
     /// Programs that may be missing, and the page to write; each empty if there is none.
     pub(crate) counter: String,
     pub(crate) nutcracker: String,
-    pub(crate) mc_crusher: String,
     pub(crate) page: String,
     /// The command that repeats this run.
     pub(crate) command: String,
@@ -113,12 +110,12 @@ fn loads(rows: &[Row]) -> impl Iterator<Item = &Workload> {
     rows.iter().map(|row| &row.workload)
 }
 
-/// Servers alone, and where it is at hand another generator's load on the first two.
-fn one_server(contestants: &[Contestant], request: &Request) -> Result<Vec<String>> {
+/// Measures single servers.
+fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
     let row = |(workload, bar): (Workload, f64)| Row { name: workload.name.to_owned(), workload, bar };
     let rows = request.wanted(SINGLE.map(row).to_vec());
     if rows.is_empty() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let mut targets = vec![Target::alone(&contestants[0], &SETTINGS)?, Target::alone(&contestants[1], &SETTINGS)?];
     let name = format!("{} --io epoll", contestants[0].name);
@@ -129,13 +126,7 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Vec<Strin
     let targets = filled(targets, loads(&rows))?;
     let names: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
     let seen = measured(&request.plan, &targets, &rows)?;
-    let mut parts: Vec<String> = part("One server", &names, &seen).into_iter().collect();
-    if !request.mc_crusher.is_empty() {
-        let driven = crusher::measured(&request.plan, Path::new(&request.mc_crusher), &targets[..2], &rows)?;
-        parts.extend(part("One server, driven by mc-crusher", &names[..2], &driven));
-        parts.extend(titled("Both generators' ratios", crusher::side_by_side(&seen, &driven)));
-    }
-    Ok(parts)
+    Ok(part("One server", &names, &seen))
 }
 
 /// Measures nodes with three replicas beside a single server. Each cluster runs alone, because its nodes exchange

@@ -19,13 +19,9 @@ pub(crate) struct Row {
 /// What was seen in a row: ours, the yardstick's, and others' where they took part.
 pub(crate) struct MeasuredRow {
     pub(crate) name: String,
-    pub(crate) generator: &'static str,
     pub(crate) bar: f64,
     pub(crate) columns: Vec<Samples>,
 }
-
-/// This program.
-pub(crate) const OWN_GENERATOR: &str = "own";
 
 impl Request {
     /// Keeps the rows that were selected.
@@ -41,7 +37,7 @@ pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<
         let loads: Vec<Workload> = targets.iter().map_while(|target| target.load(&row.workload)).collect();
         let pairs: Vec<_> = targets.iter().zip(&loads).collect();
         let columns = interleaved(plan, &pairs)?;
-        let seen = MeasuredRow { name: row.name.clone(), generator: OWN_GENERATOR, bar: row.bar, columns };
+        let seen = MeasuredRow { name: row.name.clone(), bar: row.bar, columns };
         log_row(&seen);
         Ok(seen)
     };
@@ -49,14 +45,14 @@ pub(crate) fn measured(plan: &Plan, targets: &[Target], rows: &[Row]) -> Result<
 }
 
 /// On standard error, with what an operation cost the generator.
-pub(crate) fn log_row(seen: &MeasuredRow) {
+fn log_row(seen: &MeasuredRow) {
     let load = median(seen.columns.iter().flatten().map(Sample::generator_micros_each));
     eprintln!("side-by-side: {}  (generator: {load:.2} us/op)", seen.cells(seen.columns.len()).join("  "));
 }
 
 /// The first name is ours, the second the yardstick's.
 pub(crate) fn table(names: &[String], rows: &[MeasuredRow]) -> String {
-    let mut header = vec!["load".to_owned(), "generator".to_owned()];
+    let mut header = vec!["load".to_owned()];
     header.extend(names.iter().map(|name| format!("{name}: us/op, kops/s, busy")));
     header.extend(names[2..].iter().map(|name| format!("{name}: ratio")));
     header.extend(["ratio (least-most)", "kops/s ratio", "bar", "bar reached"].map(str::to_owned));
@@ -72,7 +68,7 @@ impl MeasuredRow {
         let shown = |at: usize, text: fn(&Samples, &Samples) -> String| {
             self.columns.get(at).map_or("-".to_owned(), |samples| text(samples, yardstick))
         };
-        let mut cells = vec![self.name.clone(), self.generator.to_owned()];
+        let mut cells = vec![self.name.clone()];
         cells.extend((0..columns).map(|at| shown(at, |samples, _| summary(samples))));
         cells.extend((2..columns).map(|at| shown(at, cpu_ratio)));
         let kops = ratio(ours, yardstick, Sample::kops).median;
@@ -98,16 +94,16 @@ fn cpu_ratio(ours: &Samples, theirs: &Samples) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{MeasuredRow, OWN_GENERATOR, table};
+    use super::{MeasuredRow, table};
     use crate::speed::rounds::Sample;
 
     #[test]
     fn a_row_shows_results_ratios_and_whether_the_bar_is_reached() {
         let sample = |cpu_seconds| Sample { operations: 100_000, seconds: 1.0, cpu_seconds, generator_seconds: 0.0 };
         let columns = vec![vec![sample(0.4), sample(0.5), sample(0.6)], vec![sample(0.5); 3]];
-        let row = MeasuredRow { name: "GET".to_owned(), generator: OWN_GENERATOR, bar: 0.95, columns };
+        let row = MeasuredRow { name: "GET".to_owned(), bar: 0.95, columns };
         let ours = ["5.00, 100.0, 50 %", "5.00, 100.0, 50 %", "-", "-", "1.00 (0.80-1.20)", "1.00", "0.95", "MISSED"];
-        assert_eq!(row.cells(3)[2..], ours);
+        assert_eq!(row.cells(3)[1..], ours);
         let names = ["a", "b", "c"].map(str::to_owned);
         assert_eq!(table(&names, &[row]).lines().count(), 3);
     }
