@@ -63,11 +63,8 @@ impl Client {
 
 /// Resident bytes of a process, and its mappings.
 fn memory(node: &Node) -> (usize, usize) {
-    let of = |file: &str| std::fs::read_to_string(format!("/proc/{}/{file}", node.process.0.id())).expect("Linux");
-    let status = of("status");
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it is told");
-    let kb: usize = resident.trim().trim_end_matches(" kB").parse().expect("a number");
-    (kb << 10, of("maps").lines().count())
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", node.process.0.id())).expect("Linux");
+    (node.process.resident_bytes().expect("it runs") as usize, maps.lines().count())
 }
 
 #[test]

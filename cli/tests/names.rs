@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::real::{Node, Process, eventually, memring};
+use crate::real::{Node, Process, eventually, memring, signal};
 
 /// How often a supervisor starts a process again that ends.
 const RESTARTS: usize = 4;
@@ -82,16 +82,12 @@ fn a_supervisor_that_starts_a_second_process_again_and_again_changes_nothing_for
 #[test]
 fn who_was_replaced_in_its_sleep_ends_when_it_wakes() {
     let [first, mut second, third] = cluster();
-    let signal = |signal: &str, process: &Process| {
-        let sent = Command::new("kill").args([signal, &process.0.id().to_string()]).status().expect("it runs");
-        assert!(sent.success());
-    };
-    signal("-STOP", &second.process);
+    signal("STOP", second.process.0.id());
     let mut later = Process::start(&mut twin(&first));
     eventually("the others know the later one", || {
         [&first, &third].iter().all(|node| !node.get("/api/cluster").contains(&second.peers)).then_some(())
     });
-    signal("-CONT", &second.process);
+    signal("CONT", second.process.0.id());
     let ended = second.process.0.wait().expect("it ends");
     assert_eq!(ended.code(), Some(1));
     assert!(later.0.try_wait().expect("a process").is_none(), "exactly one lives on");

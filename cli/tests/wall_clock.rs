@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::real::{Node, eventually, memring};
+use crate::real::{Node, eventually, memring, signal};
 
 const HOUR_S: i64 = 3600;
 
@@ -112,8 +112,7 @@ fn dates_follow_a_wall_clock_that_is_corrected_and_counted_seconds_do_not() {
     // They are also saved that way for the next run, whose clock is right from the start.
     drop(client);
     let Node { mut process, .. } = node;
-    let pid = process.0.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("it runs").success());
+    signal("TERM", process.0.id());
     assert!(process.0.wait().expect("it ends").success());
     let data = ahead.with_file_name("data");
     let node = Node::start(&["--replicas", "1", "--data-dir", data.to_str().expect("UTF-8")]);

@@ -3,7 +3,9 @@
 use std::io::{Error, Result};
 use std::time::Duration;
 
-use crate::clock::{Deadline, Stopwatch};
+use memring_launcher::clock::Deadline;
+
+use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
 use crate::policies::{Belady, Lru, Policy, S3Fifo};
 use crate::protocols::ServerProtocol;
@@ -81,7 +83,7 @@ struct Online {
 impl Cache for Online {
     /// The sets go out together with the next step's gets, before them: nobody sees the difference.
     fn step(&mut self, keys: &[u32]) -> Result<u64> {
-        if self.deadline.is_over() {
+        if self.deadline.has_passed() {
             return Err(Error::other(format!("slower than {} s for a million requests", MILLION_TIME_MAX.as_secs())));
         }
         let sets = std::mem::take(&mut self.missed);

@@ -2,17 +2,16 @@
 //! install what it needs.
 //!
 //! ```text
-//! speed           what an operation costs   servers  start, stop, resident memory
-//! memory, hits    what is kept              clock    limits of time
-//! memory_report   the tables of `memory`    wire     a client that pipelines
-//! traces, zipf,   what is asked for         policies LRU, S3-FIFO, Belady's, without a server
-//! recorded
-//! items, chance   keys, sizes, seeds        report   tables
-//! words           what servers are told
+//! speed           the cost of an operation   servers    start and stop
+//! memory, hits    what servers keep          protocols  memcached's and Redis's requests
+//! memory_report   the tables of `memory`     wire       a client that pipelines
+//! traces, zipf,   sequences of requests      policies   LRU, S3-FIFO, Belady's, without a server
+//! recorded                                   report     tables
+//! items, chance   keys, sizes, seeds         clock      a stopwatch
 //! ```
 //!
-//! Tables go to standard output, progress to standard error. Must not depend on memring's crates: it sees of each server
-//! what a client and the kernel see.
+//! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
+//! each server what a client and the kernel see.
 
 mod chance;
 mod clock;

@@ -6,8 +6,10 @@
 use std::io::Result;
 use std::time::Duration;
 
+use memring_launcher::clock::{Deadline, pause};
+
 use crate::chance::{Chance, mix};
-use crate::clock::{Deadline, Stopwatch, pause};
+use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
 use crate::servers::{Contestant, Server, ServerSettings};
 use crate::wire::{Client, Held, Store, Stored};

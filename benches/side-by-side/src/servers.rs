@@ -1,12 +1,14 @@
 //! Starts and stops the servers that are compared, and reads their resident memory.
 
-use std::io::{BufRead, BufReader, Error, Read, Result, Write};
+use std::io::{Error, Read, Result, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::clock::{Deadline, pause};
+use memring_launcher::clock::{Deadline, pause};
+use memring_launcher::{KILL_WITH_PARENT, Process};
+
 use crate::protocols::ServerProtocol;
 
 /// A server answers within this time of its start, or never.
@@ -14,10 +16,6 @@ const READY_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Another program may take a port between its choice and its use: then the start is tried again, so often.
 pub(crate) const STARTS_MAX: usize = 3;
-
-/// Starts a server, prints its process id, and kills it when standard input closes, so whenever the driver exits. It
-/// ignores the terminal's signals in order to survive until then.
-const GUARD: &str = r#"exec 2>/dev/null; trap '' HUP INT TERM; "$@" >/dev/null 2>&1 </dev/null & echo $!; cat >/dev/null; kill -KILL $!; wait"#;
 
 /// Which command line a binary has.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -73,7 +71,7 @@ impl Contestant {
         };
         let name = name.unwrap_or_default();
         if !output.status.success() || name.is_empty() {
-            return Err(failed(Error::other("does not tell its version")));
+            return Err(failed(Error::other("does not print its version")));
         }
         Ok(Self { kind, name, binary: binary.to_owned() })
     }
@@ -127,23 +125,20 @@ impl Contestant {
     }
 }
 
-/// Starts a program that listens on a port.
+/// Starts a program that listens on a port. It is killed at the latest when the calling thread exits.
 pub(crate) fn launch<'a>(words: impl Iterator<Item = &'a str>, cores: Option<&'a str>, port: u16) -> Result<Server> {
     let words: Vec<&str> = cores.iter().flat_map(|cores| ["taskset", "-c", cores]).chain(words).collect();
-    let mut guard = Command::new("sh");
-    // A server's options may also come from the environment: none of ours do.
-    guard.env_clear().arg("-c").arg(GUARD).arg("guard").args(&words);
-    let mut guard = guard.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let mut pid = String::new();
-    BufReader::new(guard.stdout.as_mut().expect("is piped")).read_line(&mut pid)?;
-    let pid = pid.trim().parse().map_err(|_| Error::other("the server was not started"))?;
-    Ok(Server { guard, pid, port, line: words.join(" "), is_redis: false })
+    let [program, options @ ..] = KILL_WITH_PARENT;
+    let mut command = Command::new(program);
+    // Servers also take options from the environment.
+    command.env_clear().args(options).args(&words);
+    let process = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))?;
+    Ok(Server { process, port, line: words.join(" "), is_redis: false })
 }
 
 /// A running server, killed when dropped.
 pub(crate) struct Server {
-    guard: Child,
-    pid: u32,
+    process: Process,
     port: u16,
     /// The command that started it.
     line: String,
@@ -155,7 +150,7 @@ impl Server {
     pub(crate) fn ready(self) -> Result<Self> {
         let deadline = Deadline::after(READY_TIME_MAX);
         while !self.is_ready() {
-            if deadline.is_over() || self.resident_bytes().is_err() {
+            if deadline.has_passed() || self.resident_bytes().is_err() {
                 return Err(Error::other(format!("did not start: {}", self.line)));
             }
             pause(Duration::from_millis(20));
@@ -164,7 +159,7 @@ impl Server {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.pid
+        self.process.0.id()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -177,9 +172,7 @@ impl Server {
 
     /// Returns its resident memory (VmRSS) in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        let path = format!("/proc/{}/status", self.pid);
-        let status = std::fs::read_to_string(&path)?;
-        resident_bytes_in(&status).ok_or_else(|| Error::other(format!("{path}: no VmRSS")))
+        self.process.resident_bytes()
     }
 
     /// Whether a set is done: a node that has no ring yet answers otherwise.
@@ -203,21 +196,6 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        drop(self.guard.stdin.take());
-        if let Err(error) = self.guard.wait() {
-            eprintln!("side-by-side: process {} may still be running: {error}", self.pid);
-        }
-    }
-}
-
-fn resident_bytes_in(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kilobytes << 10)
-}
-
 /// Three that nobody listens on at the moment, for clients, peers and administrators.
 pub(crate) fn free_ports() -> Result<[u16; 3]> {
     Ok(free_ports_of(1)?[0])
@@ -236,13 +214,7 @@ pub(crate) fn free_ports_of(nodes: usize) -> Result<Vec<[u16; 3]>> {
 mod tests {
     use std::path::Path;
 
-    use super::{Contestant, ServerKind, ServerSettings, free_ports_of, resident_bytes_in};
-
-    #[test]
-    fn resident_memory_is_read_in_bytes() {
-        assert_eq!(resident_bytes_in("Name:\tmemring\nVmRSS:\t    2048 kB\nThreads:\t3\n"), Some(2 << 20));
-        assert_eq!(resident_bytes_in("Name:\tmemring\nState:\tZ (zombie)\n"), None);
-    }
+    use super::{Contestant, ServerKind, ServerSettings, free_ports_of};
 
     #[test]
     fn free_ports_differ() {

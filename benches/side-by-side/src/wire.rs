@@ -7,7 +7,8 @@ use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::clock::Deadline;
+use memring_launcher::clock::Deadline;
+
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
 use crate::protocols::{ServerProtocol, decimal};
 
@@ -123,7 +124,7 @@ impl Client {
     ) -> Result<()> {
         let mut bursts = VecDeque::new();
         loop {
-            let is_over = deadline.is_some_and(Deadline::is_over);
+            let is_over = deadline.is_some_and(Deadline::has_passed);
             let mut burst = 0;
             while !is_over && burst < BURST_REQUESTS_MAX && self.out.len() < BURST_BYTES_MAX {
                 let Some(request) = requests.next() else { break };
@@ -272,9 +273,9 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
     use super::{Client, Held, Replies, Store, Stored};
-    use crate::clock::Deadline;
     use crate::items::Sizes;
     use crate::protocols::ServerProtocol;
+    use memring_launcher::clock::Deadline;
 
     /// Gives its bytes a few at a time.
     struct Dribble<'a>(&'a [u8]);

@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use memring_launcher::http_get;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::NodeName;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Process, eventually, memring};
+use crate::real::{Process, address_after, eventually, memring};
 
 /// How the cluster is called.
 pub(crate) const CLUSTER: &str = "prod";
@@ -80,10 +81,7 @@ impl TlsNode {
         let log = logs.join(format!("{name}.log"));
         let process = Process::start(serve.stderr(File::create(&log).expect("a log")));
         let hello = eventually("it listens", || lines(&log).into_iter().find(|line| line.contains("clients on ")));
-        let after = |word: &str| {
-            let rest = hello.split_once(word).unwrap_or_else(|| panic!("{word} in {hello}")).1;
-            rest.split([',', ' ']).next().and_then(|address| address.parse().ok()).expect("an address")
-        };
+        let after = |label: &str| address_after(&hello, label).parse().expect("an address");
         let (clients, peers) = (after("clients on tcp:"), after("peers on "));
         let (open, admin) = (after(&format!("tcp:{clients}, tcp:")), after("://"));
         Self { name: name.to_owned(), process, clients, open, peers, admin, log }
@@ -112,12 +110,9 @@ impl TlsNode {
 
     /// The sum of a metric.
     pub(crate) fn metric(&self, name: &str) -> u64 {
-        let mut stream = TcpStream::connect(self.admin).expect("it listens");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("sent");
-        let lines = BufReader::new(stream).lines().map(|line| line.expect("answered"));
+        let text = http_get(self.admin, "/metrics", TIMEOUT).expect("the admin port answers");
         let values =
-            lines.filter(|line| line.starts_with(name)).map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+            text.lines().filter(|line| line.starts_with(name)).map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
         values.sum::<Option<u64>>().expect("numbers")
     }
 

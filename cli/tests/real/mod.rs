@@ -1,11 +1,15 @@
 //! Runs the `memring` binary in tests: as a command, or as a node that is killed when its test ends.
 
-use std::io::{BufRead, BufReader, Lines, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Lines};
+use std::net::TcpListener;
 use std::ops::Range;
-use std::process::{Child, ChildStderr, Command, Output, Stdio};
+use std::process::{ChildStderr, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+pub(crate) use memring_launcher::Process;
+use memring_launcher::clock::{Deadline, pause};
+use memring_launcher::http_get;
 
 /// Returns a command for the binary, without the environment variables that would configure it.
 pub(crate) fn memring(arguments: &[&str]) -> Command {
@@ -33,15 +37,14 @@ const PORTS: Range<u16> = 12_000..14_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until there is a result, and panics on timeout.
-#[expect(clippy::disallowed_methods, reason = "a real process is polled, for so long and no longer")]
 pub(crate) fn eventually<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
-    let began = Instant::now();
+    let deadline = Deadline::after(TIMEOUT);
     loop {
         if let Some(answer) = poll() {
             return answer;
         }
-        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        std::thread::sleep(Duration::from_millis(2));
+        assert!(!deadline.has_passed(), "not within {TIMEOUT:?}: {what}");
+        pause(Duration::from_millis(2));
     }
 }
 
@@ -61,8 +64,7 @@ pub(crate) fn nobody() -> String {
 
 /// Sends a signal.
 pub(crate) fn signal(name: &str, process: u32) {
-    let sent = Command::new("kill").args(["-s", name, &process.to_string()]).status().expect("it runs");
-    assert!(sent.success());
+    memring_launcher::signal(name, process).expect("the process can be signalled");
 }
 
 /// Wraps a command so that its soft limit of open files is `files`. The hard limit stays.
@@ -79,25 +81,10 @@ pub(crate) fn with_few_files(command: &Command, files: u32) -> Command {
     shell
 }
 
-/// A process that ends with the test, however that ends.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    pub(crate) fn start(command: &mut Command) -> Self {
-        Self(command.spawn().expect("it starts"))
-    }
-
-    /// What Ctrl-C does.
-    pub(crate) fn interrupt(&self) {
-        signal("INT", self.0.id());
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Returns the address that follows `label` in the line that a node logs when it starts to listen.
+pub(crate) fn address_after<'a>(line: &'a str, label: &str) -> &'a str {
+    let rest = line.split_once(label).unwrap_or_else(|| panic!("no {label:?} in {line}")).1;
+    rest.split([',', ' ']).next().expect("an address")
 }
 
 /// A node that ends with the test.
@@ -132,10 +119,7 @@ impl Node {
         let mut log = BufReader::new(process.0.stderr.take().expect("piped")).lines();
         let mut lines = log.by_ref().map(|line| line.expect("text"));
         let hello = lines.find(|line| line.contains("clients on ")).expect("it listens");
-        let after = |word: &str| {
-            let rest = hello.split_once(word).expect("it says so").1;
-            rest.split([',', ' ']).next().expect("an address").to_owned()
-        };
+        let after = |label: &str| address_after(&hello, label).to_owned();
         let (peers, admin, advertised) = (after("peers on "), after("admin on "), after("advertised as "));
         let admin = admin.split_once("://").expect("a scheme").1.to_owned();
         // A Unix socket keeps its word, by which commands know it.
@@ -161,12 +145,7 @@ impl Node {
 
     /// What its admin port says.
     pub(crate) fn get(&self, path: &str) -> String {
-        let mut stream = TcpStream::connect(&self.admin).expect("it answers");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
-        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("answered");
-        answer
+        http_get(self.admin.parse().expect("an address"), path, TIMEOUT).expect("the admin port answers")
     }
 
     pub(crate) fn members(&self) -> usize {

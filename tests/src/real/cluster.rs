@@ -4,10 +4,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use memring_launcher::KILL_WITH_PARENT;
+use memring_launcher::clock::wait_for;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::clock::wait_for;
 use super::namespaces::NetNamespaces;
 use super::node::NodeProcess;
 
@@ -19,10 +20,6 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The distance between the ports of consecutive nodes.
 const PORTS_PER_NODE: u16 = 10;
-
-/// A command prefix that makes the kernel kill the process when the thread that started it exits, even if it is
-/// stopped.
-pub const KILL_WITH_PARENT: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
 
 /// How the nodes of a cluster reach each other.
 #[derive(Clone, Copy, Debug)]

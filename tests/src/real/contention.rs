@@ -3,12 +3,12 @@
 //! Keys are soon replaced by new ones, so that the linearizability search of each history stays short.
 
 use bytes::Bytes;
+use memring_launcher::clock::{now_us, pause};
 use memring_protocol::text::{MetaLine, Response};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::clock::{now_us, pause};
 use super::context::{ClientContext, UnmetReply};
 use super::wire::{Framing, Wire, WireReply};
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome};

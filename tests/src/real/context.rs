@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use super::clock::now_us;
+use memring_launcher::clock::now_us;
+
 use crate::check::evictable::Memory;
 
 /// How many recently written keys are remembered, so that they are read soon.

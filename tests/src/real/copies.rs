@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::clock::{now_us, pause, seconds_since};
+use memring_launcher::clock::{now_us, pause, seconds_since};
+
 use super::history::counters;
 use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
 use super::wire::{Framing, Wire, WireReply};

@@ -8,7 +8,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::clock::{Deadline, now_us, pause};
+use memring_launcher::clock::{Deadline, now_us, pause};
+
 use super::cluster::{NODES, Networking, RealCluster};
 use super::context::UnmetReply;
 use super::history::HistoryReport;

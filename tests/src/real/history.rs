@@ -5,7 +5,7 @@ use std::fmt;
 use super::context::UnmetReply;
 use super::registers::{COUNTERS, ClientLog, REGISTERS, key_name};
 use crate::check::evictable::Memory;
-use crate::check::key_order::{KeyOp as Contested, check_keys};
+use crate::check::key_order::{KeyOp, check_keys};
 use crate::check::registers::{
     RegisterAction, RegisterOp, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
 };
@@ -58,7 +58,7 @@ impl HistoryReport {
     /// absent.
     pub fn check(
         seen: Vec<ClientLog>,
-        contended: &[Contested],
+        contended: &[KeyOp],
         keys: usize,
         (unmet, memory): (UnmetReply, Memory),
         stable_us: u64,

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use memring_launcher::clock::{Deadline, now_us, pause, seconds_since};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::clock::{Deadline, now_us, pause, seconds_since};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::context::UnmetReply;
 use super::copies::create_counters;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use memring_client::{Client, Loading};
+use memring_launcher::clock::pause;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -33,7 +34,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
     let seeds: Vec<String> = cluster.clients().iter().map(SocketAddr::to_string).collect();
     processes_load(&seeds, "by-processes", &[1], || Ok(()))?;
     processes_load(&seeds, "by-processes-while-one-dies", &[1, 2], || {
-        super::clock::pause(LOAD / 3);
+        pause(LOAD / 3);
         cluster.nodes[2].kill();
         Ok(())
     })?;
@@ -53,7 +54,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
         let clients = clients.clone();
         async move { get_everywhere(&clients, "while-one-dies", minute, "new").await }
     });
-    super::clock::pause(LOAD / 3);
+    pause(LOAD / 3);
     cluster.nodes[2].kill();
     let (loads, values) = runtime.block_on(task).map_err(|error| error.to_string())?;
     check("a thousand misses while a node dies", &[1, 2], loads, values, "new")?;
@@ -63,7 +64,7 @@ pub fn loading(binary: &str, logs: &Path) -> Result<(), String> {
     let brief = Loading::keep_for(Duration::from_secs(1)).serve_stale_for(Duration::from_secs(30));
     let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "old"));
     check("a value that will be old", &[1], loads, values, "old")?;
-    super::clock::pause(Duration::from_millis(2200));
+    pause(Duration::from_millis(2200));
     let (loads, values) = runtime.block_on(get_everywhere(&clients, "renewed", brief, "new"));
     let old = values.iter().filter(|value| **value == "old").count();
     if loads != 1 || old + 1 < values.len() {

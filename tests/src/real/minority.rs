@@ -6,7 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::clock::{now_us, pause, seconds_since};
+use memring_launcher::clock::{now_us, pause, seconds_since};
+
 use super::cluster::RealCluster;
 use super::copies::{Convergence, wait_equal};
 use super::namespaces::NetNamespaces;

@@ -5,7 +5,7 @@
 //! read, on the monotonic clock of one process. `scripts/faults.sh` runs the scenarios.
 //!
 //! ```text
-//! processes  node, cluster, monitor (limits of memory and hints), clock
+//! processes  node, cluster, monitor (limits of memory and hints)
 //! network    namespaces (cuts and loss, by nft), relay (delay, reordering, duplication)
 //! clients    wire (one connection), context (shared state), registers, contention, pressure (keeps memory full)
 //! checks     history (runs the checkers), copies (compares the replicas)
@@ -13,7 +13,6 @@
 //!            tls_migration, reconfiguration; routing and loading test the client library
 //! ```
 
-pub mod clock;
 pub mod cluster;
 pub mod contention;
 pub mod context;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::clock::{Deadline, pause};
+use memring_launcher::clock::{Deadline, pause};
+
 use super::cluster::{NODES, RealCluster};
 
 pub(super) const MIB: u64 = 1024 * 1024;

@@ -8,7 +8,9 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::cluster::{KILL_WITH_PARENT, NODES};
+use memring_launcher::KILL_WITH_PARENT;
+
+use super::cluster::NODES;
 
 /// The directory of named network namespaces.
 const NETNS_DIR: &str = "/run/netns";

@@ -1,14 +1,15 @@
 //! One server process, which tests start, kill, freeze and restart.
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::fs::OpenOptions;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::clock::wait_for;
+use memring_launcher::clock::wait_for;
+use memring_launcher::{Process, http_get, signal};
+
 use super::wire::Wire;
 
 /// How long an HTTP request to a node may take.
@@ -30,7 +31,7 @@ pub struct NodeProcess {
     /// Options that are added to the command line, replacing those of the same name.
     overrides: Vec<String>,
     log: PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl NodeProcess {
@@ -55,17 +56,13 @@ impl NodeProcess {
         }
         command.args(&self.overrides).stdin(Stdio::null());
         command.stdout(log.try_clone().map_err(describe)?).stderr(log);
-        self.process = Some(command.spawn().map_err(describe)?);
+        self.process = Some(Process::spawn(&mut command).map_err(describe)?);
         Ok(())
     }
 
     /// Sends SIGKILL and waits for the process.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // An error means that it has already exited.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
     }
 
     /// Sends SIGTERM and waits until the process exits. The timeout exceeds the time that a node may wait for its
@@ -115,40 +112,24 @@ impl NodeProcess {
         self.signal("CONT")
     }
 
-    fn signal(&self, signal: &str) -> Result<(), String> {
-        let id = self.process.as_ref().ok_or("is not running")?.id();
-        let done = Command::new("sh").args(["-c", &format!("kill -{signal} {id}")]).status();
-        if done.is_ok_and(|status| status.success()) { Ok(()) } else { Err(format!("kill -{signal} {id} failed")) }
+    fn signal(&self, name: &str) -> Result<(), String> {
+        signal(name, self.process.as_ref().ok_or("is not running")?.0.id()).map_err(|error| error.to_string())
     }
 
     /// Whether the process was started and has exited since.
     pub fn has_exited(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| process.try_wait().is_ok_and(|status| status.is_some()))
+        self.process.as_mut().is_some_and(Process::has_exited)
     }
 
     /// Resident memory, in bytes; 0 if it is not running.
     pub fn resident_bytes(&self) -> u64 {
-        let Some(process) = &self.process else { return 0 };
-        let mut status = String::new();
-        let read =
-            File::open(format!("/proc/{}/status", process.id())).map(|mut file| file.read_to_string(&mut status));
-        if read.is_err() {
-            return 0;
-        }
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-        kilobytes.unwrap_or(0) * 1024
+        self.process.as_ref().and_then(|process| process.resident_bytes().ok()).unwrap_or(0)
     }
 
     /// Sends a GET to the admin port and returns the status and the body.
     pub fn admin(&self, path: &str) -> Result<(u16, String), String> {
         let describe = |error: std::io::Error| format!("{} {path}: {error}", self.name);
-        let mut stream = TcpStream::connect_timeout(&self.admin, ADMIN_TIMEOUT).map_err(describe)?;
-        stream.set_read_timeout(Some(ADMIN_TIMEOUT)).map_err(describe)?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.admin);
-        stream.write_all(request.as_bytes()).map_err(describe)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).map_err(describe)?;
+        let answer = http_get(self.admin, path, ADMIN_TIMEOUT).map_err(describe)?;
         let (head, body) = answer.split_once("\r\n\r\n").ok_or_else(|| format!("{} {path}: no answer", self.name))?;
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
         Ok((status.ok_or_else(|| format!("{} {path}: {head}", self.name))?, body.to_owned()))
@@ -163,11 +144,5 @@ impl NodeProcess {
             Some((name.to_owned(), value.parse().ok()?))
         };
         Ok(lines.iter().filter_map(number).collect())
-    }
-}
-
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

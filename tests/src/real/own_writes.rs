@@ -4,7 +4,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use super::clock::{now_us, seconds_since};
+use memring_launcher::clock::{now_us, seconds_since};
+
 use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire, WireReply};

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use memring_launcher::clock::pause;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::clock::pause;
 use super::cluster::{NODES, RealCluster};
 use super::context::ClientContext;
 use super::wire::{Framing, Wire};

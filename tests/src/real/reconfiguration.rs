@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::node::NodeProcess;
 use super::scenarios::FaultOptions;

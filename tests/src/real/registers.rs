@@ -6,10 +6,10 @@
 
 use std::io;
 
+use memring_launcher::clock::{now_us, pause};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::clock::{now_us, pause};
 use super::context::ClientContext;
 use super::wire::{Framing, Wire, WireReply};
 use crate::check::evictable::Memory;

@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::clock::{now_us, pause, seconds_since, wait_for};
+use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
+
 use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_client::{CasOutcome, Client, Error, Hash, Options};
+use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::node::NodeProcess;
 
@@ -109,12 +109,12 @@ pub fn killed(binary: &str, logs: &Path) -> Result<(), String> {
         let reads = scope.spawn(reads);
         let mut faults = || -> Result<(), String> {
             filled.recv().map_err(|_| "the reader ended before it began")?;
-            super::clock::pause(AROUND_A_KILL);
+            pause(AROUND_A_KILL);
             cluster.nodes[1].kill();
-            super::clock::pause(AROUND_A_KILL);
+            pause(AROUND_A_KILL);
             cluster.nodes[1].start()?;
             cluster.wait_healthy()?;
-            super::clock::pause(AROUND_A_KILL);
+            pause(AROUND_A_KILL);
             Ok(())
         };
         let outcome = faults();

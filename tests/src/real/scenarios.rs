@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::clock::{now_us, pause, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster};
 use super::contention::{CONTENDERS, ContendedKeys};
 use super::context::{ClientContext, UnmetReply};
@@ -21,7 +21,7 @@ use super::pressure;
 use super::registers::{CLIENTS, ClientLog, RegisterClient};
 use super::relay::{self, RelayConditions, RelayState};
 use crate::check::evictable::Memory;
-use crate::check::key_order::KeyOp as Contested;
+use crate::check::key_order::KeyOp;
 
 /// How long a cluster may take after its last fault to answer every read at its level.
 const STABLE_WITHIN: Duration = Duration::from_secs(10);
@@ -90,7 +90,7 @@ impl FaultOptions {
 /// The histories of all clients of a scenario.
 pub(super) struct Histories {
     seen: Vec<ClientLog>,
-    contended: Vec<Contested>,
+    contended: Vec<KeyOp>,
     keys: usize,
 }
 

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_client::{Access, Connection, Limits, Tls};
+use memring_launcher::clock::{now_us, seconds_since, wait_for};
 use memring_protocol::ring::MemberState;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
-use super::clock::{now_us, seconds_since, wait_for};
 use super::cluster::{NODES, Networking, RealCluster, sees_all_healthy};
 use super::scenarios::FaultOptions;
 use crate::check::evictable::Memory;

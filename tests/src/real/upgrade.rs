@@ -3,7 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use super::clock::{now_us, seconds_since};
+use memring_launcher::clock::{now_us, seconds_since};
+
 use super::cluster::{NODES, Networking};
 use super::context::UnmetReply;
 use super::copies::create_counters;

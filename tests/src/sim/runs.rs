@@ -15,7 +15,7 @@ use super::pressure::{MemoryPressure, check_agreement, check_hits, memory_of};
 use super::workload::RegisterWorkload;
 use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyOutcome, check_keys};
-use crate::check::lease_order::{LeaseOp as LeaseOperation, LeaseOutcome, check_leases};
+use crate::check::lease_order::{LeaseOp, LeaseOutcome, check_leases};
 use crate::check::registers::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
 
 /// Longer than any operation stays in flight.
@@ -320,7 +320,7 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     let (mut violations, unchecked) = check_leases(&leases.history, leases.keys(), cluster.memory());
     violations.extend(check_bounds(cluster, &state.members));
     violations.extend(check_hits(cluster, &state.members).0);
-    let in_doubt = |operation: &&LeaseOperation| operation.outcome == LeaseOutcome::InDoubt;
+    let in_doubt = |operation: &&LeaseOp| operation.outcome == LeaseOutcome::InDoubt;
     for operation in leases.history[before..].iter().filter(in_doubt) {
         violations.push(Violation(format!("a stable cluster did not answer: {operation:?}")));
     }

@@ -4,12 +4,13 @@ use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::clock::Deadline;
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::chance::Chance;
-use crate::clock::{Deadline, Stopwatch};
+use crate::clock::Stopwatch;
 use crate::speed::replies::{Layout, Order, Progress};
 use crate::speed::requests::Request;
 use crate::speed::workloads::{Items, Workload};
@@ -164,7 +165,7 @@ impl Generator {
     fn wait(&mut self, events: &mut Events, until: Until) -> Result<()> {
         loop {
             let is_over = match until {
-                Until::Over(deadline) => deadline.is_over(),
+                Until::Over(deadline) => deadline.has_passed(),
                 Until::Answered(batches) => self.answered >= batches,
                 Until::Drained => !self.connections.iter().any(|connection| connection.is_active),
             };

@@ -1,13 +1,15 @@
 //! The targets of a load: a single server, a ring of nodes, or a proxy in front of servers. Each is started, filled,
 //! and stopped on drop.
 
-use std::io::{Error, Read, Result, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::io::{Error, Result};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process;
 use std::time::Duration;
 
-use crate::clock::{Deadline, pause};
+use memring_launcher::clock::{Deadline, pause};
+use memring_launcher::http_get;
+
 use crate::servers::{Contestant, STARTS_MAX, Server, ServerKind, ServerSettings, free_ports, free_ports_of, launch};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
@@ -118,7 +120,7 @@ impl Target {
             let one_by_one = || Workload { command: Command::Get, ..filling }.of_redis();
             let checking = self.load(&checking).or_else(one_by_one).unwrap_or(checking);
             while let Err(error) = send_all(&checking, *address, self.order) {
-                if self.addresses.len() == 1 || deadline.is_over() {
+                if self.addresses.len() == 1 || deadline.has_passed() {
                     return Err(failed(error));
                 }
                 pause(LOOK_TIME);
@@ -143,7 +145,7 @@ fn together(contestant: &Contestant, settings: &ServerSettings, nodes: usize, mo
     let servers: Vec<Server> = ports.iter().map(start).collect::<Result<_>>()?;
     let deadline = Deadline::after(TOGETHER_TIME_MAX);
     while !ports.iter().all(|[_, _, administrators]| is_together(*administrators, nodes)) {
-        if deadline.is_over() || servers.iter().any(|server| server.resident_bytes().is_err()) {
+        if deadline.has_passed() || servers.iter().any(|server| server.resident_bytes().is_err()) {
             return Err(Error::other(format!("{nodes} nodes did not come together: {more}")));
         }
         pause(LOOK_TIME);
@@ -153,22 +155,14 @@ fn together(contestant: &Contestant, settings: &ServerSettings, nodes: usize, mo
 
 /// Whether a node sees as many nodes as there are, each with all of its share.
 fn is_together(administrators: u16, nodes: usize) -> bool {
-    fetched(administrators, "/readyz").is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
-        && fetched(administrators, "/api/cluster").is_ok_and(|answer| all_hold_their_share(&answer, nodes))
+    let get = |path| http_get((Ipv4Addr::LOCALHOST, administrators).into(), path, Duration::from_secs(1));
+    get("/readyz").is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
+        && get("/api/cluster").is_ok_and(|answer| all_hold_their_share(&answer, nodes))
 }
 
 fn all_hold_their_share(answer: &str, nodes: usize) -> bool {
     let count = |what: &str| answer.matches(what).count();
     count("\"state\":\"alive\"") == nodes && count("\"synced\":1.0") == nodes && count("\"state\":") == nodes
-}
-
-fn fetched(port: u16, path: &str) -> Result<String> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
 }
 
 fn proxy_file(port: u16, servers: &[SocketAddr]) -> String {

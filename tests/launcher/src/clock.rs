@@ -1,4 +1,4 @@
-//! The real clock, and waiting, for tests of real processes.
+//! The real clock, and waiting, for tests and benchmarks of real processes.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
