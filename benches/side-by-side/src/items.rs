@@ -1,6 +1,6 @@
 //! The keys and values that are written: a key's bytes are a function of its number, a value's length of a draw.
 
-use crate::chance::{mix, unit};
+use memring_splitmix::SplitMix64;
 
 /// Every key is so long: what `prefix:kind:number` of a typical application comes to.
 pub(crate) const KEY_BYTES: usize = 30;
@@ -26,7 +26,7 @@ impl Sizes {
             Self::Fixed(bytes) => bytes,
             Self::LogUniform { least, most } => {
                 // Mixed once more, so that the length is independent of all else that is derived from the number.
-                let share = unit(mix(number ^ 0x5157_4553));
+                let share = SplitMix64(number ^ 0x5157_4553).unit();
                 (least as f64 * (most as f64 / least as f64).powf(share)) as usize
             }
         }

@@ -7,13 +7,12 @@
 //! memory_report   the tables of `memory`     wire       a client that pipelines
 //! traces, zipf,   sequences of requests      policies   LRU, S3-FIFO, Belady's, without a server
 //! recorded                                   report     tables
-//! items, chance   keys, sizes, seeds         clock      a stopwatch
+//! items, random   keys, sizes, seeds         clock      a stopwatch
 //! ```
 //!
 //! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
 //! each server what a client and the kernel see.
 
-mod chance;
 mod clock;
 mod hits;
 mod items;
@@ -21,6 +20,7 @@ mod memory;
 mod memory_report;
 mod policies;
 mod protocols;
+mod random;
 mod recorded;
 mod report;
 mod servers;

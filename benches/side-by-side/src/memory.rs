@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, pause};
 
-use crate::chance::{Chance, mix};
 use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
+use crate::random::{hash, seeded};
 use crate::servers::{Contestant, Server, ServerSettings};
 use crate::wire::{Client, Held, Store, Stored};
 
@@ -204,11 +204,11 @@ fn keys_within(sizes: Sizes, bytes: f64) -> u64 {
 
 /// Writes to keys drawn evenly from 0 .. `keys`, of sizes drawn anew; the same ones with and without expiry.
 fn overwrites(load: &Load, keys: u64, is_expiring: bool) -> impl Iterator<Item = Store> {
-    let (sizes, mut rng) = (load.sizes, Chance::new(6));
+    let (sizes, mut rng) = (load.sizes, seeded(6));
     (0..load.overwrites).map(move |_| {
-        let (key, drawn) = (rng.below(keys), rng.next());
+        let (key, drawn) = (rng.below(keys), rng.next_u64());
         // Half of the writes, to live for 10 to 600 seconds.
-        let seconds = if is_expiring && drawn & 1 == 0 { 10 + (mix(drawn) % 591) as u32 } else { 0 };
+        let seconds = if is_expiring && drawn & 1 == 0 { 10 + (hash(drawn) % 591) as u32 } else { 0 };
         Store { key, bytes: sizes.of(drawn), seconds }
     })
 }

@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn s3_fifo_never_holds_more_than_its_capacity() {
         let mut policy = S3Fifo::new(500, 1000);
-        let mut rng = crate::chance::Chance::new(5);
+        let mut rng = crate::random::seeded(5);
         for _ in 0..20_000 {
             // Small numbers more often.
             let up_to = rng.below(499) + 1;

@@ -4,8 +4,8 @@
 //! requests and of the second half: zipf 65.9 / 66.8, scans 47.7 / 47.6, mixed 71.8 / 72.4, one-hit 40.1 / 40.6,
 //! shifting 71.5 / 72.6; the bars were set for traces of that pressure.
 
-use crate::chance::Chance;
 use crate::items::Sizes;
+use crate::random::seeded;
 use crate::zipf::Zipf;
 
 /// Zipf's exponent, where a trace has no reason for another.
@@ -44,7 +44,7 @@ pub(crate) const GENERATORS: [Generator; 5] = [zipf, scans, mixed, one_hit, shif
 fn zipf(scale: Scale) -> Trace {
     let keys = 1_000_000 / scale.divisor;
     let (seed, ranks) = (1, Zipf::new(keys, EXPONENT));
-    let mut rng = Chance::new(seed);
+    let mut rng = seeded(seed);
     Trace {
         name: "zipf".to_owned(),
         recipe: format!("zipf {EXPONENT} over {keys} keys of 1 KB"),
@@ -63,7 +63,7 @@ fn scans(scale: Scale) -> Trace {
     // So many that LRU's hits come out right: some runs meet what an earlier one has left.
     let scanned = 220_000 / scale.divisor;
     let (seed, ranks) = (2, Zipf::new(keys, EXPONENT));
-    let mut rng = Chance::new(seed);
+    let mut rng = seeded(seed);
     let (mut next, mut left) = (0, 0);
     let draw = |_| {
         if rng.below(100) >= SHARE {
@@ -88,7 +88,7 @@ fn scans(scale: Scale) -> Trace {
 fn mixed(scale: Scale) -> Trace {
     let keys = 290_000 / scale.divisor;
     let (seed, ranks) = (3, Zipf::new(keys, EXPONENT));
-    let mut rng = Chance::new(seed);
+    let mut rng = seeded(seed);
     Trace {
         name: "mixed".to_owned(),
         recipe: format!("zipf {EXPONENT} over {keys} keys of 100 B to 10 KB, log-uniform, a function of the key"),
@@ -106,7 +106,7 @@ fn one_hit(scale: Scale) -> Trace {
     const EXPONENT: f64 = 0.75;
     let keys = 300_000 / scale.divisor;
     let (seed, ranks) = (4, Zipf::new(keys, EXPONENT));
-    let mut rng = Chance::new(seed);
+    let mut rng = seeded(seed);
     let mut fresh = keys;
     let draw = |_| {
         if rng.below(100) >= SHARE {
@@ -135,7 +135,7 @@ fn shifting(scale: Scale) -> Trace {
     let stay = 230_000 / scale.divisor;
     let cold = 1_000_000 / scale.divisor;
     let (seed, ranks) = (5, Zipf::new(hot, EXPONENT));
-    let mut rng = Chance::new(seed);
+    let mut rng = seeded(seed);
     let draw = |request: u32| {
         if rng.below(100) >= SHARE {
             return SETS * hot + rng.below(u64::from(cold)) as u32;

@@ -31,12 +31,12 @@ impl Zipf {
 #[cfg(test)]
 mod tests {
     use super::Zipf;
-    use crate::chance::Chance;
+    use crate::random::seeded;
 
     #[test]
     fn each_rank_is_drawn_in_proportion_to_its_weight() {
         const DRAWS: u32 = 400_000;
-        let (zipf, mut rng, mut counts) = (Zipf::new(100, 0.9), Chance::new(3), [0u32; 100]);
+        let (zipf, mut rng, mut counts) = (Zipf::new(100, 0.9), seeded(3), [0u32; 100]);
         (0..DRAWS).for_each(|_| counts[zipf.rank(rng.unit()) as usize] += 1);
         let total: f64 = (1..=100).map(|rank| f64::from(rank).powf(-0.9)).sum();
         for rank in [1u32, 2, 3, 10, 50, 100] {

@@ -1,4 +1,4 @@
-//! What the store is given: keys, sizes and chances that follow from numbers, and the two calls that are measured.
+//! What the store is given: keys and sizes that follow from numbers, and the two calls that are measured.
 //!
 //! Must not read a clock.
 
@@ -7,6 +7,7 @@ use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
+use memring_splitmix::SplitMix64;
 
 /// 2026-01-01: when every run begins.
 pub(crate) const BEGIN: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
@@ -14,28 +15,9 @@ pub(crate) const BEGIN: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 *
 /// The longest value written, in bytes.
 pub(crate) const VALUE_BYTES_MAX: usize = 10 << 10;
 
-/// Numbers that look random, from a seed (splitmix64: Steele et al., "Fast splittable pseudorandom number generators",
-/// OOPSLA'14).
-pub(crate) struct Chance(pub(crate) u64);
-
-impl Chance {
-    pub(crate) fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let once = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let twice = (once ^ once >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        twice ^ twice >> 31
-    }
-
-    /// One of `0..end`.
-    pub(crate) fn below(&mut self, end: u64) -> u64 {
-        ((u128::from(self.number()) * u128::from(end)) >> 64) as u64
-    }
-
-    /// A size of `least..=most`, every order of magnitude as likely as the next.
-    pub(crate) fn size(&mut self, least: usize, most: usize) -> usize {
-        let part = (self.number() >> 11) as f64 / (1u64 << 53) as f64;
-        ((least as f64 * (most as f64 / least as f64).powf(part)).round() as usize).clamp(least, most)
-    }
+/// Draws a size in `least..=most`, with every order of magnitude equally likely.
+pub(crate) fn random_size(rng: &mut SplitMix64, least: usize, most: usize) -> usize {
+    ((least as f64 * (most as f64 / least as f64).powf(rng.unit())).round() as usize).clamp(least, most)
 }
 
 /// Makes writes, each newer than all before.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use memring_engine::store::Store;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
+use memring_splitmix::SplitMix64;
 
 use super::Bars;
-use super::load::{BEGIN, Chance, Writer, get, key, set, store_of};
+use super::load::{BEGIN, Writer, get, key, set, store_of};
 use super::measure::{median, moment, waited};
 
 /// Rounds of all three settings, one after the other: what else the machine does meets all alike.
@@ -37,7 +38,7 @@ const RATIO_MIN: f64 = 0.9;
 struct Client {
     keys: Vec<Key>,
     writer: Writer,
-    rng: Chance,
+    rng: SplitMix64,
 }
 
 pub(crate) fn run(memory_bytes: usize, bars: &mut Bars) {
@@ -46,7 +47,7 @@ pub(crate) fn run(memory_bytes: usize, bars: &mut Bars) {
     let mut clients = [0, 1].map(|number| Client {
         keys: (number * KEYS..(number + 1) * KEYS).map(key).collect(),
         writer: Writer::new(),
-        rng: Chance(number),
+        rng: SplitMix64(number),
     });
     for (client, own) in clients.iter_mut().zip(&own) {
         for key in &client.keys {

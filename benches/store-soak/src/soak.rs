@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use memring_engine::store::{Store, StoreStats};
 use memring_protocol::entry::{Expiry, UnixMillis};
+use memring_splitmix::SplitMix64;
 
 use super::Bars;
-use super::load::{BEGIN, Chance, VALUE_BYTES_MAX, Writer, get, key, set, store_of};
+use super::load::{BEGIN, VALUE_BYTES_MAX, Writer, get, key, random_size, set, store_of};
 use super::measure::{Calls, CpuWait, machine, micros, moment, resident_bytes};
 
 /// Sizes of values, in bytes: every order of magnitude as likely.
@@ -64,7 +65,7 @@ struct Soak {
     store: Store,
     memory_bytes: usize,
     writer: Writer,
-    rng: Chance,
+    rng: SplitMix64,
     reply: Vec<u8>,
     begin: std::time::Instant,
 }
@@ -88,7 +89,7 @@ pub(crate) fn run(memory_bytes: usize, minutes: usize, bars: &mut Bars) {
         store: store_of(memory_bytes),
         memory_bytes,
         writer: Writer::new(),
-        rng: Chance(1),
+        rng: SplitMix64(1),
         reply: Vec::with_capacity(VALUE_BYTES_MAX),
         begin: moment(),
     };
@@ -126,7 +127,7 @@ impl Soak {
         let (now, keys) = (self.now(), self.keys(sizes));
         loop {
             for _ in 0..UPKEEP_EVERY {
-                let (key, bytes) = (key(self.rng.below(keys)), self.rng.size(sizes.least, sizes.most));
+                let (key, bytes) = (key(self.rng.below(keys)), random_size(&mut self.rng, sizes.least, sizes.most));
                 set(&self.store, now, &key, self.writer.entry(bytes, Expiry::NEVER));
             }
             let stats = self.store.stats();
@@ -172,7 +173,7 @@ impl Soak {
             0 => Expiry::at((now.seconds() + 10 + self.rng.below(591)) as u32),
             _ => Expiry::NEVER,
         };
-        let entry = self.writer.entry(self.rng.size(sizes.least, sizes.most), expiry);
+        let entry = self.writer.entry(random_size(&mut self.rng, sizes.least, sizes.most), expiry);
         let begin = moment();
         set(&self.store, now, &key, entry);
         let took = begin.elapsed();

@@ -4,6 +4,8 @@ use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
+use memring_splitmix::SplitMix64;
+
 use super::*;
 
 /// So long at most for what is to happen at once.
@@ -215,12 +217,9 @@ fn other_descriptors_wake_the_ring_and_nothing_does_for_ever() {
     assert_eq!(scenario.ring.next_event(), None);
 }
 
-/// One of some numbers, by chance that is the same each time (SplitMix64: Steele, Lea and Flood, 2014).
-fn below(state: &mut u64, count: u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (mixed ^ (mixed >> 31)) % count
+/// Draws a number in `0..count`.
+fn below(rng: &mut SplitMix64, count: u64) -> u64 {
+    rng.next_u64() % count
 }
 
 /// What a client has said and heard: bytes that count up, so that one too many or too few shows.
@@ -244,9 +243,9 @@ impl Talk {
         Self { ours, theirs, said: 0, read: 0, written: 0, heard: 0 }
     }
 
-    fn step(&mut self, scenario: &mut Scenario, index: usize, chance: &mut u64) {
-        let len = 1 + below(chance, 40_000) as usize;
-        match below(chance, 4) {
+    fn step(&mut self, scenario: &mut Scenario, index: usize, rng: &mut SplitMix64) {
+        let len = 1 + below(rng, 40_000) as usize;
+        match below(rng, 4) {
             0 => self.said += self.theirs.write(&counting(self.said, len)).unwrap_or(0),
             1 => {
                 let bytes = scenario.read(index, len).unwrap_or_default();
@@ -272,12 +271,12 @@ impl Talk {
 #[test]
 fn no_byte_is_lost_or_moved_whatever_clients_do() {
     let Some(mut scenario) = scenario() else { return };
-    let chance = &mut 1;
+    let rng = &mut SplitMix64(1);
     let mut talks: Vec<Talk> = (0..150).map(|index| Talk::begin(&mut scenario, index)).collect();
     for _ in 0..40_000 {
-        let index = below(chance, talks.len() as u64) as usize;
-        talks[index].step(&mut scenario, index, chance);
-        if below(chance, 8) == 0 {
+        let index = below(rng, talks.len() as u64) as usize;
+        talks[index].step(&mut scenario, index, rng);
+        if below(rng, 8) == 0 {
             scenario.ring.wait(Duration::ZERO).expect("a wait");
             while let Some(happened) = scenario.ring.next_event() {
                 // As a server does with what its owner did not read.
@@ -286,7 +285,7 @@ fn no_byte_is_lost_or_moved_whatever_clients_do() {
                 }
             }
         }
-        if below(chance, 500) == 0 {
+        if below(rng, 500) == 0 {
             scenario.ring.deregister(index);
             talks[index] = Talk::begin(&mut scenario, index);
         }

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use memring_launcher::clock::Deadline;
+use memring_splitmix::SplitMix64;
 use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::chance::Chance;
 use crate::clock::Stopwatch;
+use crate::random::seeded;
 use crate::speed::replies::{Layout, Order, Progress};
 use crate::speed::requests::Request;
 use crate::speed::workloads::{Items, Workload};
@@ -27,14 +28,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Which keys are requested.
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
-    Random { items: Items, rng: Chance },
+    Random { items: Items, rng: SplitMix64 },
     /// All of them, in their order, then again.
     InOrder { items: Items, next: u32 },
 }
 
 impl Keys {
     pub(crate) fn random(items: Items, seed: u64) -> Self {
-        Self::Random { items, rng: Chance::new(seed) }
+        Self::Random { items, rng: seeded(seed) }
     }
 
     pub(crate) fn in_order(items: Items) -> Self {
