@@ -37,6 +37,7 @@ pub mod raw;
 
 mod access;
 mod address;
+mod aliases;
 mod answer;
 mod binary;
 mod calls;
@@ -82,6 +83,10 @@ pub use login::Login;
 pub use pipeline::Pipeline;
 pub use tls::Tls;
 pub use topology::{Hash, Ring, Server, Topology};
+
+// The names that earlier releases used for these types.
+pub use memring_protocol::ring::MemberStatus as Standing;
+pub use memring_protocol::text::{MemberHealth as ToldMember, RingDescription as ToldRing};
 
 pub use memring_protocol::key::{Partition, Token};
 pub use memring_protocol::level::Level;
