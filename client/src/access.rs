@@ -1,6 +1,7 @@
 //! The credentials and TLS settings for connecting to servers.
 
 use crate::login::Login;
+#[cfg(feature = "tls")]
 use crate::tls::Tls;
 
 /// An optional login and optional TLS. [`Access::default`] has neither.
@@ -17,6 +18,7 @@ use crate::tls::Tls;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Access {
     pub(crate) login: Option<Login>,
+    #[cfg(feature = "tls")]
     pub(crate) tls: Option<Tls>,
     pub(crate) negotiates: bool,
 }
@@ -30,6 +32,7 @@ impl Access {
 
     /// Enables TLS to every server, except over Unix sockets, which stay on this host.
     #[must_use]
+    #[cfg(feature = "tls")]
     pub fn tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
     }

@@ -4,8 +4,8 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_protocol::binary::{BinaryRequest, BinaryResponse, BinaryResponseStep, Status};
+use memring_protocol::entry::StoreMode;
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::message::StoreMode;
 use memring_protocol::text::{Command, Keys, ParseStep, StoreVerb, TextLimits, parse};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

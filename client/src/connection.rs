@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::text::{ReplyStep, parse_reply};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
@@ -179,7 +179,8 @@ impl Connection {
         let (received, limits) = (&mut self.received, self.limits);
         let answers = match &mut self.stream {
             Stream::Tcp(stream) => exchange(stream.split(), pipeline, received, limits).await,
-            Stream::Tls(stream) => exchange(split(stream), pipeline, received, limits).await,
+            #[cfg(feature = "tls")]
+            Stream::Tls(stream) => exchange(tokio::io::split(stream), pipeline, received, limits).await,
             #[cfg(unix)]
             Stream::Unix(stream) => exchange(stream.split(), pipeline, received, limits).await,
         };

@@ -7,8 +7,6 @@
 use std::io;
 use std::time::Duration;
 
-use memring_tls::TlsError;
-
 /// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
@@ -181,10 +179,13 @@ impl Error {
     /// after the first request, which it has not applied, so that case becomes [`Error::Tls`].
     pub(crate) fn of_server(self, server: &str) -> Self {
         match self {
-            Self::Broken(error) => match TlsError::of(&error).filter(|error| error.is_refusal()) {
-                Some(error) => Self::Tls { at: server.to_owned(), why: error.to_string() },
-                None => Self::Broken(ServerIoError::wrap(server, error)),
-            },
+            Self::Broken(error) => {
+                #[cfg(feature = "tls")]
+                if let Some(error) = memring_tls::TlsError::of(&error).filter(|error| error.is_refusal()) {
+                    return Self::Tls { at: server.to_owned(), why: error.to_string() };
+                }
+                Self::Broken(ServerIoError::wrap(server, error))
+            }
             Self::Connect(error) => Self::Connect(ServerIoError::wrap(server, error)),
             error => error,
         }

@@ -78,7 +78,7 @@ async fn open(
     deadline: Duration,
     handshake: impl AsyncFnOnce(&mut Stream) -> Result<(), Error>,
 ) -> Result<Stream, Error> {
-    let mut stream = Stream::connect(server, access.tls.as_ref(), deadline).await?;
+    let mut stream = Stream::connect(server, access, deadline).await?;
     let result = timeout(deadline, handshake(&mut stream)).await.map_err(|_elapsed| Error::Deadline(deadline))?;
     result.map_err(|error| error.of_server(server))?;
     Ok(stream)

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+#[cfg(feature = "tls")]
 use memring_tls::SecureStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -12,14 +13,15 @@ use tokio::net::TcpStream;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
+use crate::access::Access;
 use crate::address::{socket_path, with_port};
 use crate::error::{Error, timed_out};
-use crate::tls::Tls;
 
 /// A connected socket.
 #[derive(Debug)]
 pub(crate) enum Stream {
     Tcp(TcpStream),
+    #[cfg(feature = "tls")]
     Tls(Box<SecureStream<TcpStream>>),
     #[cfg(unix)]
     Unix(UnixStream),
@@ -28,17 +30,20 @@ pub(crate) enum Stream {
 impl Stream {
     /// Connects to a server, as [`with_port`] parses it, or to a Unix socket by its path. The time `limit` applies
     /// separately to connecting and to the TLS handshake.
-    pub(crate) async fn connect(server: &str, tls: Option<&Tls>, limit: Duration) -> Result<Self, Error> {
+    pub(crate) async fn connect(server: &str, access: &Access, limit: Duration) -> Result<Self, Error> {
         let connected =
             timeout(limit, Self::connect_plaintext(server)).await.unwrap_or_else(|_elapsed| Err(timed_out(limit)));
-        match (connected.map_err(|error| Error::Connect(error).of_server(server))?, tls) {
-            (Self::Tcp(stream), Some(tls)) => match timeout(limit, tls.handshake(stream, server)).await {
-                Ok(secured) => secured.map(|stream| Self::Tls(Box::new(stream))),
-                Err(_elapsed) => {
-                    let why = format!("no answer to the TLS handshake within {limit:?}; does it speak TLS?");
-                    Err(Error::Tls { at: server.to_owned(), why })
+        match (connected.map_err(|error| Error::Connect(error).of_server(server))?, access) {
+            #[cfg(feature = "tls")]
+            (Self::Tcp(stream), Access { tls: Some(tls), .. }) => {
+                match timeout(limit, tls.handshake(stream, server)).await {
+                    Ok(secured) => secured.map(|stream| Self::Tls(Box::new(stream))),
+                    Err(_elapsed) => {
+                        let why = format!("no answer to the TLS handshake within {limit:?}; does it speak TLS?");
+                        Err(Error::Tls { at: server.to_owned(), why })
+                    }
                 }
-            },
+            }
             (stream, _) => Ok(stream),
         }
     }
@@ -65,6 +70,7 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
             #[cfg(unix)]
             Self::Unix(stream) => Pin::new(stream).poll_read(cx, buffer),
@@ -76,6 +82,7 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
             #[cfg(unix)]
             Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
@@ -85,6 +92,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
             #[cfg(unix)]
             Self::Unix(stream) => Pin::new(stream).poll_flush(cx),
@@ -94,6 +102,7 @@ impl AsyncWrite for Stream {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
+            #[cfg(feature = "tls")]
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
             #[cfg(unix)]
             Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),

@@ -72,6 +72,21 @@ pub struct Item {
     pub marks: ItemMarks,
 }
 
+/// The condition for storing a value, and how it combines with the existing one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum StoreMode {
+    /// Store unconditionally.
+    Set,
+    /// Only if absent.
+    Add,
+    /// Only if present.
+    Replace,
+    /// After the existing value, whose flags and expiry are kept.
+    Append,
+    /// Before the existing value, whose flags and expiry are kept.
+    Prepend,
+}
+
 /// The content of an entry: an item or a tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {

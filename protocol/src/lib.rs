@@ -5,6 +5,8 @@
 //! decided: everything here is a function of its arguments. Server, client and engine share it, so that there is one
 //! grammar and one ring.
 //!
+//! The node-to-node modules need the default feature `peer`, which the client library switches off.
+//!
 //! ```text
 //! key ── Token ── Partition ── ring (who owns it)
 //! version, entry, expiry (what is stored)     level (how many replicas must answer)
@@ -12,21 +14,28 @@
 //! ```
 
 pub mod binary;
+#[cfg(feature = "peer")]
 pub mod codec;
 pub mod entry;
 mod expiry;
 pub mod flush;
+#[cfg(feature = "peer")]
 pub mod frame;
+#[cfg(feature = "peer")]
 pub mod gossip;
 mod hashing;
 pub mod key;
+#[cfg(feature = "peer")]
 pub mod key_report;
 pub mod level;
 pub mod limits;
+#[cfg(feature = "peer")]
 pub mod message;
 pub mod popularity;
+#[cfg(feature = "peer")]
 pub mod prefix_flush;
 pub mod ring;
+#[cfg(feature = "peer")]
 pub mod ring_message;
 pub mod text;
 pub mod version;

@@ -138,8 +138,9 @@ impl Client {
     }
 
     async fn start(seeds: Vec<String>, options: Options, access: Access) -> Result<Self, Error> {
-        let tls = access.tls.map(|tls| tls.for_cluster(&seeds)).transpose()?;
-        let link_config = options.link(Access { tls, ..access });
+        #[cfg(feature = "tls")]
+        let access = Access { tls: access.tls.map(|tls| tls.for_cluster(&seeds)).transpose()?, ..access };
+        let link_config = options.link(access);
         let refresh_signal = Arc::new(Notify::new());
         let call_options =
             CallOptions { level: None, deadline: options.deadline, retries_writes: false, names_servers: false };

@@ -71,7 +71,7 @@ pub(super) async fn drive(queue: Arc<Queue>, health: Arc<LinkHealth>, config: Dr
 
 async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     // Requests are already written in batches.
-    let mut stream = Stream::connect(&config.address, config.access.tls.as_ref(), config.connect_timeout).await?;
+    let mut stream = Stream::connect(&config.address, &config.access, config.connect_timeout).await?;
     if let Some(login) = &config.access.login {
         let logged_in = timeout(config.connect_timeout, login.on(&mut stream)).await;
         // Nothing that waits has been sent.

@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::BytesMut;
+#[cfg(feature = "tls")]
 use memring_tls::{PLAIN_BYTES_MAX, Session};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -15,6 +16,7 @@ use crate::stream::Stream;
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
+    #[cfg(feature = "tls")]
     Tls(Box<TlsSocket>),
     #[cfg(unix)]
     Unix(UnixStream),
@@ -22,6 +24,7 @@ pub(super) enum Socket {
 
 /// A TCP stream with its TLS session.
 #[derive(Debug)]
+#[cfg(feature = "tls")]
 pub(super) struct TlsSocket {
     stream: TcpStream,
     session: Session,
@@ -33,6 +36,7 @@ impl Socket {
         let interest = |has_more| if has_more { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         match self {
             Self::Tcp(stream) => stream.ready(interest(has_more)).await.map(drop),
+            #[cfg(feature = "tls")]
             Self::Tls(tls) => {
                 let has_more = has_more || !tls.session.outgoing().is_empty();
                 tls.stream.ready(interest(has_more)).await.map(drop)
@@ -46,6 +50,7 @@ impl Socket {
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_write(bytes),
+            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.write(bytes),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_write(bytes),
@@ -55,6 +60,7 @@ impl Socket {
     /// Sends the TLS records that an earlier write has buffered.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match self {
+            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.flush(),
             _ => Ok(()),
         }
@@ -64,6 +70,7 @@ impl Socket {
     pub(super) fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_read_buf(buffer),
+            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.read(buffer),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_read_buf(buffer),
@@ -75,6 +82,7 @@ impl From<Stream> for Socket {
     fn from(stream: Stream) -> Self {
         match stream {
             Stream::Tcp(stream) => Self::Tcp(stream),
+            #[cfg(feature = "tls")]
             Stream::Tls(stream) => {
                 let (stream, session) = stream.into_parts();
                 Self::Tls(Box::new(TlsSocket { stream, session }))
@@ -85,6 +93,7 @@ impl From<Stream> for Socket {
     }
 }
 
+#[cfg(feature = "tls")]
 impl TlsSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.session.write_to(bytes, |ciphertext| self.stream.try_write(ciphertext))

@@ -4,9 +4,9 @@ use smallvec::SmallVec;
 
 use super::header::{BINARY_HEADER_BYTES, HeaderStep, RequestHeader};
 use super::opcode::Opcode;
+use crate::entry::StoreMode;
 use crate::key::KEY_BYTES_MAX;
 use crate::limits::ITEM_BYTES_MAX;
-use crate::message::StoreMode;
 use crate::text::{AwaitedBlock, Command, Direction, ErrorReply, Keys, MetaKey, MetaRequest, TextLimits};
 
 /// The result of parsing a request from the front of a buffer.

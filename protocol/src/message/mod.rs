@@ -23,13 +23,14 @@ pub use self::eviction::Resend;
 pub use self::fetch::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState};
 pub use self::mutation::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
-    MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
+    MutationOutcome, NewValue, RemoveMutation, StoreMutation,
 };
 pub use self::prefixes::{PrefixReply, PrefixRequest};
 pub use self::recovery::{
     Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
 };
 pub use self::valueless::{RefetchRequest, TouchRequest};
+pub use crate::entry::StoreMode;
 
 use crate::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use crate::flush::FlushState;

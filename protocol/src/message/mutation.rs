@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::entry::{AccessInfo, Expiry, Item};
+use crate::entry::{AccessInfo, Expiry, Item, StoreMode};
 
 /// A change to one key. The coordinator has already made relative times absolute.
 #[derive(Clone, PartialEq, Debug)]
@@ -23,21 +23,6 @@ pub enum Mutation {
     /// Changes nothing, but makes a majority hold the newest version, and returns it. (The identity function of
     /// CASPaxos reads: Rystsov, "CASPaxos: Replicated State Machines without logs", 2018.)
     Confirm,
-}
-
-/// The condition for storing a value, and how it combines with the existing one.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum StoreMode {
-    /// Store unconditionally.
-    Set,
-    /// Only if absent.
-    Add,
-    /// Only if present.
-    Replace,
-    /// After the existing value, whose flags and expiry are kept.
-    Append,
-    /// Before the existing value, whose flags and expiry are kept.
-    Prepend,
 }
 
 /// The arguments of [`Mutation::Store`].

@@ -3,7 +3,7 @@
 use super::keys::Keys;
 use super::meta::{MetaKey, MetaRequest};
 use super::{names, number};
-use crate::message::StoreMode;
+use crate::entry::StoreMode;
 
 /// A complete, well-formed command. Every key in it has 1 to 250 bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -135,7 +135,7 @@ fn end_line(level: Option<Level>, out: &mut BytesMut) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::StoreMode;
+    use crate::entry::StoreMode;
     use crate::text::{Command, ParseStep, TextLimits, parse};
 
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 1 << 20 };

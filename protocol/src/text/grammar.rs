@@ -9,8 +9,8 @@ use super::flags::{self, FlagError};
 use super::keys::{Keys, Tokens, tokens};
 use super::meta::{MetaKey, MetaRequest};
 use super::{admin, names, number};
+use crate::entry::StoreMode;
 use crate::key::KEY_BYTES_MAX;
-use crate::message::StoreMode;
 
 /// The result of parsing a command line.
 pub(super) enum ParsedLine<'a> {

@@ -10,9 +10,9 @@ use super::flags::{ECHOED, WITHOUT_ARGUMENT, bit};
 use super::keys::tokens;
 use super::trace_id::trace_id;
 use super::{base64, number};
+use crate::entry::StoreMode;
 use crate::key::{KEY_BYTES_MAX, Key};
 use crate::level::Level;
-use crate::message::StoreMode;
 
 /// The longest opaque token, its `O` included, in bytes.
 const OPAQUE_BYTES_MAX: usize = 32;

@@ -9,7 +9,7 @@ use super::grammar::{self, ParsedLine, StoreArgs, StoreLine};
 use super::keys::Keys;
 use super::meta::MetaKey;
 use super::{fast_path, names};
-use crate::message::StoreMode;
+use crate::entry::StoreMode;
 
 /// The shortest line, including its end. Shorter ones are always refused.
 const LINE_BYTES_MIN: usize = 4;
