@@ -5,8 +5,8 @@
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::binary::{
-    Asked, BINARY_HEADER_BYTES, BinaryStep, Plain, SaslStep, Words, parse, parse_cram_md5, parse_plain, parse_sasl,
-    plain,
+    BINARY_HEADER_BYTES, BinaryResponder, BinaryStep, FastRequest, MetaFlagBuffer, SaslStep, parse, parse_cram_md5,
+    parse_fast, parse_plain, parse_sasl,
 };
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Command, ErrorReply, MetaCode, MetaReplyFields, Response, TextLimits, meta_line};
@@ -21,7 +21,7 @@ fuzz_target!(|bytes: &[u8]| {
     check_login(bytes);
     let mut rest = bytes;
     loop {
-        let mut words = Words::new();
+        let mut words = MetaFlagBuffer::new();
         let taken = match parse(rest, &LIMITS, &mut words) {
             BinaryStep::Incomplete { needed } => {
                 assert!(needed > rest.len(), "enough, yet incomplete");
@@ -32,7 +32,7 @@ fuzz_target!(|bytes: &[u8]| {
             BinaryStep::Command { consumed, command } => {
                 check_pieces(&rest[..consumed], &command);
                 check_answers(&rest[..consumed], &command);
-                if plain(&rest[..consumed]).is_some_and(|plain| matches!(plain, Plain::Get(_))) {
+                if parse_fast(&rest[..consumed]).is_some_and(|fast| matches!(fast, FastRequest::Get(_))) {
                     assert!(matches!(command, Command::Get { .. }), "{command:?}");
                 }
                 consumed
@@ -68,20 +68,20 @@ fn check_login(bytes: &[u8]) {
 /// A part is no command, and what follows one changes nothing.
 fn check_pieces(frame: &[u8], command: &Command<'_>) {
     let cut = frame.first().map_or(0, |_| usize::from(frame[1]) * frame.len() / 256);
-    assert!(matches!(parse(&frame[..cut], &LIMITS, &mut Words::new()), BinaryStep::Incomplete { .. }));
+    assert!(matches!(parse(&frame[..cut], &LIMITS, &mut MetaFlagBuffer::new()), BinaryStep::Incomplete { .. }));
     let longer = [frame, b"more"].concat();
-    let mut words = Words::new();
+    let mut words = MetaFlagBuffer::new();
     let again = parse(&longer, &LIMITS, &mut words);
     assert_eq!(again, BinaryStep::Command { consumed: frame.len(), command: command.clone() });
 }
 
 /// Every answer is whole frames that repeat the request's opaque bytes.
 fn check_answers(frame: &[u8], command: &Command<'_>) {
-    let asked = Asked::of(frame).expect("its header is there");
+    let responder = BinaryResponder::of(frame).expect("its header is there");
     let line = match command {
         Command::MetaSet { request, .. } | Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
-            let facts = MetaReplyFields { token: Some(7), ..MetaReplyFields::default() };
-            meta_line(MetaCode::Value(2), &request.echo(), &facts)
+            let fields = MetaReplyFields { token: Some(7), ..MetaReplyFields::default() };
+            meta_line(MetaCode::Value(2), &request.echo(), &fields)
         }
         _ => meta_line(MetaCode::Miss, &Default::default(), &MetaReplyFields::default()),
     };
@@ -95,7 +95,7 @@ fn check_answers(frame: &[u8], command: &Command<'_>) {
     ];
     for response in responses {
         let mut out = BytesMut::new();
-        asked.encode_around(&response, &mut out, usize::MAX, |_, _| unreachable!("nothing is too long"));
+        responder.encode_around(&response, &mut out, usize::MAX, |_, _| unreachable!("nothing is too long"));
         let mut rest = &out[..];
         while !rest.is_empty() {
             let body = u32::from_be_bytes(rest[8..12].try_into().expect("4 bytes")) as usize;

@@ -36,8 +36,8 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn check(certificate: &[u8]) {
-    let Some(facts) = CertificateInfo::parse(&CertificateDer::from(certificate)) else { return };
-    assert!(facts.names.len() <= certificate.len(), "more names than bytes");
+    let Some(info) = CertificateInfo::parse(&CertificateDer::from(certificate)) else { return };
+    assert!(info.names.len() <= certificate.len(), "more names than bytes");
     // Each byte that is no text takes three.
-    assert!(facts.names.iter().all(|name| name.len() <= 3 * certificate.len()), "a name is longer than all");
+    assert!(info.names.iter().all(|name| name.len() <= 3 * certificate.len()), "a name is longer than all");
 }

@@ -4,8 +4,8 @@
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
-    Batch, Ends, FrameDecoder, FrameError, HEADER_BYTES, InPlace, PREAMBLE_BYTES_MAX, Taken, WIRE_VERSION, decode,
-    decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented,
+    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
+    WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -16,13 +16,13 @@ fuzz_target!(|bytes: &[u8]| {
     check_borrowed(bytes);
     // Once more with a header that gets past the length and the version, so that most inputs reach a body.
     if bytes.len() >= HEADER_BYTES {
-        let mut parse_general = bytes.to_vec();
-        parse_general[..4].copy_from_slice(&((bytes.len() - HEADER_BYTES) as u32).to_le_bytes());
-        parse_general[4] = WIRE_VERSION;
-        check_preamble(&parse_general);
-        check_stream(&parse_general);
-        check_fragments(&parse_general);
-        check_borrowed(&parse_general);
+        let mut framed = bytes.to_vec();
+        framed[..4].copy_from_slice(&((bytes.len() - HEADER_BYTES) as u32).to_le_bytes());
+        framed[4] = WIRE_VERSION;
+        check_preamble(&framed);
+        check_stream(&framed);
+        check_fragments(&framed);
+        check_borrowed(&framed);
     }
 });
 
@@ -34,9 +34,11 @@ fn check_fragments(bytes: &[u8]) {
     let (mut streams, mut buffer) = (FrameDecoder::default(), BytesMut::from(bytes));
     loop {
         let before = buffer.len();
-        match streams.take(&mut buffer) {
-            Ok(Some(Taken::Started(id, len))) if id.0 % 2 == 0 && len <= CAPACITY_BYTES => assert!(streams.go_on(id)),
-            Ok(Some(Taken::Started(id, _))) => streams.decline(id),
+        match streams.decode(&mut buffer) {
+            Ok(Some(DecodedFrame::Started(id, len))) if id.0 % 2 == 0 && len <= CAPACITY_BYTES => {
+                assert!(streams.grant(id))
+            }
+            Ok(Some(DecodedFrame::Started(id, _))) => streams.deny(id),
             Ok(Some(_)) => {}
             Ok(None) => return,
             Err(error) if error.is_fatal() => return,
@@ -47,8 +49,8 @@ fn check_fragments(bytes: &[u8]) {
 }
 
 /// The format of expiry times in a frame. The millisecond kinds have bit 0x40.
-fn expiry_format(frame: &[u8]) -> Ends {
-    if frame[5] & 0x40 == 0 { Ends::Seconds } else { Ends::Milliseconds }
+fn expiry_format(frame: &[u8]) -> ExpiryFormat {
+    if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
 }
 
 /// Takes frame after frame, as a link does.
@@ -87,27 +89,27 @@ fn check_stream(bytes: &[u8]) {
 /// A borrowed message must equal the decoded one, and acknowledgements must survive a round trip.
 fn check_borrowed(bytes: &[u8]) {
     match decode_borrowed(bytes) {
-        Ok(Some((InPlace::Replicate(id, view), frame_len))) => {
+        Ok(Some((BorrowedMessage::Replicate(id, view), frame_len))) => {
             let message = Message::Request(id, Request::Replicate(view.to_replicate()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
-        Ok(Some((InPlace::Compare(id, view), frame_len))) => {
+        Ok(Some((BorrowedMessage::Compare(id, view), frame_len))) => {
             assert_eq!(view.versions().count(), view.len());
             let message = Message::Request(id, Request::Compare(view.to_request()));
             assert_eq!(decode(&mut BytesMut::from(&bytes[..frame_len])), Ok(Some(message)));
         }
-        Ok(Some((InPlace::Acknowledgements(read), frame_len))) => {
-            let (mut batch, mut again) = (Batch::default(), BytesMut::new());
+        Ok(Some((BorrowedMessage::Acknowledgements(read), frame_len))) => {
+            let (mut batch, mut again) = (AckBatch::default(), BytesMut::new());
             read.clone().for_each(|(id, acknowledgement)| batch.push(id, acknowledgement, &mut again));
-            batch.end(&mut again);
+            batch.flush(&mut again);
             // A batch reserves space for the longest record, so a full frame may be encoded again as two.
             assert!(again.len() <= frame_len + HEADER_BYTES, "a batch grew");
             let (mut rest, mut back) = (&again[..], Vec::new());
             while !rest.is_empty() {
-                let Ok(Some((InPlace::Acknowledgements(words), len))) = decode_borrowed(rest) else {
+                let Ok(Some((BorrowedMessage::Acknowledgements(records), len))) = decode_borrowed(rest) else {
                     panic!("not a batch")
                 };
-                back.extend(words);
+                back.extend(records);
                 rest = &rest[len..];
             }
             assert!(back.into_iter().eq(read));

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{
-    Command, Keys, LineScanner, LoginStep, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Step, TextLimits,
+    Command, Keys, LineScanner, LoginStep, MetaCode, MetaKey, MetaReplyFields, MetaRequest, ParseStep, TextLimits,
     encode_arithmetic, encode_delete, encode_flush_all, encode_flush_over, encode_flush_prefix, encode_get,
     encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity, encode_version,
     is_sendable_key, is_sendable_line, meta_line, parse, parse_login,
@@ -22,19 +22,19 @@ fuzz_target!(|bytes: &[u8]| {
         let step = parse(rest, &LIMITS);
         check_pieces(rest, &step);
         let taken = match &step {
-            Step::Incomplete { needed } => {
+            ParseStep::Incomplete { needed } => {
                 assert!(*needed > rest.len(), "enough, yet incomplete");
                 assert!(*needed <= rest.len() + LIMITS.item_bytes_max + 2, "waits for more than an item");
                 return;
             }
-            Step::Close => return,
-            Step::Command { consumed, command } => {
+            ParseStep::Close => return,
+            ParseStep::Command { consumed, command } => {
                 assert_eq!(parse(&rest[..*consumed], &LIMITS), step, "later bytes changed a command");
                 check_command(command);
                 *consumed
             }
-            Step::Reject { consumed, swallow, .. } => consumed.saturating_add(*swallow),
-            Step::TooLarge { consumed, swallow, key, .. } => {
+            ParseStep::Reject { consumed, swallow, .. } => consumed.saturating_add(*swallow),
+            ParseStep::TooLarge { consumed, swallow, key, .. } => {
                 check_meta_key(*key);
                 // A key in base64 counts as it was sent: more than it is stored with.
                 assert!(KEY_BYTES_MAX + *swallow - 2 > LIMITS.item_bytes_max, "refused below the limit");
@@ -69,10 +69,10 @@ fn check_logins(bytes: &[u8]) {
 }
 
 /// A scanner that saw a part first comes to the same end.
-fn check_pieces(bytes: &[u8], step: &Step<'_>) {
+fn check_pieces(bytes: &[u8], step: &ParseStep<'_>) {
     let split = bytes.first().map_or(0, |&byte| usize::from(byte) * bytes.len() / 256);
     let mut scanner = LineScanner::default();
-    if matches!(scanner.parse(&bytes[..split], &LIMITS), Step::Incomplete { .. }) {
+    if matches!(scanner.parse(&bytes[..split], &LIMITS), ParseStep::Incomplete { .. }) {
         assert_eq!(&scanner.parse(bytes, &LIMITS), step, "pieces changed a step");
     }
 }
@@ -84,7 +84,7 @@ fn check_command(command: &Command<'_>) {
         return;
     }
     let again = parse(&bytes, &LIMITS);
-    assert_eq!(again, Step::Command { consumed: bytes.len(), command: command.clone() });
+    assert_eq!(again, ParseStep::Command { consumed: bytes.len(), command: command.clone() });
 }
 
 fn check_keys(command: &Command<'_>) {
@@ -134,7 +134,7 @@ fn check_keys(command: &Command<'_>) {
 fn check_meta(request: &MetaRequest<'_>) {
     check_meta_key(request.key());
     let key = request.key().to_key();
-    let facts = MetaReplyFields {
+    let fields = MetaReplyFields {
         key: key.as_bytes(),
         size: Some(1),
         ttl: Some(-1),
@@ -146,7 +146,7 @@ fn check_meta(request: &MetaRequest<'_>) {
         lost: true,
         ..MetaReplyFields::default()
     };
-    let line = meta_line(MetaCode::Value(1), &request.echo(), &facts);
+    let line = meta_line(MetaCode::Value(1), &request.echo(), &fields);
     assert!(line.ends_with(b" Z\r\n"), "{}", line.escape_ascii());
     // A key in base64 may hold any byte, and is shown in base64 for it.
     assert_eq!(line.iter().filter(|&&byte| byte == b'\n').count(), 1, "{}", line.escape_ascii());

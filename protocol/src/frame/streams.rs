@@ -88,7 +88,7 @@ impl FrameDecoder {
         true
     }
 
-    /// Drops a partly received message. The peer gets [`Leave::Denied`] and sends no more of it.
+    /// Drops a partly received message. The peer gets [`SendCredit::Denied`] and sends no more of it.
     pub fn deny(&mut self, id: RequestId) {
         self.open.remove(&id);
     }
