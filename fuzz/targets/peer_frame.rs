@@ -76,7 +76,10 @@ fn check_stream(bytes: &[u8]) {
                 return;
             }
             Err(error) => {
-                assert_eq!(error.is_fatal(), !matches!(error, FrameError::UnknownRequest { .. }));
+                assert_eq!(
+                    error.is_fatal(),
+                    !matches!(error, FrameError::UnknownRequest { .. } | FrameError::UnknownMutation { .. })
+                );
                 if error.is_fatal() {
                     return;
                 }

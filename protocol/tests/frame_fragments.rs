@@ -22,6 +22,7 @@ use proptest::test_runner::Config;
 
 use crate::messages;
 
+const WRITE: u8 = 0x02;
 const REPLICATE: u8 = 0x03;
 const READ_REPLY: u8 = 0x81;
 const OF_REQUEST: u8 = 0x06;
@@ -223,6 +224,19 @@ fn fragments_that_no_node_sends_end_the_link() {
         matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))) && streams.grant(RequestId(7))
     );
     assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 900)).is_err());
+}
+
+#[test]
+fn the_last_fragment_of_an_unknown_mutation_is_consumed() {
+    // The fixed fields of a write take 30 bytes. The key and the mutation's tag follow.
+    let mut first = fragment(OF_REQUEST, 7, WRITE, 1000, 0, 100);
+    first[FRAGMENT_FIELDS_BYTES + 30..][..3].copy_from_slice(&[1, b'k', 0xee]);
+    let mut decoder = FrameDecoder::default();
+    assert!(matches!(decoder.decode(&mut first), Ok(Some(DecodedFrame::Started(..)))) && decoder.grant(RequestId(7)));
+    let mut last = fragment(OF_REQUEST, 7, WRITE, 1000, 100, 900);
+    let error = decoder.decode(&mut last).expect_err("an unknown mutation");
+    assert_eq!(error, FrameError::UnknownMutation { id: RequestId(7), tag: 0xee });
+    assert!(!error.is_fatal() && last.is_empty() && decoder.held_bytes() == 0);
 }
 
 #[test]

@@ -19,6 +19,8 @@
 //! - Another wire version closes the link, because the bodies would mean something else.
 //! - An unknown request kind is consumed and reported as [`FrameError::UnknownRequest`], so that the server can refuse
 //!   that one request and continue. An unknown reply kind closes the link, because nobody requested it.
+//! - A write with an unknown mutation is consumed and refused too: see [`FrameError::UnknownMutation`]. Releases up to
+//!   b9dcb62 close the link instead.
 //! - Some requests are sent to any peer, and older peers refuse them. After a refused anti-entropy query, the peer's
 //!   copies are not compared. After a refused recovery request, refetch or touch, the peer gets a fetch or the complete
 //!   entry. A peer that refuses a key report is listed as unable to answer.
@@ -120,6 +122,15 @@ pub enum FrameError {
         /// The frame's kind.
         kind: u8,
     },
+    /// A write with an unknown mutation, probably from a newer node. The message is consumed, even if it came in
+    /// fragments, and the link stays usable.
+    #[error("mutation {tag} is unknown")]
+    UnknownMutation {
+        /// The id to send the refusal to.
+        id: RequestId,
+        /// The mutation's tag.
+        tag: u8,
+    },
     /// The frame has an unknown flag that changes how the body is decoded.
     #[error("flags {0:#06x} are unknown")]
     Flags(u16),
@@ -158,7 +169,7 @@ pub enum FrameError {
 impl FrameError {
     /// Whether the link must be closed, because the start or the meaning of the next frame is unknown.
     pub fn is_fatal(&self) -> bool {
-        !matches!(self, Self::UnknownRequest { .. })
+        !matches!(self, Self::UnknownRequest { .. } | Self::UnknownMutation { .. })
     }
 }
 
@@ -241,7 +252,7 @@ fn encode_or_fragment_body(
 
 /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete.
 ///
-/// After [`FrameError::UnknownRequest`] the frame is consumed. After any other error the link must be closed.
+/// After a [fatal](FrameError::is_fatal) error the link must be closed. After any other, the frame is consumed.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
@@ -311,7 +322,9 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
     Ok(match kind {
         FrameKind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
         FrameKind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
-        FrameKind::WriteRequest | FrameKind::WriteRequestMs => request(Request::Write(write::take_request(reader)?)),
+        FrameKind::WriteRequest | FrameKind::WriteRequestMs => {
+            request(Request::Write(write::take_request(id, reader)?))
+        }
         FrameKind::Replicate | FrameKind::ReplicateMs => request(Request::Replicate(replicate::take_request(reader)?)),
         FrameKind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
         FrameKind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),

@@ -65,12 +65,13 @@ impl FrameDecoder {
         header.check_version_and_flags()?;
         let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
         let decoded = if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
-            self.add_fragment(header.id, &take_fragment(&header, body)?)?
+            self.add_fragment(header.id, &take_fragment(&header, body)?)
         } else {
-            DecodedFrame::Credit(header.id, take_credit(body)?)
+            take_credit(body).map(|credit| DecodedFrame::Credit(header.id, credit))
         };
+        // The last fragment of a refused message is consumed too, so that the link can continue.
         buffer.advance(HEADER_BYTES + header.body_len);
-        Ok(Some(decoded))
+        decoded.map(Some)
     }
 
     /// Allocates memory for a message whose first fragment has arrived. Returns false, and drops the message, if the

@@ -24,7 +24,7 @@ use super::reader::Reader;
 use crate::entry::ValueRef;
 use crate::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
-    MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation, WriteReply, WriteRequest,
+    MutationOutcome, NewValue, RemoveMutation, RequestId, StoreMode, StoreMutation, WriteReply, WriteRequest,
 };
 use crate::ring::Epoch;
 use crate::version::Ballot;
@@ -79,7 +79,7 @@ pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Re
     put_mutation(&request.mutation, writer)
 }
 
-pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {
+pub(super) fn take_request(id: RequestId, reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let copies = reader.u8()?;
     let (takeover, is_background) = match reader.u8()? {
@@ -90,7 +90,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<WriteRequest, Fram
     let upto = Ballot(reader.u64()?);
     let timeout_ms = reader.u32()?;
     let key = reader.key()?;
-    let mutation = take_mutation(reader)?;
+    let mutation = take_mutation(id, reader)?;
     Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, timeout_ms, is_background })
 }
 
@@ -125,7 +125,7 @@ fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), Fram
     Ok(())
 }
 
-fn take_mutation(reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
+fn take_mutation(id: RequestId, reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
     Ok(match reader.u8()? {
         STORE => Mutation::Store(take_store(reader)?),
         ARITHMETIC => Mutation::Arithmetic(take_arithmetic(reader)?),
@@ -134,7 +134,7 @@ fn take_mutation(reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
         GET_AND_TOUCH => Mutation::GetAndTouch(reader.expiry()?),
         REMOVE => Mutation::Remove(take_remove(reader)?),
         CONFIRM => Mutation::Confirm,
-        other => return Err(invalid_value("mutation", other)),
+        tag => return Err(FrameError::UnknownMutation { id, tag }),
     })
 }
 

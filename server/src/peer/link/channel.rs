@@ -84,6 +84,8 @@ pub(super) enum LinkEvent<'a> {
     InPlace(BorrowedMessage<'a>),
     /// A request to refuse: one of a newer version, or one too many.
     Refusable(RequestId),
+    /// A write to refuse, because only a newer release knows its mutation.
+    UnknownMutation(RequestId),
     /// More of this request was sent, or more of its reply has arrived. Only on the side that dialled.
     Progress(RequestId),
     /// The trace context of the request with this id, which arrives next.
@@ -231,6 +233,10 @@ impl Channel {
                 Ok(Some(DecodedFrame::Context(id, context))) => sink.deliver(LinkEvent::Trace(id, context))?,
                 Ok(None) => break,
                 Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
+                Err(FrameError::UnknownMutation { id, .. }) => {
+                    self.inbox.release(id);
+                    sink.deliver(LinkEvent::UnknownMutation(id))?;
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -7,7 +7,7 @@ use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
 use memring_engine::state::{Admission, LinkPermit};
 use memring_protocol::frame::{BorrowedMessage, FRAGMENTS};
-use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
+use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request, WriteReply};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -119,6 +119,10 @@ fn deliver<M: Machine, S: EffectHandler>(
             // The peer retries with an older kind of request, or with another node.
             let refusal = Reply::Control(ControlReply::Refused(Refusal::Busy));
             outbox.push(&Message::Reply(id, refusal));
+        }
+        LinkEvent::UnknownMutation(id) => {
+            // Only a write's own refusal shows that nothing was done. Any other reply would leave it in doubt.
+            outbox.push(&Message::Reply(id, Reply::Write(WriteReply::Refused(Refusal::Busy))));
         }
         LinkEvent::Trace(id, context) => {
             if let Some(tracer) = &thread.tracer {

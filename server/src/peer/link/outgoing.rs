@@ -178,6 +178,7 @@ fn deliver<M: Machine, S: EffectHandler>(
         }
         LinkEvent::Message(Message::Request(..))
         | LinkEvent::Refusable(_)
+        | LinkEvent::UnknownMutation(_)
         | LinkEvent::Trace(..)
         | LinkEvent::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => {
             Err(LinkError::WrongSide)

@@ -13,13 +13,16 @@ use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
-use memring_protocol::frame::{ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, encode, encode_preamble};
+use memring_protocol::frame::{
+    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, decode, decode_preamble, encode, encode_preamble,
+};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, Message, ReadResult, Replicate, Reply, Request, RequestId,
+    Acknowledgement, ControlReply, ControlRequest, Message, Mutation, ReadResult, Refusal, Replicate, Reply, Request,
+    RequestId, WriteReply, WriteRequest,
 };
 use memring_protocol::ring::{Epoch, NodeName};
-use memring_protocol::version::Version;
+use memring_protocol::version::{Ballot, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -347,6 +350,43 @@ fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
         until(|| notes.borrow().replies.len() == 2).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([2]));
+    });
+}
+
+#[test]
+fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
+    on_one_thread(async {
+        let write = WriteRequest {
+            epoch: Epoch(1),
+            key: Key::copy_from(b"key").expect("legal"),
+            mutation: Mutation::Confirm,
+            copies: 1,
+            takeover: false,
+            above: Ballot::NONE,
+            upto: Ballot::NONE,
+            timeout_ms: 100,
+            is_background: false,
+        };
+        let mut bytes = preamble();
+        encode(&Message::Request(RequestId(1), Request::Write(write)), &mut bytes).expect("small");
+        *bytes.last_mut().expect("the mutation's tag") = 0xee;
+        encode(&request(2), &mut bytes).expect("small");
+        let (listener, address) = listener().await;
+        let mut newer = TcpStream::connect(address).await.expect("a connection");
+        newer.write_all(&bytes).await.expect("sent");
+        let _link = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        let (mut received, mut replies) = (BytesMut::new(), Vec::new());
+        while decode_preamble(&mut received).expect("a preamble").is_none() {
+            assert!(newer.read_buf(&mut received).await.expect("readable") > 0);
+        }
+        while replies.len() < 2 {
+            match decode(&mut received).expect("a frame") {
+                Some(reply) => replies.push(reply),
+                None => assert!(newer.read_buf(&mut received).await.expect("readable") > 0, "the link was closed"),
+            }
+        }
+        assert_eq!(replies[0], Message::Reply(RequestId(1), Reply::Write(WriteReply::Refused(Refusal::Busy))));
+        assert_eq!(replies[1], Message::Reply(RequestId(2), Reply::Control(ControlReply::Done)));
     });
 }
 
