@@ -165,7 +165,7 @@ fn a_reply_of_many_values_goes_in_fragments_too() {
 }
 
 #[test]
-fn nothing_half_received_costs_more_than_was_sent_before_there_is_leave() {
+fn nothing_half_received_costs_more_than_was_sent_before_a_credit() {
     let mut streams = FrameDecoder::default();
     for id in 0..STREAMS_MAX as u64 {
         let opening = fragment(OF_REQUEST, id, REPLICATE, MESSAGE_BYTES_MAX, 0, 100);
@@ -214,7 +214,7 @@ fn fragments_that_no_node_sends_end_the_link() {
         let error = streams.decode(&mut bytes).expect_err(name);
         assert!(error.is_fatal(), "{name}: {error}");
     }
-    // In its place, but nobody has given leave.
+    // At the right offset, but without a credit.
     let mut streams = FrameDecoder::default();
     assert!(matches!(streams.decode(&mut opening()), Ok(Some(DecodedFrame::Started(..)))));
     assert!(streams.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, 1000, 100, 100)).is_err());
@@ -240,18 +240,18 @@ fn the_last_fragment_of_an_unknown_mutation_is_consumed() {
 }
 
 #[test]
-fn a_leave_comes_back_and_a_malformed_one_ends_the_link() {
-    for (leave, of_reply) in [
+fn a_credit_comes_back_and_a_malformed_one_ends_the_link() {
+    for (credit, of_reply) in [
         (SendCredit::Granted, false),
         (SendCredit::Denied, false),
         (SendCredit::Granted, true),
         (SendCredit::Denied, true),
     ] {
         let mut bytes = BytesMut::new();
-        put_credit(RequestId(5), of_reply, leave, &mut bytes);
+        put_credit(RequestId(5), of_reply, credit, &mut bytes);
         assert_eq!(
             FrameDecoder::default().decode(&mut bytes.clone()),
-            Ok(Some(DecodedFrame::Credit(RequestId(5), leave)))
+            Ok(Some(DecodedFrame::Credit(RequestId(5), credit)))
         );
         bytes[HEADER_BYTES] = 3;
         assert!(FrameDecoder::default().decode(&mut bytes).is_err());

@@ -316,7 +316,7 @@ fn acknowledgements_in_one_frame_have_these_bytes() {
 }
 
 #[test]
-fn fragments_and_leaves_have_these_bytes() {
+fn fragments_and_credits_have_these_bytes() {
     let value = Bytes::from(vec![b'v'; UNFRAGMENTED_BYTES_MAX + 1]);
     let item = Item { value, flags: 0x11, cas: 0x22, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let entry = Entry { version: version(), body: Body::Item(item) };
@@ -350,13 +350,13 @@ fn fragments_and_leaves_have_these_bytes() {
             assert_eq!(hex(&fragment[..expected.len() / 2]), expected);
         }
     }
-    for (of_reply, leave, expected) in [
+    for (of_reply, credit, expected) in [
         (false, SendCredit::Granted, "0100000001870000010203040506070801"),
         (false, SendCredit::Denied, "0100000001870000010203040506070802"),
         (true, SendCredit::Granted, "0100000001070000010203040506070801"),
     ] {
         let mut bytes = BytesMut::new();
-        put_credit(ID, of_reply, leave, &mut bytes);
+        put_credit(ID, of_reply, credit, &mut bytes);
         assert_eq!(hex(&bytes), expected);
     }
 }

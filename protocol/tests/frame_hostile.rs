@@ -75,7 +75,7 @@ fn expiry_format(frame: &[u8]) -> ExpiryFormat {
     if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
 }
 
-/// What is read in place is what is decoded, or acknowledgements that could have been sent.
+/// A borrowed message must equal the decoded one, and acknowledgements must survive a round trip.
 fn check_hostile_borrowed(bytes: &[u8]) {
     match decode_borrowed(bytes) {
         Ok(Some((BorrowedMessage::Replicate(id, view), frame_len))) => {

@@ -1,7 +1,7 @@
 //! Zero-copy decoding of the frames that busy replicas exchange most: replication, comparisons and acknowledgements.
 //!
 //! These messages borrow from the link's receive buffer and are handled before it advances, so a replicated entry is
-//! copied only once, into the store. [`FrameDecoder`](super::Streams) decodes all other frames.
+//! copied only once, into the store. [`FrameDecoder`](super::FrameDecoder) decodes all other frames.
 
 use super::acknowledgements::Acknowledgements;
 use super::header::{ACKNOWLEDGEMENTS_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET};
