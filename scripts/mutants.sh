@@ -133,12 +133,12 @@ mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/clust
 mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
-mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/refetching.rs \
-  'if self.returning.knows_single_copies() && ' \
-  'if false && self.returning.knows_single_copies() && '
-mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/returning.rs \
-  'return if is_remade {' \
-  'return if false && is_remade {'
+mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copies.rs \
+  'if self.saved.knows_single_copies() && ' \
+  'if false && self.saved.knows_single_copies() && '
+mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/saved_copies.rs \
+  'return if is_rebuilt {' \
+  'return if false && is_rebuilt {'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   '.filter(|_| !popular.is_empty())' \
   '.filter(|_| popular.is_empty())'
@@ -161,10 +161,10 @@ mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/wri
   '} else if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
-mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/layout.rs \
+mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies.rs \
   '(witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
-mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/recovering.rs \
+mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/copies.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
 
@@ -194,7 +194,7 @@ mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/repla
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
-mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repairing.rs \
+mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repair.rs \
   'pair.mark_all();' \
   'let _ = pair;'
 
@@ -254,7 +254,7 @@ mutant links_cross_rings sim/clusters_that engine/src/state/addresses.rs \
 mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
-mutant a_merge_flushes_nothing sim/split_rings engine/src/control/merging.rs \
+mutant a_merge_flushes_nothing sim/split_rings engine/src/control/ring.rs \
   'if merge.flush == MergeFlush::Always {' \
   'if false {'
 mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split.rs \
@@ -275,9 +275,9 @@ mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/r
   'Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))' \
   'Some(Quorum::for_writes(layout.replicas(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
-mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departing.rs \
-  'let hands_over = departing.is_leaving || (must_leave && !others.staying.is_empty());' \
-  'let hands_over = departing.is_leaving;'
+mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departure.rs \
+  'let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());' \
+  'let hands_over = self.is_leaving;'
 mutant stops_without_replacing reconfiguration/all_nodes_are_replaced engine/src/cluster/ring/next_move.rs \
   'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
@@ -293,15 +293,15 @@ mutant reads_pass_over_new_homes rules/no_read engine/src/worker/read/gather.rs 
 mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
-mutant leavers_copy_lost what_a_leaver_held engine/src/control/layout.rs \
+mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies.rs \
   'let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());' \
   'let shrinks = false;'
-mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/layout.rs \
+mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies.rs \
   'witnesses_needed(replicas.len()) - usize::from(is_complete)' \
   'witnesses_needed(replicas.len())'
 
 # Forced removals and cancelled drains.
-mutant forced_ring_starts_empty removals/survivors_of engine/src/control/layout.rs \
+mutant forced_ring_starts_empty removals/survivors_of engine/src/control/ring.rs \
   'inherits_copies(before, &layout.config)' \
   'inherits_copies(before, &layout.config) && false'
 mutant forced_ring_returns removals/a_forced_ring engine/src/cluster/ring/successor.rs \
@@ -327,13 +327,13 @@ mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/
 mutant expired_forgotten rules/what_has_expired engine/src/store/records.rs \
   'if is_item && !is_flushed && !self.is_settled(self.record(addr))' \
   'if false && is_item && !is_flushed'
-mutant outdated_copy_kept rules/who_returns engine/src/control/recovering.rs \
+mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \
   'if has_dropped && self.recovery.must_empty(partition)' \
   'if false && has_dropped && self.recovery.must_empty(partition)'
-mutant sleeper_counts rules/who_returns engine/src/control/liveness.rs \
-  'if alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after {' \
-  'if false && alone >= FLUSH_SYNC_TTL {'
-mutant flush_not_told rules/what_was_flushed engine/src/control/liveness.rs \
+mutant sleeper_counts rules/who_returns engine/src/control/peers.rs \
+  'alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after' \
+  'false && alone >= FLUSH_SYNC_TTL'
+mutant flush_not_told rules/what_was_flushed engine/src/control/peers.rs \
   'self.shared.merge_flush(status.flush);' \
   ''
 mutant forgotten_hint_agrees a_hint_whose_value engine/src/worker/write/replay.rs \
@@ -361,14 +361,14 @@ mutant wrong_epoch_accepted rules/no_write engine/src/state/topology.rs \
 
 # Order within a term.
 mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before engine/src/control/clocks.rs \
-  '&& self.time.clocks.has_no_samples(now.mono)' \
+  '&& self.clocks.has_no_samples(now.mono)' \
   '&& false'
 mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clock.rs \
   'Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot))' \
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
 
 # Flushes: what they reach, and what must not come back.
-mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/liveness.rs \
+mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers.rs \
   'self.shared.merge_flush(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
 mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/write/leader.rs \
@@ -398,8 +398,8 @@ mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src
 
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \
-  'self.synchronize(now, base, effects);' \
-  'self.synchronize(now, own, effects);'
+  'self.synchronize(now, shared, base, effects);' \
+  'self.synchronize(now, shared, own, effects);'
 mutant time_set_back clocks/a_nodes_time_never_runs_backwards engine/src/now.rs \
   '_ if base_ms >= shown => Self::of_base(base_ms),' \
   '_ if base_ms > 0 => Self::of_base(base_ms),'

@@ -318,7 +318,7 @@ impl Recovery {
         }
     }
 
-    /// The saved copies that will not get their cover. `single_copies` is as for [`SavedCopyQuorum::needed`].
+    /// The saved copies that will not get their quorum. `single_copies` is as for [`SavedCopyQuorum::needed`].
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
         let is_uncovered = |progress: &PartitionRecovery| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))

@@ -1,61 +1,148 @@
-//! The control thread's machine: membership, the ring, liveness, recovery, repair.
+//! The control thread's state machine: membership, the ring, liveness, recovery and repair.
 //!
 //! It turns gossip and ring configs into the topology that all threads use, pings its peers, copies what this node
 //! lacks, and compares what it has. Must not touch a client's request.
 //!
+//! [`Control`] passes each input to the part that it concerns. The parts keep their state private.
+//!
 //! ```text
-//! gossip, join ── membership ─┐
-//! ring messages ── keeper ────┼── topology (shared with the workers)
-//! pings ── health ────────────┘        └── recovery: fetches, synced
+//! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
+//! ring messages ─── RingKeeper ──┼── topology ────┼── AntiEntropy   repair
+//! pings ─┬───────── PeerMonitor ─┘                └── Departure     stop and drain
+//!        └── TimeSync, PrefixSync
 //! ```
 
 mod availability;
+mod calls;
 mod clocks;
+mod copies;
 mod copy_log;
-mod departing;
-mod health;
-mod hinting;
-mod layout;
-mod liveness;
-mod machine;
-mod merging;
-mod naming;
+mod departure;
+mod fetcher;
 mod operator;
-mod pinging;
+mod peers;
 mod popularity;
 mod prefixes;
-mod recovering;
-mod refetching;
-mod repairing;
-mod returning;
+mod repair;
 mod ring;
 mod ring_log;
-mod saving;
-mod tick;
-mod waiting;
+mod saved_copies;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use memring_protocol::gossip::NodeId;
 use memring_protocol::message::{
-    ControlReply, ControlRequest, FetchRequest, LastStop, Message, NodeStatus, RecoveryRequest, Refusal, Reply,
-    Request, RequestId,
+    AntiEntropyReply, ControlReply, ControlRequest, LastStop, Message, RecoveryRequest, Refusal, Reply, Request,
+    RequestId,
 };
+use memring_protocol::ring::Share;
+use memring_protocol::version::Slot;
 
-pub use self::machine::Control;
-use self::machine::{CallKind, ControlCall};
+use self::availability::AvailabilityTracker;
+use self::calls::{CallKind, ControlCalls};
+use self::clocks::TimeSync;
+use self::copies::LocalCopies;
+use self::departure::Departure;
 pub use self::operator::{RemovalError, RemovalPlan};
-use crate::cluster::membership::{JoinKind, JoinList};
+use self::peers::PeerMonitor;
+use self::prefixes::PrefixSync;
+use self::repair::AntiEntropy;
+use self::ring::RingChanges;
+use crate::cluster::hints::{DiskContext, HintDiskResult};
+use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
+use crate::cluster::ring::{KeeperConfig, RingKeeper};
 use crate::effect::{Effect, LinkId};
-use crate::now::{Mono, Now};
+use crate::now::{LocalClock, Mono, Now};
 use crate::replica;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
-use crate::state::peers::CALL_TIMEOUT;
+use crate::state::saved::SavedCopies;
+use crate::state::{Settings, Shared};
 use crate::store::{DiskRead, KnownEntries, LoadOutcome};
 use crate::trace::{self, Tracer};
 
+/// The interval of the periodic work while there is something to do.
+const TICK: Duration = Duration::from_millis(50);
+
+/// The interval of an idle node. Gossip wakes the thread this often anyway, and the cost of a hundred idle nodes on one
+/// machine is above all how often they wake.
+const RESTING_TICK: Duration = Duration::from_millis(100);
+
+/// A tick this late shows that the node itself was paused or has waited for the processor.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+
+/// Bytes of the store that each [`TICK`] searches for expired items: a few milliseconds of this thread.
+const TIDY_BYTES: usize = 4 << 20;
+
+/// The state machine that does everything in a process except serving clients. There is one per process.
+pub struct Control {
+    shared: Arc<Shared>,
+    membership: Membership,
+    keeper: RingKeeper,
+    rings: RingChanges,
+    calls: ControlCalls,
+    time: TimeSync,
+    peers: PeerMonitor,
+    copies: LocalCopies,
+    repair: AntiEntropy,
+    prefix_sync: PrefixSync,
+    departure: Departure,
+    availability: AvailabilityTracker,
+    /// `None` before the first timer.
+    last_tick: Option<Mono>,
+    /// Whether the last tick found nothing to do.
+    is_resting: bool,
+    members_changed: bool,
+    /// Whether the node's copies are being saved: see [`Control::seal`].
+    is_sealed: bool,
+    /// Whether all hints must go to the disk because this node stops.
+    saves_hints: bool,
+}
+
 impl Control {
+    /// Creates the state of a starting node. Without `--join` it founds a ring at its first timer.
+    pub fn new(shared: Arc<Shared>) -> Self {
+        let settings = shared.settings();
+        let saved = shared.saved.lock().take();
+        let id = NodeId {
+            name: settings.name.clone(),
+            generation: settings.generation,
+            peer: settings.peer,
+            client_port: settings.advertised_client_port,
+            admin_port: settings.advertised_admin_port,
+        };
+        let keeper = new_keeper(settings, saved.is_some());
+        let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
+        membership.set_rejoin_empty(settings.rejoin_empty);
+        membership.follow_ring(keeper.config());
+        if settings.joining {
+            membership.set_join_list(Mono(0), &JoinList::default(), &mut Vec::new());
+        }
+        Self {
+            membership,
+            keeper,
+            rings: RingChanges::default(),
+            calls: ControlCalls::default(),
+            time: TimeSync::new(!settings.joining && saved.is_none()),
+            peers: PeerMonitor::new(Arc::clone(&shared)),
+            copies: LocalCopies::new(Arc::clone(&shared), saved),
+            repair: AntiEntropy::new(Arc::clone(&shared)),
+            prefix_sync: PrefixSync::default(),
+            departure: Departure::default(),
+            availability: AvailabilityTracker::default(),
+            last_tick: None,
+            is_resting: false,
+            members_changed: true,
+            is_sealed: false,
+            saves_hints: false,
+            shared,
+        }
+    }
+
     /// Sets a `--join` that consists of addresses. [`Control::set_join`] also takes names.
     pub fn join(&mut self, now: Now, addresses: &[SocketAddr], effects: &mut Vec<Effect>) {
         let addresses = addresses.iter().map(|address| (*address, JoinKind::Address)).collect();
@@ -63,18 +150,33 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    /// A gossip packet.
+    /// Sets the addresses that `--join` resolves to. Call it after each lookup.
+    pub fn set_join(&mut self, now: Now, list: &JoinList, effects: &mut Vec<Effect>) {
+        self.with_membership(effects, |membership, out| membership.set_join_list(now.mono, list, out));
+    }
+
+    /// Whether `--join` leads to another ring. Its names must then be looked up often, because they may be stale.
+    pub fn is_split(&self) -> bool {
+        self.membership.sees_another_ring()
+    }
+
+    /// Handles a gossip packet.
     pub fn on_packet(&mut self, now: Now, from: SocketAddr, packet: &[u8], effects: &mut Vec<Effect>) {
         if self.is_sealed {
             return;
         }
-        let mut out = Vec::new();
-        self.membership.on_packet(now.mono, from, packet, &mut out);
-        self.apply_membership(out, effects);
+        self.with_membership(effects, |membership, out| membership.on_packet(now.mono, from, packet, out));
         self.finish_input(now, effects);
     }
 
-    /// A peer's request, from a control link that the peer dialled.
+    /// Greets a process whose link was refused because, as far as this node knows, it does not have the name that it
+    /// gives. So a new process becomes known, and a replaced one learns who has its name.
+    pub fn on_unknown_process(&mut self, now: Now, address: SocketAddr, effects: &mut Vec<Effect>) {
+        self.with_membership(effects, |membership, out| membership.greet_address(address, out));
+        self.finish_input(now, effects);
+    }
+
+    /// Handles a request on a control link that the peer has opened.
     pub fn on_peer_request(
         &mut self,
         now: Now,
@@ -94,28 +196,29 @@ impl Control {
                 Reply::Control(ControlReply::Refused(Refusal::Busy))
             }
             Request::Control(ControlRequest::Ping(status)) => {
-                self.record_status(&status);
-                self.note_pinged(&status);
-                Reply::Control(ControlReply::Pong(self.status(now)))
+                self.peers.on_ping(&status, &self.time);
+                Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
-                let mut out = Vec::new();
-                self.keeper.on_message(now.mono, &from, message, &mut out);
-                self.apply_ring(now, out, effects);
+                self.with_keeper(now, effects, |keeper, out| keeper.on_message(now.mono, &from, message, out));
                 Reply::Control(ControlReply::Done)
             }
             Request::Control(ControlRequest::Stats) => {
                 Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
             }
-            Request::Fetch(fetch) => return self.send_page(now, (link, id), &fetch, KnownEntries::default(), effects),
-            Request::Refetch(again) => {
-                let known = KnownEntries { versions: &again.known, until: again.until, omits: None };
-                return self.send_page(now, (link, id), &again.fetch, known, effects);
+            Request::Fetch(fetch) => {
+                self.copies.send_page(now, (link, id), &fetch, KnownEntries::default(), effects);
+                return self.finish_input(now, effects);
+            }
+            Request::Refetch(refetch) => {
+                let known = KnownEntries { versions: &refetch.known, until: refetch.until, omits: None };
+                self.copies.send_page(now, (link, id), &refetch.fetch, known, effects);
+                return self.finish_input(now, effects);
             }
             Request::Recovery(request) => match *request {
-                RecoveryRequest::Delta(request) => return self.send_delta(now, (link, id), &request, effects),
+                RecoveryRequest::Delta(request) => return self.copies.send_delta(now, (link, id), &request, effects),
                 RecoveryRequest::LastStop => {
-                    Reply::Control(ControlReply::LastStop(Box::new(self.returning.last_stop().clone())))
+                    Reply::Control(ControlReply::LastStop(Box::new(self.copies.last_stop().clone())))
                 }
             },
             request => {
@@ -128,26 +231,12 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    fn send_page(
-        &mut self,
-        now: Now,
-        to: (LinkId, RequestId),
-        fetch: &FetchRequest,
-        known: KnownEntries<'_>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let mut page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
-        self.hold_back_saved(&mut page.0);
-        self.pages.send(to, page, effects);
-        self.finish_input(now, effects);
-    }
-
-    /// What has come of a read from a disk.
+    /// Handles the result of reading a value from disk.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
-        self.pages.on_read(now.mono, read, loaded, effects);
+        self.copies.on_disk_read(now, read, loaded, effects);
     }
 
-    /// A peer's reply, from the control link to `from`.
+    /// Handles a reply on the control link to `from`.
     pub fn on_peer_reply(
         &mut self,
         now: Now,
@@ -162,78 +251,75 @@ impl Control {
         if trace::is_on() {
             self.tracer().reply(from, id, &reply);
         }
-        let Some(call) = self.calls.extract_if(id..=id, |_, call| call.peer == from).next().map(|(_, call)| call)
-        else {
-            return;
-        };
-        let reply = Some(reply).filter(|reply| is_plausible_reply(self.reference_time(now, reply), reply));
-        match (call.kind, reply) {
+        let Some(call) = self.calls.close(from, id) else { return };
+        let reply = Some(reply).filter(|reply| is_plausible_reply(self.time.reference_time(now, reply), reply));
+        match (call, reply) {
             (CallKind::Ping { sent, status_version }, Some(Reply::Control(ControlReply::Pong(status)))) => {
-                self.watch.note_exchange(from, status_version);
-                self.on_pong(now, from, sent, &status);
-                self.compare_prefixes(now, (from, sent), &status, effects);
+                self.peers.note_exchange(from, status_version);
+                self.time.record_clock(now, sent, &status);
+                self.peers.record_status(&status, &self.time);
+                self.peers.on_pong(now, from, sent);
+                self.prefix_sync.on_pong(now, &self.shared, (from, sent), &status, &mut self.calls, effects);
             }
-            (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => self.on_prefixes(from, sent, &reply),
-            (CallKind::Fetch(slot, call), Some(Reply::Fetch(page))) => self.on_page(now, slot, page, &call, effects),
-            (CallKind::Fetch(slot, call), _) => self.on_fetch_refused(now, slot, &call),
+            (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => {
+                self.prefix_sync.on_reply(&self.shared, from, sent, &reply);
+            }
+            (CallKind::Fetch(slot, fetch), Some(Reply::Fetch(page))) => {
+                self.copies.on_page(now, slot, page, &fetch);
+                self.copies.fetch(now, &mut self.calls, effects);
+            }
+            (CallKind::Fetch(slot, fetch), _) => self.copies.on_fetch_refused(now, slot, &fetch),
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
-                self.returning.on_last_stop(name, *stop);
+                self.copies.on_last_stop(name, *stop);
             }
-            (CallKind::LastStop(name), _) => self.returning.on_last_stop(name, LastStop::Unknown),
+            (CallKind::LastStop(name), _) => self.copies.on_last_stop(name, LastStop::Unknown),
             (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
-                self.on_copies(now, slot, Some(reply), effects)
+                self.on_copies(now, slot, Some(reply), effects);
             }
             (CallKind::Copies(slot), _) => self.on_copies(now, slot, None, effects),
             (CallKind::AntiEntropy(slot), Some(Reply::AntiEntropy(reply))) => {
-                self.on_repair_reply(now, slot, Some(reply), effects)
+                self.repair.on_reply(now, slot, Some(reply), &mut self.calls, effects);
             }
-            (CallKind::AntiEntropy(slot), Some(_)) => self.on_repair_reply(now, slot, None, effects),
-            (CallKind::AntiEntropy(slot), None) => self.on_repair_query_lost(now, slot),
-            (
-                CallKind::Ping { .. }
-                | CallKind::Prefixes { .. }
-                | CallKind::Ring
-                | CallKind::Start
-                | CallKind::Popular,
-                _,
-            ) => {}
+            (CallKind::AntiEntropy(slot), Some(_)) => self.repair.on_reply(now, slot, None, &mut self.calls, effects),
+            (CallKind::AntiEntropy(slot), None) => self.repair.on_lost(now, slot),
+            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Notification, _) => {}
         }
         self.finish_input(now, effects);
     }
 
-    /// A part of a large page has come from `from`.
+    fn on_copies(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
+        if self.departure.on_reply(now, &self.shared, from, reply) {
+            self.advance_departure(now, effects);
+        }
+    }
+
+    /// Extends the timeout of a request, because a part of a large reply has arrived from `from`.
     pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
-        let Some(call) = self.calls.get_mut(&id).filter(|call| call.peer == from) else { return };
-        call.expires = now.mono.after(CALL_TIMEOUT);
-        if let CallKind::Fetch(slot, _) = call.kind {
-            self.recovery.on_progress(now.mono, slot);
+        if let Some(CallKind::Fetch(slot, _)) = self.calls.extend(now.mono, from, id) {
+            self.copies.on_fetch_progress(now, *slot);
         }
     }
 
-    /// The control link to `peer` was refused, reset, or has ended.
+    /// Handles a control link to `peer` that was refused, reset or closed.
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
-        let lost: Vec<ControlCall> =
-            self.calls.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call).collect();
-        for call in lost {
-            match call.kind {
-                CallKind::Fetch(slot, _) => self.recovery.on_lost(now.mono, slot),
-                CallKind::AntiEntropy(slot) => self.on_repair_query_lost(now, slot),
+        for call in self.calls.close_all_to(peer) {
+            match call {
+                CallKind::Fetch(slot, _) => self.copies.on_fetch_lost(now, slot),
+                CallKind::AntiEntropy(slot) => self.repair.on_lost(now, slot),
                 CallKind::Copies(slot) => self.on_copies(now, slot, None, effects),
-                CallKind::Ping { .. }
-                | CallKind::Prefixes { .. }
-                | CallKind::Start
-                | CallKind::Ring
-                | CallKind::Popular
-                | CallKind::LastStop(_) => {}
+                CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::LastStop(_) | CallKind::Notification => {}
             }
         }
-        if self.watch.is_responsive(peer) {
-            let mut out = Vec::new();
-            self.membership.on_link_lost(now.mono, peer, &mut out);
-            self.apply_membership(out, effects);
+        if self.peers.is_responsive(peer) {
+            self.with_membership(effects, |membership, out| membership.on_link_lost(now.mono, peer, out));
         }
-        self.record_link_loss(now, peer);
+        self.peers.on_link_lost(now, peer);
         self.finish_input(now, effects);
+    }
+
+    /// Accounts for what this machine's own clocks show. Call it about once a second.
+    pub fn read_clock(&mut self, now: Now, clock: LocalClock, effects: &mut Vec<Effect>) {
+        self.time.read_clock(now, &self.shared, clock, effects);
     }
 
     /// Runs what is due.
@@ -241,64 +327,151 @@ impl Control {
         if self.is_sealed {
             return;
         }
-        if !self.started {
-            self.started = true;
+        if self.last_tick.is_none() {
             self.sync_time(now, effects);
             if let Some(config) = self.keeper.config().cloned() {
                 self.adopt_when_synchronized(now, config);
             }
         }
-        let mut out = Vec::new();
-        self.membership.on_timer(now.mono, &mut out);
-        self.apply_membership(out, effects);
-        let mut out = Vec::new();
-        self.keeper.on_timer(now.mono, &mut out);
-        self.apply_ring(now, out, effects);
+        self.with_membership(effects, |membership, out| membership.on_timer(now.mono, out));
+        self.with_keeper(now, effects, |keeper, out| keeper.on_timer(now.mono, out));
         self.tick(now, effects);
         self.finish_input(now, effects);
     }
 
     /// When [`Control::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
+        let tick = self.last_tick.map_or(Mono(0), |last| last.after(if self.is_resting { RESTING_TICK } else { TICK }));
         let others = [self.membership.next_deadline(), self.keeper.next_deadline()];
-        others.into_iter().flatten().chain([self.ticks.next()]).min().filter(|_| !self.is_sealed)
+        others.into_iter().flatten().chain([tick]).min().filter(|_| !self.is_sealed)
+    }
+
+    /// Does the periodic work, unless it was done less than [`TICK`] ago.
+    fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let since = self.last_tick.map_or(TICK, |last| now.mono.since(last));
+        if since < TICK {
+            return;
+        }
+        self.last_tick = Some(now.mono);
+        self.sync_time(now, effects);
+        self.watch_rings(now);
+        self.publish_wait_reason(now);
+        self.peers.check_pause(now);
+        let clock_sources = match self.shared.topology().layout() {
+            Some(_) => Vec::new(),
+            None => self.time.update_sources(now, &self.membership, &mut self.keeper),
+        };
+        let is_pinging = self.peers.ping(now, &self.time, clock_sources, &mut self.calls, effects);
+        self.peers.evaluate_health(now, since >= PAUSE_MIN);
+        self.peers.publish_flush_sync();
+        self.recover(now, effects);
+        self.repair.on_tick(now, &mut self.calls, effects);
+        let is_read = popularity::report(now, &self.shared, &mut self.calls, effects);
+        self.poll_hint_disk(now, effects);
+        if self.departure.is_check_due(now) {
+            self.advance_departure(now, effects);
+        }
+        self.availability.on_tick(now.mono, &self.shared, &self.membership);
+        self.calls.expire(now.mono);
+        // A wrong clock would expire saved items.
+        if self.time.is_synchronized() && self.shared.crawler_enabled.load(Ordering::Relaxed) {
+            let ticks = if since >= RESTING_TICK { 2 } else { 1 };
+            self.shared.store.maintain(now.cluster, ticks * TIDY_BYTES);
+        }
+        let reclaims = self.prefix_sync.on_tick(now, &self.shared);
+        let repairs = self.shared.repairs_pending.load(Ordering::Relaxed);
+        let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
+        self.is_resting = !(has_work || is_pinging || is_read || reclaims);
+    }
+
+    fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.time.on_tick(now, &self.shared, &mut self.keeper, effects);
+        self.adopt_held(now);
+    }
+
+    /// Advances the recovery of this node's copies, and notifies the keeper when all are complete.
+    fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.peers.ends_long_isolation(now) {
+            tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
+            self.copies.recover_all();
+        }
+        for name in self.copies.poll_last_stops(now) {
+            if let Some(peer) = self.address_of(&name) {
+                let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
+                self.calls.send(now, peer, CallKind::LastStop(name), request, effects);
+            }
+        }
+        self.copies.fetch(now, &mut self.calls, effects);
+        if let Some(epoch) = self.copies.finish_recovered(now, &mut self.peers, &mut self.repair) {
+            self.with_keeper(now, effects, |keeper, out| keeper.on_synced(now.mono, epoch, out));
+        }
+        self.copies.drop_unverified();
+    }
+
+    /// Handles the result of an [`Effect::HintDisk`].
+    pub fn on_hint_disk(&mut self, now: Now, result: HintDiskResult, effects: &mut Vec<Effect>) {
+        let damage = self.shared.hints.lock().on_disk(result);
+        if let Some((segment, error)) = damage {
+            tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
+        }
+        self.poll_hint_disk(now, effects);
+    }
+
+    /// Moves all hints to the disk, if there is one. Call it when this node stops and its workers have ended.
+    /// [`Shared::has_unsaved_hints`](crate::state::Shared::has_unsaved_hints) says when it is done.
+    pub fn save_hints(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.saves_hints = true;
+        self.poll_hint_disk(now, effects);
+    }
+
+    /// Starts the disk operations of the hint log. Only this thread does, and nobody waits for them: the worker that
+    /// replays hints finds those that were read among the hints in memory.
+    fn poll_hint_disk(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.shared.settings().hint_disk_bytes == 0 {
+            return;
+        }
+        let topology = Arc::clone(&self.shared.topology());
+        let config = topology.layout().map(|layout| &*layout.config);
+        let readable: BTreeSet<Slot> = match config {
+            // A node with incomplete copies cannot replay yet, and one that stops no longer can.
+            Some(config) if self.shared.is_synced() && !self.saves_hints => {
+                let slots = config.members.iter().map(|member| member.slot);
+                slots.filter(|slot| Some(*slot) != topology.me() && self.shared.is_usable(&topology, *slot)).collect()
+            }
+            _ => BTreeSet::new(),
+        };
+        let age_max = self.shared.settings().remove_after;
+        let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, readable: &readable };
+        let mut hints = self.shared.hints.lock();
+        if self.saves_hints {
+            hints.save();
+        }
+        let (calls, lost) = (hints.poll_disk(&ctx), hints.take_lost());
+        drop(hints);
+        self.shared.hint_gaps.lock().extend(lost);
+        effects.extend(calls.into_iter().map(Effect::HintDisk));
     }
 
     /// Notifies the others that this process is exiting and will be back soon.
     pub fn stop(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.shared.stopping.store(true, Ordering::Relaxed);
-        let mut out = Vec::new();
-        self.membership.leave(now.mono, &mut out);
-        self.apply_membership(out, effects);
+        self.with_membership(effects, |membership, out| membership.leave(now.mono, out));
     }
 
-    /// The status that this node advertises in pings and pongs.
-    fn status(&self, now: Now) -> NodeStatus {
-        NodeStatus {
-            name: self.shared.settings().name.clone(),
-            generation: self.shared.settings().generation,
-            epoch: self.shared.topology().epoch(),
-            synced_permille: self.shared.synced_permille.load(Ordering::Relaxed),
-            now: now.cluster,
-            is_cluster_time: self.time.is_synchronized,
-            wall: self.own_wall(now),
-            // Read before the flush state, which then covers what the table has dropped for it.
-            prefix_digest: Some(self.shared.store.prefixes().digest()),
-            flush: self.shared.store.flush(),
-        }
+    /// Returns what a member of a ring with other members must save beside its items, and then ignores all input: its
+    /// copies and its ring config must stay as they are saved. Call it at a planned stop, after the workers have
+    /// exited.
+    pub fn seal(&mut self, now: Now) -> Option<SavedCopies> {
+        let saved = self.copies.to_saved(now, self.peers.majority_seen_at())?;
+        self.is_sealed = true;
+        Some(saved)
     }
 
     /// Applies pending changes of the ring and the members. Runs after every input.
     fn finish_input(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.align_rings(now, effects);
         if std::mem::take(&mut self.members_changed) {
-            let visible = self.refresh_members(now);
-            let listened = self.clock_sources();
-            self.set_visible_clocks(now, listened.iter().map(|(name, _)| name));
-            let mut out = Vec::new();
-            self.keeper.on_members(now.mono, &visible, &mut out);
-            self.apply_ring(now, out, effects);
-            self.availability.update(now.mono, &self.shared, &self.membership);
+            self.on_members_changed(now, effects);
         }
         if trace::is_on() {
             self.tracer().effects(effects);
@@ -308,4 +481,28 @@ impl Control {
     fn tracer(&self) -> Tracer<'_> {
         Tracer::new(self.shared.settings(), None)
     }
+}
+
+fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
+    // A node without `--join` would found a ring alone at once, and so lose its saved copies. It first listens for the
+    // others.
+    let awaits_others = has_saved_copies && !settings.joining;
+    let keeper = KeeperConfig {
+        name: settings.name.clone(),
+        generation: settings.generation,
+        cluster: settings.cluster.clone(),
+        share: Share { zone: settings.zone.clone(), weight: settings.weight },
+        replicas: settings.replicas,
+        vnodes: settings.vnodes,
+        joining: settings.joining || awaits_others,
+        expect: if awaits_others { Some(1) } else { settings.expect },
+        nodes_total: settings.nodes_total,
+        rejoin_empty: settings.rejoin_empty,
+        remove_after: settings.remove_after,
+    };
+    let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
+    // Until the node knows the time.
+    keeper.hold_founding(true);
+    keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
+    keeper
 }

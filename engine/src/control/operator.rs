@@ -1,6 +1,8 @@
-//! An operator's changes of the ring: removing members that are down, and cancelling this node's drain.
+//! An operator's requests: stopping or draining this node, and removing members that are down.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -8,10 +10,10 @@ use memring_protocol::ring::{MemberState, NodeName};
 use memring_protocol::version::Slot;
 use serde::{Deserialize, Serialize};
 
-use super::machine::Control;
+use super::Control;
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::state::{DrainState, Layout};
+use crate::state::Layout;
 
 /// What a removal does: the JSON of `/api/remove`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -78,7 +80,8 @@ impl Control {
         Ok(RemovalPlan { remove, remain, quorum, partitions_lost, partitions_at_risk })
     }
 
-    /// Starts to remove members that are down. With `force` and without a quorum, the members that are up continue as a new ring.
+    /// Starts to remove members that are down. With `force` and without a quorum, the members that are up continue as a
+    /// new ring.
     pub fn remove_members(
         &mut self,
         now: Now,
@@ -87,36 +90,75 @@ impl Control {
         effects: &mut Vec<Effect>,
     ) -> Result<RemovalPlan, RemovalError> {
         let plan = self.plan_removal(names)?;
-        let mut out = Vec::new();
         if plan.quorum {
-            for name in &plan.remove {
-                tracing::warn!("removing {name} from the ring, as requested on the admin port");
-                self.keeper.remove(now.mono, name.clone(), &mut out);
-            }
+            self.with_keeper(now, effects, |keeper, out| {
+                for name in &plan.remove {
+                    tracing::warn!("removing {name} from the ring, as requested on the admin port");
+                    keeper.remove(now.mono, name.clone(), out);
+                }
+            });
         } else if force {
             let removed = plan.remove.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
             tracing::warn!("continuing as a new ring without {removed}, as forced on the admin port");
-            self.keeper.continue_without(now.mono, &plan.remove, &mut out);
+            self.with_keeper(now, effects, |keeper, out| keeper.continue_without(now.mono, &plan.remove, out));
         } else {
             return Err(RemovalError::NoQuorum(plan));
         }
-        self.apply_ring(now, out, effects);
         self.finish_input(now, effects);
         Ok(plan)
     }
 
+    /// Begins a planned stop. The process may exit when [`Shared::may_stop`](crate::state::Shared::may_stop) says so,
+    /// after `wait` at the latest, and serves until then. A node with the only copies leaves the ring, and joins again
+    /// at its next start.
+    pub fn depart(&mut self, now: Now, wait: Duration, effects: &mut Vec<Effect>) {
+        self.departure.begin_stop(now, wait);
+        self.keeper.want_replicas(None);
+        self.advance_departure(now, effects);
+        self.finish_input(now, effects);
+    }
+
+    /// Leaves the ring for good: the others take over this node's share. From then on it forwards clients until it is
+    /// stopped. The last member of a ring stays.
+    pub fn drain(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.departure.begin_drain();
+        self.with_keeper(now, effects, |keeper, out| keeper.leave(now.mono, out));
+        self.advance_departure(now, effects);
+        self.finish_input(now, effects);
+    }
+
+    /// Starts a drain that a client has requested, or takes the next step of a stop or drain.
+    pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.shared.drain_requested.swap(false, Ordering::Relaxed) {
+            tracing::info!("a client has asked this node to leave the ring");
+            return self.drain(now, effects);
+        }
+        if !self.departure.is_active() {
+            return;
+        }
+        if self.departure.take_announcement(now) {
+            self.with_membership(effects, |membership, out| membership.announce_stopping(out));
+        }
+        let topology = Arc::clone(&self.shared.topology());
+        if let Some(plan) = self.departure.plan(now, &self.shared, &topology, &self.membership) {
+            if plan.starts_leave {
+                self.with_keeper(now, effects, |keeper, out| keeper.leave(now.mono, out));
+            }
+            self.departure.check_copies(now, &self.shared, &plan, &mut self.keeper, &mut self.calls, effects);
+        }
+        self.departure.publish(&self.shared);
+    }
+
     /// Cancels a drain: the node stays in the ring, or joins it again. The error explains why it cannot.
     pub fn cancel_drain(&mut self, now: Now, effects: &mut Vec<Effect>) -> Result<(), &'static str> {
-        if self.departing.as_ref().is_some_and(|departing| departing.give_up_at.is_some()) {
+        if self.departure.is_stopping() {
             return Err("the node is stopping: start it again, and it joins the ring");
         }
         self.shared.drain_requested.store(false, Ordering::Relaxed);
-        if self.departing.take().is_some() {
+        if self.departure.is_active() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
-            self.shared.note_departure(DrainState::None, (0, 0), false);
-            let mut out = Vec::new();
-            self.keeper.stay(now.mono, &mut out);
-            self.apply_ring(now, out, effects);
+            self.departure.cancel_drain(&self.shared);
+            self.with_keeper(now, effects, |keeper, out| keeper.stay(now.mono, out));
             self.finish_input(now, effects);
         }
         Ok(())

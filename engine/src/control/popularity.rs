@@ -7,37 +7,34 @@ use memring_protocol::message::Request;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Slot;
 
-use super::machine::{CallKind, Control};
+use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::now::Now;
+use crate::state::Shared;
 
-impl Control {
-    /// Sends each replica at most one message. Returns whether there was anything to report.
-    pub(super) fn report_popularity(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
-        let popular = self.shared.store.take_popular();
-        let topology = Arc::clone(&self.shared.topology());
-        let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
-        let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
-        // Above two copies the last copy of an item is seldom proven, so replicas should evict alike. With two, different choices
-        // among the items that were read once let the cache hold more keys.
-        let is_shared = |(_, popularity): &(Token, Popularity)| {
-            layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
-        };
-        for item in popular.into_iter().filter(is_shared) {
-            for replica in
-                layout.all_replicas(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me())
-            {
-                match reports.iter_mut().find(|(slot, _)| *slot == replica) {
-                    Some((_, items)) => items.push(item),
-                    None => reports.push((replica, vec![item])),
-                }
+/// Sends each replica at most one message. Returns whether there was anything to report.
+pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effects: &mut Vec<Effect>) -> bool {
+    let popular = shared.store.take_popular();
+    let topology = Arc::clone(&shared.topology());
+    let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
+    let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
+    // Above two copies the last copy of an item is seldom proven, so replicas should evict alike. With two,
+    // different choices among the items that were read once let the cache hold more keys.
+    let is_shared = |(_, popularity): &(Token, Popularity)| {
+        layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
+    };
+    for item in popular.into_iter().filter(is_shared) {
+        for replica in layout.all_replicas(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me()) {
+            match reports.iter_mut().find(|(slot, _)| *slot == replica) {
+                Some((_, items)) => items.push(item),
+                None => reports.push((replica, vec![item])),
             }
         }
-        for (slot, items) in reports {
-            if let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) {
-                self.call(now, peer.address, CallKind::Popular, Request::Popular(items), effects);
-            }
-        }
-        true
     }
+    for (slot, items) in reports {
+        if let Some(peer) = topology.peer(slot).filter(|_| shared.is_usable(&topology, slot)) {
+            calls.send(now, peer.address, CallKind::Notification, Request::Popular(items), effects);
+        }
+    }
+    true
 }

@@ -11,7 +11,7 @@ use memring_protocol::message::{NodeStatus, PrefixReply};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::NodeName;
 
-use super::machine::{CallKind, Control};
+use super::calls::{CallKind, ControlCalls};
 use crate::cluster::prefix_retention::PrefixRetention;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
@@ -40,7 +40,7 @@ impl PrefixSync {
         shared.store.reclaim_prefixes(now.cluster, SEARCHED_ENTRIES_PER_TICK)
     }
 
-    /// The peer and this node have each other's flushes, as of `sent`.
+    /// Records that the peer and this node have each other's flushes, as of `sent`.
     fn on_compared(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono) {
         let topology = shared.topology();
         let Some((layout, slot)) = topology.layout().zip(topology.slot_at(peer)) else { return };
@@ -57,35 +57,35 @@ impl PrefixSync {
         let mut others = layout.config.members.iter().filter(|member| member.slot != me);
         others.try_fold(now, |oldest, member| Some(oldest.min(*self.compared.get(&member.name)?)))
     }
-}
 
-impl Control {
     /// Handles the digest in the answer to a ping that was sent at `sent`.
-    pub(super) fn compare_prefixes(
+    pub(super) fn on_pong(
         &mut self,
         now: Now,
+        shared: &Shared,
         (peer, sent): (SocketAddr, Mono),
         status: &NodeStatus,
+        calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
-        let topology = self.shared.topology();
+        let topology = shared.topology();
         let Some(layout) = topology.layout() else { return };
-        self.shared.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
-        let own = self.shared.store.prefixes();
+        shared.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
+        let own = shared.store.prefixes();
         match status.prefix_digest {
-            Some(digest) if digest == own.digest() => self.prefix_sync.on_compared(&self.shared, peer, sent),
+            Some(digest) if digest == own.digest() => self.on_compared(shared, peer, sent),
             Some(_) => {
-                let request = self.shared.prefix_request((**own.table()).clone());
-                self.call(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
+                let request = shared.prefix_request((**own.table()).clone());
+                calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
             // A node of an earlier release has no prefix flushes to send.
-            None => topology.slot_at(peer).into_iter().for_each(|slot| self.shared.flush_sync.note(slot, sent)),
+            None => topology.slot_at(peer).into_iter().for_each(|slot| shared.flush_sync.note(slot, sent)),
         }
     }
 
     /// Completes an exchange of tables that began at `sent`.
-    pub(super) fn on_prefixes(&mut self, peer: SocketAddr, sent: Mono, reply: &PrefixReply) {
-        self.shared.merge_prefix_reply(reply);
-        self.prefix_sync.on_compared(&self.shared, peer, sent);
+    pub(super) fn on_reply(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono, reply: &PrefixReply) {
+        shared.merge_prefix_reply(reply);
+        self.on_compared(shared, peer, sent);
     }
 }

@@ -1,5 +1,7 @@
 //! Describes a new ring config for the log: what has changed, in an operator's words.
 
+use std::collections::BTreeMap;
+
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 
 /// What `new` changes. `old` is the config that this node had before, which may be several epochs older.
@@ -38,6 +40,30 @@ pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName
     });
     let changes: Vec<String> = gone.chain(changed).collect();
     if changes.is_empty() { "the ring config has changed".to_owned() } else { changes.join("; ") }
+}
+
+/// Describes zones of different size or without a name. Copies go to different zones first in any case.
+pub(super) fn uneven_zones(config: &RingConfig) -> Option<String> {
+    let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
+    for member in config
+        .members
+        .iter()
+        .filter(|member| matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)))
+    {
+        *zones.entry(&member.share.zone).or_default() += member.share.weight;
+    }
+    let without = zones.remove("");
+    if zones.is_empty() {
+        return None;
+    }
+    if without.is_some() {
+        return Some("some nodes have no zone: each of them counts as a zone of its own".to_owned());
+    }
+    let (least, most) = (zones.values().min()?, zones.values().max()?);
+    let shares: Vec<String> =
+        zones.iter().map(|(zone, weight)| format!("{zone} {}", f64::from(*weight) / 100.0)).collect();
+    (least < most && zones.len() > 1)
+        .then(|| format!("zones differ in size ({}): nodes in smaller zones hold more copies", shares.join(", ")))
 }
 
 #[cfg(test)]
@@ -80,5 +106,26 @@ mod tests {
             assert_eq!(describe(old.as_ref(), &new, &me), expected);
             old = Some(new);
         }
+    }
+
+    #[test]
+    fn zones_that_are_uneven_or_missing_are_reported() {
+        let warning = |zones: &[(&str, u32)]| {
+            let members = zones.iter().enumerate().map(|(number, (zone, weight))| RingMember {
+                name: NodeName::new(&format!("n{number}")).expect("a legal name"),
+                slot: Slot::new(number as u16).expect("few nodes"),
+                share: Share { zone: (*zone).to_owned(), weight: *weight },
+                standing: Active,
+            });
+            let (ring_id, cluster) = (RingId(1), "memring".to_owned());
+            let members = members.collect();
+            uneven_zones(&RingConfig { ring_id, epoch: Epoch(1), cluster, replicas: 3, vnodes: 256, members })
+        };
+        assert_eq!(warning(&[("", 100), ("", 50)]), None);
+        assert_eq!(warning(&[("a", 100), ("b", 50), ("b", 50)]), None);
+        assert_eq!(warning(&[("a", 100), ("a", 50)]), None, "one zone is none");
+        let uneven = warning(&[("a", 100), ("b", 100), ("b", 50)]).expect("uneven");
+        assert!(uneven.contains("a 1, b 1.5"), "{uneven}");
+        assert!(warning(&[("a", 100), ("", 100)]).is_some_and(|text| text.contains("no zone")));
     }
 }

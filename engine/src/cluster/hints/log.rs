@@ -275,7 +275,7 @@ impl HintLog {
         partitions.iter().for_each(|partition| segment.partitions.insert(partition));
     }
 
-    /// Handles the result of a read. Returns the hints, each of which must later be passed to `settle`, and the damage
+    /// Handles the result of a read. Returns the hints, each of which must later be passed to `mark_delivered`, and the damage
     /// in the segment, if any.
     pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
         let target = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));

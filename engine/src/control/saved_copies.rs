@@ -29,7 +29,8 @@ const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon a founder that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too late.
+/// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too
+/// late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
 /// The query to the founders of a new ring for how they last stopped.
@@ -219,8 +220,9 @@ impl SavedCopyTracker {
         requester: Option<Provenance>,
     ) -> Result<(), Denial> {
         if is_synced {
-            let is_remade = requester.is_some_and(|requester| self.complete_since(partition) > requester.counted_until);
-            return if is_remade { Err(Denial::Remade) } else { Ok(()) };
+            let is_rebuilt =
+                requester.is_some_and(|requester| self.complete_since(partition) > requester.counted_until);
+            return if is_rebuilt { Err(Denial::Remade) } else { Ok(()) };
         }
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));

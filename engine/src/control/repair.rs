@@ -14,35 +14,66 @@ use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
 use memring_protocol::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Request};
 use memring_protocol::version::Slot;
 
-use super::machine::{CallKind, Control, PendingQuery};
-use crate::cluster::repair::{RepairQuery, ReplicaPair};
+use super::calls::{CallKind, ControlCalls};
+use crate::cluster::repair::{RepairQuery, RepairScheduler, ReplicaPair};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
-use crate::state::Layout;
+use crate::state::{Layout, Shared};
 
-impl Control {
+/// What an anti-entropy query in flight is about.
+#[derive(Debug)]
+enum PendingQuery {
+    Digests(Vec<Partition>),
+    Buckets(Vec<Partition>),
+    Lists(Vec<SentList>),
+}
+
+/// Sends the anti-entropy queries of this node, and queues the entries that other replicas lack.
+pub(super) struct AntiEntropy {
+    shared: Arc<Shared>,
+    scheduler: RepairScheduler,
+    /// The open query to each replica.
+    queries: BTreeMap<Slot, PendingQuery>,
+    /// The replicas that could be compared with at the last tick.
+    comparable: BTreeSet<Slot>,
+    /// Replicas that send the queries in their pair with this node, and that missed a write while they were down. They
+    /// must compare everything when they are back.
+    suspected_absent: BTreeSet<Slot>,
+}
+
+impl AntiEntropy {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        let (scheduler, queries, comparable, suspected_absent) = Default::default();
+        Self { shared, scheduler, queries, comparable, suspected_absent }
+    }
+
+    /// Forgets all agreements on a partition, because this node's copy was rebuilt.
+    pub(super) fn on_copy_rebuilt(&mut self, partition: Partition) {
+        self.scheduler.on_copy_rebuilt(partition);
+    }
+
     /// Marks the partitions of replicas that are back or suspected, and sends each replica its next query. Runs at each
     /// tick.
-    pub(super) fn repair(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.pass_on_suspects(now, effects);
+    pub(super) fn on_tick(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        self.mark_hint_gaps(now, calls, effects);
         let topology = Arc::clone(&self.shared.topology());
         let usable: BTreeSet<Slot> =
-            self.repair.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
+            self.scheduler.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
         for slot in &usable {
-            if let (false, Some(pair)) = (self.comparing.comparable.contains(slot), self.repair.pair(*slot)) {
+            if let (false, Some(pair)) = (self.comparable.contains(slot), self.scheduler.pair(*slot)) {
                 pair.mark_all();
             }
         }
-        self.comparing.comparable = usable.clone();
+        self.comparable = usable.clone();
         for slot in usable {
-            self.send_repair_query(now, slot, effects);
+            self.send_query(now, slot, calls, effects);
         }
-        self.shared.repairs_pending.store(self.repair.pending(), Ordering::Relaxed);
+        self.shared.repairs_pending.store(self.scheduler.pending(), Ordering::Relaxed);
     }
 
-    /// The partitions that this node compares with others, in a new placement.
-    pub(super) fn share_repair(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
+    /// Sets the partitions that this node compares with each other replica.
+    pub(super) fn set_layout(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
         let mut shared: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
         let mut agreements = self.shared.agreements.lock();
         for partition in Partition::all() {
@@ -57,19 +88,19 @@ impl Control {
             }
         }
         drop(agreements);
-        self.comparing.queries.retain(|slot, _| shared.contains_key(slot));
-        self.repair.set_shared(now.mono, shared);
+        self.queries.retain(|slot, _| shared.contains_key(slot));
+        self.scheduler.set_shared(now.mono, shared);
     }
 
     /// Sends a replica the next query, if it is time.
-    fn send_repair_query(&mut self, now: Now, slot: Slot, effects: &mut Vec<Effect>) {
+    fn send_query(&mut self, now: Now, slot: Slot, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
         let shared = Arc::clone(&self.shared);
         let is_ready = |partition| shared.roles.is_synced(partition) && !shared.has_queued_for(slot, partition);
-        let Some(pair) = self.repair.pair(slot) else { return };
+        let Some(pair) = self.scheduler.pair(slot) else { return };
         let Some(query) = pair.next_query(now.mono, can_queue_repairs(&shared), is_ready) else { return };
-        let (what, pending) = match query {
+        let (query, pending) = match query {
             RepairQuery::Digests(agreed) => {
                 let partitions = agreed.iter().map(|agreed| agreed.partition).collect();
                 (AntiEntropyQuery::Digests(agreed), PendingQuery::Digests(partitions))
@@ -77,30 +108,30 @@ impl Control {
             RepairQuery::Buckets(partitions) => {
                 (AntiEntropyQuery::Buckets(partitions.clone()), PendingQuery::Buckets(partitions))
             }
-            RepairQuery::Lists(wanted) => {
-                let (lists, listed) = lists(&shared, now.cluster, &wanted);
+            RepairQuery::Lists(specs) => {
+                let (lists, listed) = lists(&shared, now.cluster, &specs);
                 pair.throttle(now.mono, lists.iter().map(|list| list.entries.len()).sum());
                 (AntiEntropyQuery::Lists(lists), PendingQuery::Lists(listed))
             }
         };
-        self.comparing.queries.insert(slot, pending);
-        let request =
-            AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query: what };
-        self.call(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
+        self.queries.insert(slot, pending);
+        let request = AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
+        calls.send(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
     }
 
-    /// The answer of a replica; `None` if the replica does not know the question.
-    pub(super) fn on_repair_reply(
+    /// Handles a replica's reply, and sends the next query. `None` means that the replica does not support the query.
+    pub(super) fn on_reply(
         &mut self,
         now: Now,
         from: Slot,
         reply: Option<AntiEntropyReply>,
+        calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
-        let (Some(pair), Some(pending)) = (self.repair.pair(from), self.comparing.queries.remove(&from)) else {
+        let (Some(pair), Some(pending)) = (self.scheduler.pair(from), self.queries.remove(&from)) else {
             return;
         };
-        let Some(AntiEntropyReply { latest, result: found }) = reply else { return pair.on_refused(now.mono) };
+        let Some(AntiEntropyReply { latest, result }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
         pair.on_reply(now.mono, latest);
         let store = &self.shared.store;
@@ -108,7 +139,7 @@ impl Control {
         let agree = |pair: &ReplicaPair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
-        match (pending, found) {
+        match (pending, result) {
             (PendingQuery::Digests(partitions), AntiEntropyResult::Digests(digests)) => {
                 counters.partitions_compared.add(digests.iter().flatten().count() as u64);
                 for (partition, theirs) in partitions.into_iter().zip(digests) {
@@ -129,54 +160,54 @@ impl Control {
                 let topology = self.shared.topology();
                 for (SentList { partition, next, all }, difference) in listed.into_iter().zip(differences) {
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
-                    let owed = queue_repairs(&self.shared, &topology, from, partition, lacks, all);
-                    pair.on_difference(now.mono, partition, next, difference, owed);
+                    let queued = queue_repairs(&self.shared, &topology, from, partition, lacks, all);
+                    pair.on_difference(now.mono, partition, next, difference, queued);
                     agree(pair, partition);
                 }
             }
             _ => {}
         }
-        self.send_repair_query(now, from, effects);
+        self.send_query(now, from, calls, effects);
     }
 
-    /// A question was lost.
-    pub(super) fn on_repair_query_lost(&mut self, now: Now, from: Slot) {
-        self.comparing.queries.remove(&from);
-        if let Some(pair) = self.repair.pair(from) {
+    /// Schedules a retry after a query was lost.
+    pub(super) fn on_lost(&mut self, now: Now, from: Slot) {
+        self.queries.remove(&from);
+        if let Some(pair) = self.scheduler.pair(from) {
             pair.on_lost(now.mono);
         }
     }
 
     /// Marks suspected partitions for comparison, here or at the other replica if that one sends the pair's queries.
-    fn pass_on_suspects(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let suspects = std::mem::take(&mut *self.shared.hint_gaps.lock());
+    fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        let gaps = std::mem::take(&mut *self.shared.hint_gaps.lock());
         let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
-        for (slot, partition) in suspects {
-            match self.repair.pair(slot) {
+        for (slot, partition) in gaps {
+            match self.scheduler.pair(slot) {
                 Some(pair) => pair.mark(partition),
                 None => others.entry(slot).or_default().push(partition),
             }
         }
         let topology = Arc::clone(&self.shared.topology());
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
-        for slot in self.comparing.suspected_absent.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
+        for slot in self.suspected_absent.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
             let is_shared =
                 |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
             others.insert(slot, Partition::all().filter(is_shared).collect());
         }
         for (slot, partitions) in others {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
-                // The replica may not know that it was away: a stopped process does not.
+                // The replica may not know that it was absent: a stopped process does not.
                 if layout.config.member(slot).is_some() {
-                    self.comparing.suspected_absent.insert(slot);
+                    self.suspected_absent.insert(slot);
                 }
                 continue;
             };
             for partitions in partitions.chunks(DIGEST_PARTITIONS_MAX) {
                 let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
-                let what = AntiEntropyQuery::Start(partitions.to_vec());
-                let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, query: what });
-                self.call(now, peer.address, CallKind::Start, request, effects);
+                let query = AntiEntropyQuery::Start(partitions.to_vec());
+                let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, query });
+                calls.send(now, peer.address, CallKind::Notification, request, effects);
             }
         }
     }

@@ -1,0 +1,112 @@
+//! The control thread's requests to peers that have no reply yet.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use memring_protocol::key::{Partition, Token};
+use memring_protocol::message::{FetchRange, Message, Request, RequestId};
+use memring_protocol::ring::NodeName;
+use memring_protocol::version::{Slot, Version};
+
+use crate::effect::Effect;
+use crate::now::{Mono, Now};
+use crate::state::peers::CALL_TIMEOUT;
+
+/// The start of the control thread's request ids, which differ from those of all workers.
+const CALLS_FROM: u64 = 0xffff << 48;
+
+/// The most open calls; further ones are not sent.
+const CALLS_MAX: usize = 4096;
+
+/// What a fetch in flight has stated to its source.
+#[derive(Debug, Default)]
+pub(super) struct PendingFetch {
+    /// The recovery attempt for which each partition was requested.
+    pub(super) attempts: Vec<(Partition, Option<u64>)>,
+    /// For each query of a delta request, the tokens that it stands for.
+    pub(super) listed: Vec<Vec<Token>>,
+    /// The ranges of a plain fetch or a refetch.
+    pub(super) ranges: Vec<FetchRange>,
+    /// Token and version of the entries that come without their values.
+    pub(super) known: Vec<(u64, Version)>,
+}
+
+/// The purpose of an open request, which decides who handles the reply.
+#[derive(Debug)]
+pub(super) enum CallKind {
+    /// A ping, with the version of this node's status that it carried.
+    Ping { sent: Mono, status_version: u64 },
+    /// An exchange of the tables of prefix flushes.
+    Prefixes { sent: Mono },
+    /// A fetch for recovery.
+    Fetch(Slot, PendingFetch),
+    /// A query for how a founder of the ring last stopped.
+    LastStop(NodeName),
+    /// An anti-entropy query.
+    AntiEntropy(Slot),
+    /// A departing node's query for which copies of a replica are complete.
+    Copies(Slot),
+    /// A request whose reply is ignored.
+    Notification,
+}
+
+#[derive(Debug)]
+struct OpenCall {
+    peer: SocketAddr,
+    kind: CallKind,
+    expires: Mono,
+}
+
+/// The control thread's open requests, by id.
+#[derive(Debug, Default)]
+pub(super) struct ControlCalls {
+    open: BTreeMap<RequestId, OpenCall>,
+    sent: u64,
+}
+
+impl ControlCalls {
+    /// Sends a request, unless too many are open.
+    pub(super) fn send(
+        &mut self,
+        now: Now,
+        peer: SocketAddr,
+        kind: CallKind,
+        request: Request,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.open.len() >= CALLS_MAX {
+            return;
+        }
+        self.sent += 1;
+        let id = RequestId(CALLS_FROM + self.sent);
+        self.open.insert(id, OpenCall { peer, kind, expires: now.mono.after(CALL_TIMEOUT) });
+        effects.push(Effect::Send(peer, Message::Request(id, request)));
+    }
+
+    /// Closes the call that a reply belongs to, if it was sent to this peer.
+    pub(super) fn close(&mut self, peer: SocketAddr, id: RequestId) -> Option<CallKind> {
+        self.open.extract_if(id..=id, |_, call| call.peer == peer).next().map(|(_, call)| call.kind)
+    }
+
+    /// Closes all calls to a peer.
+    pub(super) fn close_all_to(&mut self, peer: SocketAddr) -> Vec<CallKind> {
+        self.open.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call.kind).collect()
+    }
+
+    /// Restarts the timeout of a call whose reply is arriving.
+    pub(super) fn extend(&mut self, now: Mono, peer: SocketAddr, id: RequestId) -> Option<&CallKind> {
+        let call = self.open.get_mut(&id).filter(|call| call.peer == peer)?;
+        call.expires = now.after(CALL_TIMEOUT);
+        Some(&call.kind)
+    }
+
+    /// Drops the calls that have timed out. Their senders retry by timeouts of their own.
+    pub(super) fn expire(&mut self, now: Mono) {
+        self.open.retain(|_, call| call.expires > now);
+    }
+
+    /// Drops all calls, so that their replies are ignored.
+    pub(super) fn clear(&mut self) {
+        self.open.clear();
+    }
+}

@@ -1,0 +1,562 @@
+//! This node's copies: which partitions it owns, and the recovery of those that are incomplete.
+//!
+//! A copy counts only while it is marked as synced. It loses the mark when the node stops owning the partition or must
+//! assume that it has missed writes, and regains it only when `cluster::recovery` finds that enough sources have sent
+//! theirs. Before that, it takes over their promises and eviction marks, and drops the entries that they do not prove.
+//!
+//! A source reports if it had to drop tombstones early for lack of memory. A replica that was absent meanwhile might
+//! bring deleted items back, so it empties such a copy and fetches all of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use memring_protocol::entry::{Body, UnixMillis};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
+use memring_protocol::message::{
+    DeltaRequest, DeltaResult, FetchRange, FetchReply, FetchRequest, FetchedPartition, LastStop, Provenance, Refusal,
+    RequestId,
+};
+use memring_protocol::ring::{Epoch, NodeName};
+use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
+
+use super::calls::{ControlCalls, PendingFetch};
+use super::copy_log::CopyLog;
+use super::fetcher::Fetcher;
+use super::peers::PeerMonitor;
+use super::repair::AntiEntropy;
+use super::saved_copies::{SavedCopyTracker, SavedCopyVerdict};
+use crate::cluster::quorum::Slots;
+use crate::cluster::recovery::{RecoveredPartition, Recovery, SourceStatus};
+use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
+use crate::effect::{Effect, LinkId};
+use crate::now::{Mono, Now};
+use crate::replica::pages::PendingPages;
+use crate::replica::{self, delta};
+use crate::state::saved::SavedCopies;
+use crate::state::{Layout, Shared};
+use crate::store::{DiskRead, KnownEntries, LoadOutcome};
+
+/// How many unverified values one tick drops: a few milliseconds of work.
+const DROPPED_PER_TICK: usize = 50_000;
+
+/// The allowance for the skew between two nodes in the times of a saved copy. It must stay well below
+/// `--refound-after`.
+const CLOCK_MARGIN: Duration = Duration::from_secs(2);
+
+/// Recovers this node's copies, and serves the fetches of other replicas that recover theirs.
+pub(super) struct LocalCopies {
+    shared: Arc<Shared>,
+    recovery: Recovery,
+    fetcher: Fetcher,
+    saved: SavedCopyTracker,
+    log: CopyLog,
+    pages: PendingPages,
+    /// By partition: whether this node is a replica, in the current or the next placement.
+    owned: Vec<bool>,
+    /// By partition: whether the copy was complete at some time, and has not been emptied since.
+    was_complete: Vec<bool>,
+    /// Whether recovery has changed since the last check for complete copies.
+    has_progress: bool,
+    /// The statuses of the sources at that check.
+    last_statuses: BTreeMap<Slot, SourceStatus>,
+    /// The epoch for which the keeper knows that all copies are complete.
+    reported_epoch: Epoch,
+}
+
+impl LocalCopies {
+    pub(super) fn new(shared: Arc<Shared>, saved: Option<SavedCopies>) -> Self {
+        Self {
+            recovery: Recovery::default(),
+            fetcher: Fetcher::new(Arc::clone(&shared)),
+            saved: SavedCopyTracker::new(saved, shared.restored.load(Ordering::Relaxed)),
+            log: CopyLog::default(),
+            pages: PendingPages::default(),
+            owned: vec![false; usize::from(PARTITIONS)],
+            was_complete: vec![false; usize::from(PARTITIONS)],
+            has_progress: false,
+            last_statuses: BTreeMap::new(),
+            reported_epoch: Epoch(0),
+            shared,
+        }
+    }
+
+    /// Whether any copy is being recovered.
+    pub(super) fn is_recovering(&self) -> bool {
+        !self.recovery.is_empty()
+    }
+
+    /// Starts to recover the partitions that a new layout gives this node, and drops those that it takes away.
+    pub(super) fn set_layout(&mut self, layout: &Layout, me: Option<Slot>) {
+        for partition in Partition::all() {
+            let owned = me.is_some_and(|me| layout.all_replicas(partition).contains(&me));
+            self.set_ownership(layout, partition, owned);
+        }
+        self.has_progress = true;
+    }
+
+    /// Drops all copies, because `layout` is that of another ring.
+    pub(super) fn disown_all(&mut self, layout: &Layout) {
+        self.reported_epoch = Epoch(0);
+        Partition::all().for_each(|partition| self.set_ownership(layout, partition, false));
+    }
+
+    /// Empties all partitions and forgets their recovery, because this node leaves its ring in a merge.
+    pub(super) fn clear(&mut self) {
+        for partition in Partition::all() {
+            self.shared.roles.set_synced(partition, false);
+            self.shared.roles.forget(partition);
+            self.shared.store.clear_partition(partition);
+        }
+        self.owned.fill(false);
+        self.was_complete.fill(false);
+        self.last_statuses.clear();
+        (self.recovery, self.reported_epoch) = (Recovery::default(), Epoch(0));
+    }
+
+    /// Drops the copy of a partition that this node does not own, and starts to recover an incomplete one that it does.
+    fn set_ownership(&mut self, layout: &Layout, partition: Partition, owned: bool) {
+        let before = std::mem::replace(&mut self.owned[partition.index()], owned);
+        let roles = &self.shared.roles;
+        if !owned {
+            self.recovery.forget(partition);
+            self.saved.forget(partition);
+            if before {
+                roles.set_synced(partition, false);
+                // The promises go with the copy. If the partition comes back, its old term must not go on.
+                roles.forget(partition);
+                self.shared.store.clear_partition(partition);
+                self.was_complete[partition.index()] = false;
+            }
+            return;
+        }
+        let replicas = layout.replicas(partition);
+        // If a member leaves without a successor, its copy may be one of the majority that holds a write, and from then
+        // on one copy fewer exists. So the remaining replicas compare theirs first. They count meanwhile.
+        let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
+        let is_complete = roles.is_synced(partition);
+        if shrinks || !is_complete {
+            let me = self.shared.topology().me();
+            let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
+            // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
+            let needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
+            let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
+            self.recovery.begin(partition, &sources, needed, is_incoming);
+            // A copy that was complete once is a witness already. It must only make up for a replica that leaves.
+            let witnesses = match (self.was_complete[partition.index()], shrinks) {
+                (true, false) => 0,
+                (true, true) => witnesses_needed(replicas.len()) - 1,
+                (false, _) => witnesses_to_copy(replicas.len()),
+            };
+            self.recovery.require_witnesses(partition, witnesses);
+            if let Some(quorum) = self.saved.quorum(partition) {
+                self.recovery.require_cover(partition, quorum.clone());
+            }
+        } else {
+            self.recovery.forget(partition);
+        }
+    }
+
+    /// Recovers all copies again, because this node may have missed writes. They do not count meanwhile.
+    pub(super) fn recover_all(&mut self) {
+        let Some(layout) = self.shared.topology().layout().cloned() else { return };
+        for partition in Partition::all() {
+            if self.owned[partition.index()] {
+                self.shared.roles.set_synced(partition, false);
+                self.recovery.forget(partition);
+                self.set_ownership(&layout, partition, true);
+                self.recovery.mark_stale(partition);
+            }
+        }
+        self.count_synced();
+        self.has_progress = true;
+    }
+
+    /// Publishes the share of this node's copies that are complete.
+    pub(super) fn count_synced(&self) {
+        let owned = self.owned.iter().filter(|owned| **owned).count();
+        debug_assert!(self.recovery.len() <= owned, "only owned partitions are recovered");
+        let copied = owned.saturating_sub(self.recovery.len());
+        self.shared.demand.set_counting(copied < owned);
+        let permille = (copied * 1000).checked_div(owned).unwrap_or(1000);
+        self.shared.synced_permille.store(permille as u16, Ordering::Relaxed);
+    }
+
+    /// Sends fetches for the incomplete copies.
+    pub(super) fn fetch(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        self.fetcher.send(now, &mut self.recovery, &self.saved, calls, effects);
+    }
+
+    /// Handles a reply to a fetch that is not a page.
+    pub(super) fn on_fetch_refused(&mut self, now: Now, from: Slot, fetch: &PendingFetch) {
+        self.fetcher.on_refused(now, from, fetch);
+        self.on_fetch_lost(now, from);
+    }
+
+    pub(super) fn on_fetch_lost(&mut self, now: Now, from: Slot) {
+        self.recovery.on_lost(now.mono, from);
+    }
+
+    /// Extends the timeout of a fetch, because a part of its page has arrived.
+    pub(super) fn on_fetch_progress(&mut self, now: Now, from: Slot) {
+        self.recovery.on_progress(now.mono, from);
+    }
+
+    /// Stores a fetched page. Versions alone decide between entries, because this copy does not count yet.
+    pub(super) fn on_page(&mut self, now: Now, from: Slot, mut page: FetchReply, fetch: &PendingFetch) {
+        self.shared.merge_flushes_of(&page);
+        let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
+        self.fetcher.on_page(bytes);
+        self.shared.counters.control.recovery_bytes.add(bytes as u64);
+        self.log.on_page(page.entries.len(), bytes);
+        self.refuse_restarted(&mut page, fetch);
+        let mut tokens = self.tokens_shown(now, &mut page, &fetch.ranges);
+        tokens.extend(self.apply_delta(from, &page, &fetch.listed));
+        tokens.sort_unstable();
+        self.take_known(now, &mut page, &fetch.known);
+        page.popular.sort_unstable_by_key(|(token, _)| *token);
+        for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
+            self.shared.clock.observe(entry.version.stamp);
+            self.shared.store.apply_cold(now.cluster, key, None, entry);
+            // At once, because the rest of the page may evict the item.
+            let token = key.digest().token();
+            if let Ok(index) = page.popular.binary_search_by_key(&token, |(token, _)| *token) {
+                self.shared.store.raise_popularity(token, page.popular[index].1);
+            }
+        }
+        for fetched in &page.partitions {
+            if let (Ok(state), true) = (fetched.state, self.owned[fetched.partition.index()]) {
+                self.shared.store.raise_promised(fetched.partition, state.promised);
+            }
+        }
+        self.recovery.on_page(now.mono, from, &page.partitions, &tokens);
+        self.empty_outdated(&page.partitions, page.delta.is_some());
+        self.has_progress = true;
+    }
+
+    /// The tokens of the entries that a page shows its source to hold.
+    ///
+    /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that
+    /// time. If this copy has changed since, the partition is fetched again.
+    fn tokens_shown(&self, now: Now, page: &mut FetchReply, wants: &[FetchRange]) -> Vec<Token> {
+        let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
+        for (fetched, want) in page.partitions.iter_mut().zip(wants) {
+            let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
+            let was_skipped = want.cursor == 0 && want.digest == state.digest && state.digest != 0;
+            if !was_skipped || state.eviction_mark == EvictionMark::NONE {
+                continue;
+            }
+            let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
+            if self.shared.store.digest(partition) == state.digest {
+                tokens.extend(held.into_iter().map(|(token, _)| token));
+            } else {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+        tokens
+    }
+
+    /// Marks a page as refused for the partitions that have started again since it was requested. It leaves out what
+    /// this node held then, and may come from a saved copy that nothing proves any more.
+    fn refuse_restarted(&self, page: &mut FetchReply, fetch: &PendingFetch) {
+        for (index, fetched) in page.partitions.iter_mut().enumerate() {
+            if fetch.attempts.get(index) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
+                fetched.state = Err(Refusal::Busy);
+                page.entries.retain(|(key, _)| key.partition() != fetched.partition);
+            }
+        }
+    }
+
+    /// Applies the results of a delta request besides its entries. Returns the tokens that they show the source to
+    /// hold.
+    fn apply_delta(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
+        let Some(delta) = &page.delta else { return Vec::new() };
+        self.saved.note_single_copies(delta.acknowledges_single_copies);
+        let mut tokens = Vec::new();
+        for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
+            let partition = fetched.partition;
+            match result {
+                DeltaResult::Rebuilt => self.give_up_saved(partition),
+                _ if fetched.state.is_err() => continue,
+                DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
+                DeltaResult::Compared { withheld, .. } => {
+                    for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
+                        self.evict_if_contested(token, version);
+                        self.shared.store.evict_if(token, version, &|held| held < version);
+                    }
+                }
+                DeltaResult::Refused => {}
+            }
+            tokens.extend(delta::tokens_found(result, listed));
+        }
+        for (key, entry) in &page.entries {
+            self.evict_if_contested(key.digest().token(), entry.version);
+        }
+        tokens
+    }
+
+    /// Evicts an entry of a saved copy if its ballot and its stamp disagree about the order with `other`. A replica
+    /// that acknowledges writes on its own may have missed a term, so that the later of two writes has the lower
+    /// version. A saved copy then keeps neither.
+    fn evict_if_contested(&self, token: Token, other: Version) {
+        if self.saved.knows_single_copies() && self.saved.quorum(token.partition()).is_some() {
+            let is_contested =
+                |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
+            self.shared.store.evict_if(token, other, &is_contested);
+        }
+    }
+
+    /// Removes the items that came without their values from a page, and confirms their local values. If one is gone
+    /// since it was listed, that part is fetched again.
+    fn take_known(&self, now: Now, page: &mut FetchReply, known: &[(u64, Version)]) {
+        let named = page.entries.extract_if(.., |(key, entry)| {
+            matches!(entry.body, Body::Item(_))
+                && entry.value_len() == 0
+                && known.binary_search(&(key.digest().token().0, entry.version)).is_ok()
+        });
+        let store = &self.shared.store;
+        for (key, entry) in named.filter(|(key, _)| self.owned[key.partition().index()]) {
+            self.shared.clock.observe(entry.version.stamp);
+            if store.version(now.cluster, &key, false) < Some(entry.version)
+                && !store.confirm_unverified(now.cluster, &key, &entry)
+            {
+                let of_key = page.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition());
+                of_key.for_each(|fetched| fetched.state = Err(Refusal::Busy));
+            }
+        }
+    }
+
+    /// Empties a copy if a replica had to drop the tombstones of items that were deleted while this node was absent. A
+    /// saved copy is also emptied if the source has not reported whether its own was rebuilt meanwhile.
+    fn empty_outdated(&mut self, partitions: &[FetchedPartition], is_delta: bool) {
+        for fetched in partitions {
+            let partition = fetched.partition;
+            if fetched.state.is_ok() && !is_delta {
+                self.give_up_saved(partition);
+            }
+            let has_dropped = fetched.state.as_ref().is_ok_and(|state| state.dropped > Stamp::ZERO);
+            if has_dropped && self.recovery.must_empty(partition) {
+                self.start_empty(partition);
+                self.shared.counters.control.partitions_emptied.increment();
+            }
+        }
+    }
+
+    /// Marks the copies that are complete now as synced, at each tick. Returns the epoch once all of its copies are.
+    pub(super) fn finish_recovered(
+        &mut self,
+        now: Now,
+        peers: &mut PeerMonitor,
+        repair: &mut AntiEntropy,
+    ) -> Option<Epoch> {
+        let epoch = self.shared.topology().epoch();
+        if self.recovery.is_empty() {
+            peers.stop_counting_majority();
+        } else if !self.saved.is_querying() {
+            let statuses = peers.source_statuses(now);
+            // The check scans thousands of partitions, so it runs only if something has changed.
+            if std::mem::take(&mut self.has_progress) || statuses != self.last_statuses {
+                // A replica that has left the ring sends nothing. The next config names other sources.
+                let status = |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down);
+                let single_copies = self.saved.knows_single_copies();
+                if self.saved.has_candidates() {
+                    self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.give_up_saved(of));
+                }
+                let recovered = self.recovery.take_recovered(single_copies, status);
+                recovered.iter().for_each(|recovered| self.mark_synced(now, epoch, recovered, repair));
+                self.last_statuses = statuses;
+                if !recovered.is_empty() {
+                    self.count_synced();
+                }
+            }
+        }
+        self.log.on_pending(now.mono, self.recovery.len());
+        let is_new = self.recovery.is_empty() && self.reported_epoch < epoch && self.shared.topology().me().is_some();
+        if is_new {
+            self.reported_epoch = epoch;
+        }
+        is_new.then_some(epoch)
+    }
+
+    fn mark_synced(&mut self, now: Now, epoch: Epoch, recovered: &RecoveredPartition, repair: &mut AntiEntropy) {
+        let (partition, witnesses) = (recovered.partition, &recovered.witnesses);
+        debug_assert!(self.owned[partition.index()], "only owned partitions are recovered");
+        let mark = witnesses.eviction_mark();
+        if mark != EvictionMark::NONE {
+            self.shared
+                .store
+                .inherit_eviction_mark(partition, mark, &|token, version| witnesses.proves(token, version));
+        }
+        self.was_complete[partition.index()] = true;
+        if !self.shared.roles.is_synced(partition) && self.saved.on_complete(now.cluster, partition) {
+            self.log.on_kept();
+        }
+        // Before the copy gets its new number: a replica that sees the number compares with what is known of the copy.
+        repair.on_copy_rebuilt(partition);
+        let latest = self.shared.clock.latest();
+        self.shared.roles.set_copied(partition, latest.0);
+        self.shared.store.reset_settled(partition, latest);
+        // In a new ring nobody has any data, so nothing is lost.
+        let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
+        self.shared.counters.control.partitions_refounded.add(u64::from(lost));
+    }
+
+    /// Drops unverified values on disk that no replica will confirm any more. Runs at each tick.
+    pub(super) fn drop_unverified(&self) {
+        if self.shared.topology().me().is_some() {
+            self.shared.store.drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
+        }
+    }
+
+    /// Empties a copy that does not count, and fetches all of it if it is pending.
+    fn start_empty(&mut self, partition: Partition) {
+        let (store, topology) = (&self.shared.store, self.shared.topology());
+        let promised = store.promised(partition);
+        store.clear_partition(partition);
+        if self.owned[partition.index()] {
+            store.raise_promised(partition, promised);
+        }
+        self.was_complete[partition.index()] = false;
+        self.saved.forget(partition);
+        let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
+        self.recovery.restart(partition, witnesses_to_copy(replicas));
+    }
+
+    /// Answers a plain fetch or a refetch.
+    pub(super) fn send_page(
+        &mut self,
+        now: Now,
+        to: (LinkId, RequestId),
+        fetch: &FetchRequest,
+        known: KnownEntries<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
+        // The requester must not start a partition empty while this node's saved copy may yet count.
+        for fetched in &mut page.0.partitions {
+            if fetched.state == Err(Refusal::Recovering) && self.saved.may_keep(fetched.partition) {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+        self.pages.send(to, page, effects);
+    }
+
+    /// Answers a delta request.
+    pub(super) fn send_delta(
+        &mut self,
+        now: Now,
+        to: (LinkId, RequestId),
+        request: &DeltaRequest,
+        effects: &mut Vec<Effect>,
+    ) {
+        let offer = |of| self.saved.offer(of, self.shared.roles.is_synced(of), request.saved);
+        let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &offer);
+        if let Some(delta) = &mut page.0.delta {
+            delta.acknowledges_single_copies = self.acknowledges_single_copies();
+        }
+        self.pages.send(to, page, effects);
+    }
+
+    /// Continues a page that waits for a value from disk.
+    pub(super) fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
+        self.pages.on_read(now.mono, read, loaded, effects);
+    }
+
+    /// How this node last stopped.
+    pub(super) fn last_stop(&self) -> &LastStop {
+        self.saved.last_stop()
+    }
+
+    /// Records how a founder of the ring last stopped.
+    pub(super) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
+        self.saved.on_last_stop(from, stop);
+    }
+
+    /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
+    pub(super) fn check_saved(&mut self, now: Now, layout: &Layout) {
+        if let Some(verdict) = self.saved.on_config(now.mono, layout, &self.shared.settings().name) {
+            self.apply_verdict(verdict);
+        }
+    }
+
+    /// Decides on the saved copies once the founders of a new ring have reported how they last stopped. Returns the
+    /// founders to query now.
+    pub(super) fn poll_last_stops(&mut self, now: Now) -> Vec<NodeName> {
+        if !self.saved.is_querying() {
+            return Vec::new();
+        }
+        let Some(layout) = self.shared.topology().layout().cloned() else { return Vec::new() };
+        if let Some(verdict) = self.saved.next_verdict(now.mono, &layout, &self.shared.settings().name) {
+            self.apply_verdict(verdict);
+            for partition in Partition::all() {
+                self.set_ownership(&layout, partition, self.owned[partition.index()]);
+            }
+            self.has_progress = true;
+        }
+        self.saved.founders_to_query(now.mono)
+    }
+
+    fn apply_verdict(&mut self, verdict: SavedCopyVerdict) {
+        let dropped = match verdict {
+            SavedCopyVerdict::Keep(saved) => {
+                // Not earlier: the flushes must not reach another ring, and only now is the clock right for a delayed
+                // one.
+                self.shared.merge_flush(saved.flush);
+                self.shared.merge_prefixes(&saved.prefixes);
+                let mut partitions = saved.partitions;
+                partitions.retain(|partition| self.saved.quorum(*partition).is_none());
+                partitions
+            }
+            SavedCopyVerdict::Drop(partitions, reason) => {
+                tracing::warn!("dropping the saved items of {} partitions: {reason}", partitions.len());
+                partitions
+            }
+        };
+        for partition in dropped {
+            self.start_empty(partition);
+        }
+    }
+
+    /// Empties a partition if its copy is a saved one that does not count yet.
+    fn give_up_saved(&mut self, partition: Partition) {
+        if self.saved.quorum(partition).is_some() {
+            self.log.on_dropped();
+            self.start_empty(partition);
+        }
+    }
+
+    /// Whether this node's settings let one replica acknowledge a write, or did so before a stop whose copies are still
+    /// candidates.
+    fn acknowledges_single_copies(&self) -> bool {
+        self.shared.has_allowed_single_copies() || (self.saved.has_candidates() && self.saved.knows_single_copies())
+    }
+
+    /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members.
+    pub(super) fn to_saved(&self, now: Now, majority_seen_at: Mono) -> Option<SavedCopies> {
+        let topology = Arc::clone(&self.shared.topology());
+        let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
+        let partitions: Vec<_> = Partition::all().filter(|of| self.shared.roles.is_synced(*of)).collect();
+        let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
+        let isolated = now.mono.since(majority_seen_at);
+        let provenance = Provenance {
+            ring: layout.config.ring_id,
+            complete_since: partitions.iter().map(|of| self.saved.complete_since(*of)).max().unwrap_or_default(),
+            counted_until: UnixMillis(
+                (now.cluster.0 + margin.as_millis() as u64).saturating_sub(isolated.as_millis() as u64),
+            ),
+        };
+        Some(SavedCopies {
+            name: self.shared.settings().name.clone(),
+            config: (*layout.config).clone(),
+            provenance,
+            single_copies: self.acknowledges_single_copies(),
+            at: now.cluster,
+            wall_ahead_ms: self.shared.wall_ahead().0,
+            latest: self.shared.clock.latest(),
+            flush: self.shared.store.flush(),
+            prefixes: (**self.shared.store.prefixes().table()).clone(),
+            partitions,
+        })
+    }
+}

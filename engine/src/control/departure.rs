@@ -1,0 +1,373 @@
+//! This node's own departure: the process must stop, or the node leaves the ring for good.
+//!
+//! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's
+//! votes. If a member is absent, that takes its return or its removal, which this node proposes. Nodes that stop at the
+//! same time exit in the order of their names, each as if the earlier ones had exited. If all stop, none waits.
+//!
+//! If it has the only copy (N is 1), or the other member of a ring of two would be left without a majority, it leaves
+//! the ring and joins again at its next start: the others copy its share while it serves. That costs four ring configs
+//! for a restart, but needs no mechanism besides moves. If `--stop-wait` ends first, the move continues without this
+//! node, and what was not copied is lost.
+//!
+//! Other replicas are checked with an anti-entropy query without entries: a replica answers it only if its copy is
+//! complete, and every release supports it. `cluster::departure` decides which copies are needed, and the server ends
+//! the process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use memring_protocol::key::Partition;
+use memring_protocol::level::majority;
+use memring_protocol::message::{
+    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Refusal, Request, VersionList,
+};
+use memring_protocol::ring::{Epoch, MemberState, MemberStatus, RingMember};
+use memring_protocol::version::{Slot, Stamp};
+
+use super::calls::{CallKind, ControlCalls};
+use crate::cluster::departure::{CopyRequirement, OtherCopies, needed_to_stop};
+use crate::cluster::membership::Membership;
+use crate::cluster::quorum::Slots;
+use crate::cluster::ring::RingKeeper;
+use crate::effect::Effect;
+use crate::now::{Mono, Now};
+use crate::state::{DrainState, Layout, Shared, Topology};
+
+/// How often this node announces that it is stopping, because packets get lost.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a stopping node listens for others that stop at the same time. Meanwhile it announces its own stop at each
+/// tick.
+const ANNOUNCE_FOR: Duration = Duration::from_millis(300);
+
+/// How often a node that has to wait checks its partitions again. That takes a millisecond.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The fewest members of which one can be down.
+const FAULT_TOLERANT_MEMBERS: usize = 3;
+
+/// How long a node that has left the ring still answers. From its refusals others learn that its keys have moved.
+const LINGER: Duration = Duration::from_millis(300);
+
+/// How a departing member gets out of the ring that `topology` shows.
+pub(super) struct DeparturePlan<'a> {
+    /// Whether the keeper must request this node's removal now.
+    pub(super) starts_leave: bool,
+    topology: &'a Topology,
+    layout: &'a Layout,
+    me: Slot,
+    others: OtherMembers,
+    /// Whether the others must copy this node's share before it stops.
+    hands_over: bool,
+}
+
+/// The other members, as a departing node sees them.
+struct OtherMembers {
+    /// The members that are up, and neither stop nor leave.
+    staying: BTreeSet<Slot>,
+    /// The staying members, and those that wait for this node before they stop.
+    outlasting: BTreeSet<Slot>,
+    /// Whether nobody stays. If some members seem to have failed, a majority must be stopping with this node, or it may
+    /// merely be cut off.
+    is_shutdown: bool,
+}
+
+/// The state of a stop or a drain. The default is a node that stays.
+#[derive(Debug, Default)]
+pub(super) struct Departure {
+    /// The partitions of the open query to each replica, with the epoch of the query.
+    queries: BTreeMap<Slot, (Epoch, Vec<Partition>)>,
+    /// When it stops in any case. `None`: it leaves the ring, and runs until it is stopped.
+    give_up_at: Option<Mono>,
+    copies: OtherCopies,
+    announce_at: Mono,
+    /// When the stop was requested.
+    requested_at: Mono,
+    /// The members that have been up at some time since the departure began.
+    seen_up: BTreeSet<Slot>,
+    /// When it next checks all partitions unprompted.
+    check_at: Mono,
+    /// Whether the log shows what the stop waits for.
+    has_logged_wait: bool,
+    /// Whether it has requested to leave the ring.
+    is_leaving: bool,
+    /// Since when it is no member.
+    out_since: Option<Mono>,
+    total: usize,
+    left: usize,
+    may_stop: bool,
+}
+
+impl Departure {
+    /// Whether the node is stopping or draining.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_stopping() || self.is_leaving
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.give_up_at.is_some()
+    }
+
+    /// Begins a stop that waits for the others for at most `wait`.
+    pub(super) fn begin_stop(&mut self, now: Now, wait: Duration) {
+        (self.requested_at, self.give_up_at) = (now.mono, Some(now.mono.after(wait)));
+    }
+
+    pub(super) fn begin_drain(&mut self) {
+        self.is_leaving = true;
+    }
+
+    pub(super) fn cancel_drain(&mut self, shared: &Shared) {
+        debug_assert!(!self.is_stopping(), "a stop cannot be cancelled");
+        *self = Self { queries: std::mem::take(&mut self.queries), ..Self::default() };
+        self.publish(shared);
+    }
+
+    /// Whether this tick should check the departure. A node that has to wait does so less often.
+    pub(super) fn is_check_due(&self, now: Now) -> bool {
+        let is_waiting = self.has_logged_wait && self.give_up_at.is_some_and(|at| now.mono < at);
+        !is_waiting || self.check_at <= now.mono
+    }
+
+    /// Returns whether to announce the stop now, and schedules the next announcement.
+    pub(super) fn take_announcement(&mut self, now: Now) -> bool {
+        let is_due = self.is_stopping() && self.announce_at <= now.mono;
+        if is_due {
+            self.announce_at = now.mono.after(if self.is_announcing(now) { ANNOUNCE_FOR / 6 } else { ANNOUNCE_EVERY });
+        }
+        is_due
+    }
+
+    fn is_announcing(&self, now: Now) -> bool {
+        now.mono.since(self.requested_at) < ANNOUNCE_FOR
+    }
+
+    /// Begins a check, and decides whether this node must leave the ring. `None` if it is no member.
+    pub(super) fn plan<'a>(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        topology: &'a Topology,
+        membership: &Membership,
+    ) -> Option<DeparturePlan<'a>> {
+        self.check_at = now.mono.after(CHECK_EVERY);
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else {
+            let since = *self.out_since.get_or_insert(now.mono);
+            self.left = 0;
+            self.may_stop = !self.is_leaving || now.mono.since(since) >= LINGER;
+            return None;
+        };
+        self.out_since = None;
+        let others = self.others(shared, topology, membership, layout, me);
+        let must_leave =
+            layout.replica_count() == 1 || (!self.is_announcing(now) && leaves_ring_of_two(shared, layout, me));
+        let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());
+        let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
+        let starts_leave = hands_over && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
+        if starts_leave {
+            self.is_leaving = true;
+            let reason = match layout.replica_count() {
+                1 => "this node has the only copy of some data",
+                _ => "the other member would have no majority alone",
+            };
+            tracing::info!("{reason}: this node leaves the ring until its next start");
+        }
+        Some(DeparturePlan { starts_leave, topology, layout, me, others, hands_over })
+    }
+
+    /// Decides whether the node may exit, and queries the replicas whose copies it still waits for.
+    pub(super) fn check_copies(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        plan: &DeparturePlan<'_>,
+        keeper: &mut RingKeeper,
+        calls: &mut ControlCalls,
+        effects: &mut Vec<Effect>,
+    ) {
+        let DeparturePlan { topology, layout, me, ref others, hands_over, .. } = *plan;
+        let requirements = requirements(shared, layout, me, hands_over, &others.outlasting);
+        self.copies.set_epoch(layout.config.epoch);
+        self.copies.retain(|slot| topology.is_up(slot));
+        for slot in &others.outlasting {
+            let holds_all = layout.config.member(*slot).is_some_and(|member| shared.has_synced(member, layout));
+            self.copies.set_all_complete(*slot, holds_all);
+        }
+        (self.total, self.left) = (requirements.len(), self.copies.unmet(&requirements));
+        // A node that hands its share over is safe to stop once it is no member.
+        let has_successors = !hands_over && self.left == 0 && keeps_majority(layout, me, &others.outlasting);
+        let is_safe = others.is_shutdown || (has_successors && !self.is_announcing(now) && layout.replica_count() > 1);
+        let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
+        self.decide_stop(now, shared, is_safe || is_joiner, plan, keeper);
+        self.query_copies(now, shared, topology, &requirements, calls, effects);
+    }
+
+    /// Lets a stopping node exit if that is safe or its time is over. Until then it has absent members removed where
+    /// that helps.
+    fn decide_stop(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        is_safe: bool,
+        plan: &DeparturePlan<'_>,
+        keeper: &mut RingKeeper,
+    ) {
+        let Some(give_up_at) = self.give_up_at else { return };
+        let (waited, time_left) = (now.mono.since(self.requested_at), give_up_at.since(now.mono));
+        let Self { left, total, .. } = *self;
+        let lack = || match left {
+            0 => "the other nodes are not enough for a majority of the ring".to_owned(),
+            _ => format!("{left} of {total} partitions have too few copies on other nodes"),
+        };
+        let is_late = time_left.is_zero();
+        if !is_safe && is_late && !self.may_stop {
+            tracing::warn!("{}: stopping anyway", lack());
+        } else if !is_safe && waited >= ANNOUNCE_EVERY && !std::mem::replace(&mut self.has_logged_wait, true) {
+            let seconds = time_left.as_secs();
+            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", lack());
+        }
+        self.may_stop |= is_late || is_safe;
+        let remaining = 1 + plan.others.outlasting.len();
+        let are_enough = remaining >= usize::from(plan.layout.config.replicas).max(FAULT_TOLERANT_MEMBERS);
+        // A ring with fewer copies is better than one without a majority. But nodes that keep their items are expected
+        // back.
+        let is_last_resort = waited >= time_left && !shared.settings().keeps_items;
+        keeper.replace_absent(!self.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
+    }
+
+    /// Publishes the progress, and whether the process may exit.
+    pub(super) fn publish(&self, shared: &Shared) {
+        let state = match (self.is_leaving, self.out_since) {
+            (false, _) => DrainState::None,
+            (true, None) => DrainState::Draining,
+            (true, Some(_)) => DrainState::Drained,
+        };
+        shared.note_departure(state, (self.left, self.total), self.may_stop);
+    }
+
+    /// Classifies the other members. One that had stopped before this departure does not count as stopping with this
+    /// node.
+    fn others(
+        &mut self,
+        shared: &Shared,
+        topology: &Topology,
+        membership: &Membership,
+        layout: &Layout,
+        me: Slot,
+    ) -> OtherMembers {
+        let stopping: BTreeSet<_> =
+            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
+        for RingMember { name, slot, standing: status, .. } in
+            layout.config.members.iter().filter(|member| member.slot != me)
+        {
+            if shared.is_down(topology, *slot) {
+                let has_stopped = topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting);
+                has_failed |= !has_stopped;
+                going += usize::from(has_stopped && self.seen_up.contains(slot));
+                continue;
+            }
+            self.seen_up.insert(*slot);
+            if *status == MemberStatus::Leaving {
+                going += 1;
+            } else if stopping.contains(name) {
+                going += 1;
+                outlasting.extend(Some(*slot).filter(|_| *name > shared.settings().name));
+            } else {
+                staying.insert(*slot);
+                outlasting.insert(*slot);
+            }
+        }
+        let is_shutdown = staying.is_empty() && (!has_failed || going >= majority(layout.config.members.len()));
+        OtherMembers { staying, outlasting, is_shutdown }
+    }
+
+    fn query_copies(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        topology: &Topology,
+        requirements: &[CopyRequirement],
+        calls: &mut ControlCalls,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(me) = topology.me() else { return };
+        for (slot, partitions) in self.copies.next_queries(now.mono, requirements) {
+            let Some(peer) = topology.peer(slot).filter(|_| shared.is_usable(topology, slot)) else {
+                self.copies.on_lost(now.mono, slot);
+                continue;
+            };
+            let (epoch, latest) = (topology.epoch(), shared.clock.latest());
+            let query = AntiEntropyQuery::Lists(partitions.iter().map(|partition| empty_list(*partition)).collect());
+            let request = AntiEntropyRequest { epoch, sender: me, latest, query };
+            self.queries.insert(slot, (epoch, partitions));
+            calls.send(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
+        }
+    }
+
+    /// Records a replica's reply, which is `None` if it is lost or of the wrong kind. Returns whether to check the
+    /// departure again.
+    pub(super) fn on_reply(&mut self, now: Now, shared: &Shared, from: Slot, reply: Option<AntiEntropyReply>) -> bool {
+        let Some((epoch, partitions)) = self.queries.remove(&from).filter(|_| self.is_active()) else { return false };
+        let Some(AntiEntropyReply { latest, result: AntiEntropyResult::Lists(found) }) = reply else {
+            self.copies.on_lost(now.mono, from);
+            return false;
+        };
+        shared.clock.observe(latest);
+        // Only a replica with a complete copy can be busy.
+        let holds = |result: &Result<_, Refusal>| matches!(result, Ok(_) | Err(Refusal::Busy));
+        let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
+        self.copies.on_reply(now.mono, epoch, from, &answers);
+        true
+    }
+}
+
+/// Whether this node leaves a ring of two when it stops. Without `--join` it would not find the ring again. If no
+/// level needs both members, a node that keeps its items can stay.
+fn leaves_ring_of_two(shared: &Shared, layout: &Layout, me: Slot) -> bool {
+    let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
+    let can_stay = || shared.settings().keeps_items && shared.needs_only_one_copy(&shared.topology());
+    voters.len() == 2 && voters.contains(&me) && shared.settings().joining && !can_stay()
+}
+
+/// The partitions that this node holds, and the replicas that must hold them when it goes.
+fn requirements(
+    shared: &Shared,
+    layout: &Layout,
+    me: Slot,
+    hands_over: bool,
+    staying: &BTreeSet<Slot>,
+) -> Vec<CopyRequirement> {
+    let requirement = |partition: Partition| {
+        let replicas = layout.replicas(partition);
+        if !replicas.contains(&me) {
+            return None;
+        }
+        if !hands_over {
+            let others: Slots = replicas.iter().copied().filter(|slot| staying.contains(slot)).collect();
+            let is_held = shared.roles.is_synced(partition);
+            return is_held.then(|| CopyRequirement::for_stop(partition, replicas.len(), others));
+        }
+        match layout.next_replicas(partition) {
+            Some(next) => {
+                let successors = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
+                Some(CopyRequirement::for_leave(partition, successors))
+            }
+            // The move has not begun, or another member's move is under way.
+            None => Some(CopyRequirement { partition, others: Slots::new(), needed: 1 }),
+        }
+    };
+    Partition::all().filter_map(requirement).collect()
+}
+
+/// Whether the members that outlast this node can still change the ring.
+fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> bool {
+    let remaining = layout.config.voters().filter(|voter| voter.slot != me && outlasting.contains(&voter.slot));
+    remaining.count() >= needed_to_stop(layout.config.voters().count())
+}
+
+/// A list that has no entries and requests none.
+fn empty_list(partition: Partition) -> VersionList {
+    let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
+    VersionList { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }
+}

@@ -1,0 +1,471 @@
+//! Pings the peers, and tracks which of them answer.
+//!
+//! Peers in use are pinged often, the others round-robin. Before there is a ring, only a few nodes are pinged, for
+//! their clocks. A ping and its reply carry the sender's status: its clocks, its flushes, and how complete its copies
+//! are. A node whose status has changed pings every peer once, so that no node must poll all others.
+//!
+//! The replies, and what the workers have seen, decide which peers this node avoids and which it queries last. Together
+//! with gossip's verdicts they also show whether this node is in contact with a majority of the ring.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use memring_protocol::flush::FlushState;
+use memring_protocol::gossip::NodeId;
+use memring_protocol::level::majority;
+use memring_protocol::message::{ControlRequest, NodeStatus, Request};
+use memring_protocol::ring::MemberState;
+use memring_protocol::version::Slot;
+
+use super::calls::{CallKind, ControlCalls};
+use super::clocks::TimeSync;
+use crate::cluster::health::{PING_EVERY, PeerHealth, Trust};
+use crate::cluster::membership::MemberView;
+use crate::cluster::ping_schedule::{FAST_PING_EVERY, PingCandidate, PingSchedule};
+use crate::cluster::recovery::SourceStatus;
+use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
+use crate::effect::Effect;
+use crate::now::{Mono, Now};
+use crate::state::flush_sync::FLUSH_SYNC_TTL;
+use crate::state::peers::CALL_TIMEOUT;
+use crate::state::topology::TopologyPeer;
+use crate::state::{PingReport, Shared, Topology};
+
+/// How long a peer counts as in use after a request: until no operation can wait for the reply any more.
+const USED_FOR: Duration = CALL_TIMEOUT;
+
+/// How often a node without a ring samples other clocks. A sample stays valid for longer.
+const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// With fewer replies than this in a window, pings show how fast a peer is.
+const REPLIES_MIN: u64 = 8;
+
+/// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the control thread has seen of one peer.
+#[derive(Debug, Default)]
+struct PeerRecord {
+    health: PeerHealth,
+    /// The number of replies and their total time at the end of the last window.
+    replies_before: (u64, u64),
+    /// The number of answered pings in this window, and their total time in microseconds.
+    pongs: (u64, u64),
+    /// When the last answered ping was sent.
+    answered_at: Option<Mono>,
+    /// The version of this node's status that the peer has received.
+    acked_version: u64,
+    /// Whether the peer has sent its status since this node knows it.
+    has_status: bool,
+}
+
+/// Pings the peers, and publishes their health and liveness to the workers.
+pub(super) struct PeerMonitor {
+    shared: Arc<Shared>,
+    peers: BTreeMap<SocketAddr, PeerRecord>,
+    schedule: PingSchedule,
+    slow_peers: SlowPeerDetector<SocketAddr>,
+    window_ends: Mono,
+    /// Since when every tick was on time.
+    awake_since: Mono,
+    /// When this process resumed after a long pause, until enough members have answered it.
+    woke_at: Option<Mono>,
+    /// The part of this node's status that peers must learn soon: synced copies, flushes and prefix flushes.
+    advertised: Option<(u16, FlushState, u64)>,
+    /// Rises with each change of `advertised`.
+    status_version: u64,
+    /// Ring members that are not up, and since when.
+    absent_since: BTreeMap<Slot, Mono>,
+    /// When a majority of the ring last answered, as far as this node knows.
+    majority_seen_at: Mono,
+    /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
+    counts_majority: bool,
+}
+
+impl PeerMonitor {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            peers: BTreeMap::new(),
+            schedule: PingSchedule::default(),
+            slow_peers: SlowPeerDetector::default(),
+            window_ends: Mono(0),
+            awake_since: Mono(0),
+            woke_at: None,
+            advertised: None,
+            status_version: 0,
+            absent_since: BTreeMap::new(),
+            majority_seen_at: Mono(0),
+            counts_majority: false,
+        }
+    }
+
+    /// The status that this node advertises in pings and pongs.
+    pub(super) fn status(&self, now: Now, time: &TimeSync) -> NodeStatus {
+        NodeStatus {
+            name: self.shared.settings().name.clone(),
+            generation: self.shared.settings().generation,
+            epoch: self.shared.topology().epoch(),
+            synced_permille: self.shared.synced_permille.load(Ordering::Relaxed),
+            now: now.cluster,
+            is_cluster_time: time.is_synchronized(),
+            wall: time.own_wall(now),
+            // Read before the flush state, which then covers what the table has dropped for it.
+            prefix_digest: Some(self.shared.store.prefixes().digest()),
+            flush: self.shared.store.flush(),
+        }
+    }
+
+    /// Sends the pings that are due: to the members, or without a ring to `clock_sources`. Returns whether any peer
+    /// needs more than the idle rate.
+    pub(super) fn ping(
+        &mut self,
+        now: Now,
+        time: &TimeSync,
+        clock_sources: Vec<SocketAddr>,
+        calls: &mut ControlCalls,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let topology = Arc::clone(&self.shared.topology());
+        let (due, is_busy) = match topology.layout() {
+            Some(_) => self.due_members(now, &topology),
+            None => (self.due_clocks(now, clock_sources), true),
+        };
+        if due.is_empty() {
+            return is_busy;
+        }
+        let (status, status_version) = (self.status(now, time), self.status_version);
+        for peer in due {
+            self.peers.entry(peer).or_default().health.on_ping(now.mono);
+            let request = Request::Control(ControlRequest::Ping(status.clone()));
+            calls.send(now, peer, CallKind::Ping { sent: now.mono, status_version }, request, effects);
+        }
+        is_busy
+    }
+
+    fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
+        self.update_status_version();
+        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        // Each node begins its list after itself: see `PingSchedule::due`.
+        let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
+        let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
+        let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
+        let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));
+        let counted_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
+        let pinged = up.map(|(slot, peer)| {
+            let peer = peer.address;
+            let is_counted = || !self.counts_majority || self.answered_at(peer).is_some_and(|at| at >= counted_since);
+            PingCandidate {
+                peer,
+                last_ping: self.last_ping(peer),
+                is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
+                is_doubted: self.is_awaited(peer) || self.shared.peers.trust_of(peer) != Trust::Trusted,
+                is_urgent: !self.is_up_to_date(peer) || !is_counted(),
+            }
+        });
+        let pinged: Vec<PingCandidate<SocketAddr>> = pinged.collect();
+        let is_busy = pinged.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_urgent);
+        (self.schedule.due(now.mono, &pinged), is_busy)
+    }
+
+    fn due_clocks(&self, now: Now, clock_sources: Vec<SocketAddr>) -> Vec<SocketAddr> {
+        let is_due = |peer: &SocketAddr| {
+            let every = if self.is_awaited(*peer) { PING_EVERY } else { CLOCK_SAMPLE_EVERY };
+            self.last_ping(*peer).is_none_or(|last| now.mono.since(last) >= every)
+        };
+        clock_sources.into_iter().filter(is_due).collect()
+    }
+
+    fn update_status_version(&mut self) {
+        let synced_permille = self.shared.synced_permille.load(Ordering::Relaxed);
+        let current = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
+        self.status_version += u64::from(self.advertised.replace(current) != Some(current));
+    }
+
+    /// Records a peer's ping, which gets a pong. If gossip has not named the peer yet, its status cannot be stored, and
+    /// this node pings it later.
+    pub(super) fn on_ping(&mut self, status: &NodeStatus, time: &TimeSync) {
+        self.record_status(status, time);
+        let topology = self.shared.topology();
+        let member = topology.layout().and_then(|layout| layout.config.member_named(&status.name));
+        if let Some(peer) = member.and_then(|member| topology.peer(member.slot)) {
+            self.note_exchange(peer.address, self.status_version);
+        }
+    }
+
+    /// Records the reply to the ping that was sent to `from` at `sent`.
+    pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
+        // Apply lost links first: if a worker has lost its link since, this answer is older than the loss.
+        self.take_lost();
+        self.change(from, |record| {
+            record.health.on_pong(now.mono, sent);
+            record.answered_at = record.answered_at.max(Some(sent));
+            record.pongs.0 += 1;
+            record.pongs.1 += now.mono.since(sent).as_micros() as u64;
+        });
+    }
+
+    /// Records the status in a peer's ping or pong, and applies its flushes.
+    pub(super) fn record_status(&self, status: &NodeStatus, time: &TimeSync) {
+        if let Some(mut report) = self.shared.ping_reports.get_mut(status.name.as_str()) {
+            (report.epoch, report.synced_permille) = (status.epoch, status.synced_permille);
+        }
+        // Without the cluster's time this node cannot schedule a flush.
+        if time.is_synchronized() {
+            self.shared.merge_flush(status.flush);
+        }
+    }
+
+    /// Records that a peer has sent its status, and has received this version of this node's.
+    pub(super) fn note_exchange(&mut self, peer: SocketAddr, status_version: u64) {
+        let record = self.peers.entry(peer).or_default();
+        (record.acked_version, record.has_status) = (status_version.max(record.acked_version), true);
+    }
+
+    /// Records that a connection to a peer was refused, reset or closed.
+    pub(super) fn on_link_lost(&mut self, now: Now, peer: SocketAddr) {
+        self.change(peer, |record| record.health.on_lost(now.mono));
+    }
+
+    fn take_lost(&mut self) {
+        for (peer, at) in self.shared.peers.take_lost() {
+            self.change(peer, |record| record.health.on_lost(at));
+        }
+    }
+
+    /// Updates every peer's circuit breaker and latency, once a tick. `was_paused` means that this tick came late.
+    pub(super) fn evaluate_health(&mut self, now: Now, was_paused: bool) {
+        if was_paused {
+            self.awake_since = now.mono;
+        }
+        self.take_lost();
+        let (slots, awake_since) = (self.slots(), self.awake_since);
+        for peer in self.peers.keys().copied().collect::<Vec<_>>() {
+            let unanswered_since = slots.get(&peer).and_then(|slot| self.shared.peers.waiting_since(*slot));
+            self.change(peer, |record| record.health.evaluate(now.mono, unanswered_since, awake_since));
+        }
+        if now.mono >= self.window_ends {
+            self.window_ends = now.mono.after(WINDOW);
+            self.evaluate_latency(&slots);
+        }
+    }
+
+    fn evaluate_latency(&mut self, slots: &BTreeMap<SocketAddr, Slot>) {
+        let Self { peers, slow_peers, .. } = self;
+        for (peer, record) in peers.iter_mut() {
+            let Some(slot) = slots.get(peer) else { continue };
+            let (took, sums) = self.shared.latency_since(*slot, record.replies_before, REPLIES_MIN);
+            record.replies_before = sums;
+            let (count, took_us) = std::mem::take(&mut record.pongs);
+            let pinged = (count > 0).then(|| Duration::from_micros(took_us / count.max(1)));
+            if let Some(took) = took.or(pinged) {
+                slow_peers.record(*peer, took);
+            }
+        }
+        slow_peers.evaluate();
+        let slow: Vec<SocketAddr> = slow_peers.slow().collect();
+        for peer in peers.keys() {
+            self.shared.peers.set_slow(*peer, slow.contains(peer));
+        }
+    }
+
+    fn slots(&self) -> BTreeMap<SocketAddr, Slot> {
+        let topology = self.shared.topology();
+        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        let address = |slot| Some((topology.peer(slot)?.address, slot));
+        members.iter().filter_map(|member| address(member.slot)).collect()
+    }
+
+    /// Updates the state of a peer, and notifies the workers if they must treat it differently.
+    fn change<T>(&mut self, peer: SocketAddr, what: impl FnOnce(&mut PeerRecord) -> T) {
+        let record = self.peers.entry(peer).or_default();
+        let before = (record.health.trips(), record.health.trust());
+        what(record);
+        let (trips, trust) = (record.health.trips(), record.health.trust());
+        // Only on a change: a worker may have lost its link since.
+        if (trips, trust) != before {
+            tracing::debug!(%peer, ?trust, "peer judged by its answers");
+            self.shared.peers.set_trust(peer, trust);
+            self.shared.peers.trips.fetch_add(trips - before.0, Ordering::Relaxed);
+        }
+    }
+
+    fn last_ping(&self, peer: SocketAddr) -> Option<Mono> {
+        self.peers.get(&peer)?.health.last_ping()
+    }
+
+    fn is_awaited(&self, peer: SocketAddr) -> bool {
+        self.peers.get(&peer).is_some_and(|record| record.health.is_awaited())
+    }
+
+    /// Whether a peer answers, as far as this node knows.
+    pub(super) fn is_responsive(&self, peer: SocketAddr) -> bool {
+        self.peers.get(&peer).is_none_or(|record| record.health.is_responsive())
+    }
+
+    fn answered_at(&self, peer: SocketAddr) -> Option<Mono> {
+        self.peers.get(&peer)?.answered_at
+    }
+
+    /// Whether a peer and this node know each other's current status.
+    fn is_up_to_date(&self, peer: SocketAddr) -> bool {
+        self.peers.get(&peer).is_some_and(|record| record.acked_version >= self.status_version && record.has_status)
+    }
+
+    /// Publishes gossip's members in the topology, and forgets all other peers.
+    pub(super) fn set_members(&mut self, now: Now, members: &[MemberView]) {
+        let topology = self.shared.topology();
+        let mut peers = Vec::new();
+        for member in members {
+            if let Some(mut report) = self.shared.ping_reports.get_mut(member.id.name.as_str()) {
+                report.client_port = member.id.client_port;
+                report.admin_port = member.id.admin_port;
+                if std::mem::replace(&mut report.generation, member.id.generation) != member.id.generation {
+                    // Another process has yet to report its copies.
+                    report.synced_permille = 0;
+                }
+            } else {
+                let NodeId { generation, client_port, admin_port, .. } = member.id;
+                let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
+                self.shared.ping_reports.insert(member.id.name.to_string(), report);
+            }
+            let Some(slot) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) else {
+                continue;
+            };
+            let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
+            peers.push((slot.slot, peer));
+        }
+        let refreshed = topology.with_peers(&peers);
+        drop(topology);
+        self.shared.set_topology(refreshed);
+        self.note_absent(now);
+        let addresses: BTreeSet<_> = members.iter().map(|member| member.id.peer).collect();
+        self.peers.retain(|address, _| addresses.contains(address));
+        self.slow_peers.retain(|address| addresses.contains(address));
+        self.shared.peers.retain(|address| addresses.contains(address));
+        let names: BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
+        self.shared.ping_reports.retain(|name, _| names.contains(name.as_str()));
+    }
+
+    fn note_absent(&mut self, now: Now) {
+        let topology = self.shared.topology();
+        let Some(layout) = topology.layout() else { return };
+        for member in &layout.config.members {
+            if topology.is_up(member.slot) {
+                self.absent_since.remove(&member.slot);
+            } else {
+                self.absent_since.entry(member.slot).or_insert(now.mono);
+            }
+        }
+        self.absent_since.retain(|slot, _| layout.config.member(*slot).is_some());
+    }
+
+    /// Forgets which members are absent, because their slots belong to a ring that this node has left.
+    pub(super) fn forget_absent(&mut self) {
+        self.absent_since.clear();
+    }
+
+    /// Publishes to the workers whether all members have recently reported their flushes.
+    pub(super) fn publish_flush_sync(&self) {
+        let topology = self.shared.topology();
+        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());
+        self.shared.flush_sync.update_all(others);
+    }
+
+    /// Detects a long pause of this process, at each tick. Its copies count again once a majority of the ring has
+    /// answered it. If nobody answers, it is cut off, and is treated like any node that is.
+    pub(super) fn check_pause(&mut self, now: Now) {
+        if !self.shared.has_run_recently(now.mono) {
+            self.shared.note_pause();
+        }
+        let topology = Arc::clone(&self.shared.topology());
+        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        if topology.was_paused() {
+            let woke_at = *self.woke_at.get_or_insert(now.mono);
+            let is_known = self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at > woke_at));
+            if !is_known && now.mono.since(woke_at) < RESUME_TIMEOUT {
+                return;
+            }
+            self.woke_at = None;
+            self.shared.set_topology(topology.with_paused(false));
+        }
+        self.shared.note_running(now.mono, members.len() > 1);
+    }
+
+    /// Whether a majority has answered within the last round of fast pings.
+    fn has_counted_majority(&self, now: Now) -> bool {
+        let since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64));
+        self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at >= since))
+    }
+
+    /// Whether this node and the members that are up and for which `holds` is true are a majority.
+    fn is_majority(&self, holds: impl Fn(SocketAddr) -> bool) -> bool {
+        let topology = self.shared.topology();
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return true };
+        let members = &layout.config.members;
+        let others = members.iter().filter(|member| member.slot != me && topology.is_up(member.slot));
+        let count = others.filter_map(|member| topology.peer(member.slot)).filter(|peer| holds(peer.address)).count();
+        1 + count >= majority(members.len())
+    }
+
+    /// How long a round of fast pings takes. In a very large ring some peers wait for the next round.
+    fn round_time(&self) -> Duration {
+        let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
+        (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
+    }
+
+    /// When a majority of the ring last answered, as far as this node knows.
+    pub(super) fn majority_seen_at(&self) -> Mono {
+        self.majority_seen_at
+    }
+
+    /// Forgets any time that this node has spent without a majority.
+    pub(super) fn reset_isolation(&mut self, now: Now) {
+        self.majority_seen_at = now.mono;
+    }
+
+    /// Returns true when this node regains a majority after it was cut off for as long as the others wait for a missing
+    /// replica. They may have continued without it, so it must recover all its copies.
+    pub(super) fn ends_long_isolation(&mut self, now: Now) -> bool {
+        if !self.is_majority(|peer| self.is_responsive(peer)) {
+            return false;
+        }
+        // The time counts from the last contact. A stopped process notices its absence only when it runs again, and a
+        // node that is cut off needs a round to notice.
+        let alone = now.mono.since(std::mem::replace(&mut self.majority_seen_at, now.mono));
+        alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after
+    }
+
+    /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
+    /// now on, because only a node with a majority may give that one up.
+    pub(super) fn source_statuses(&mut self, now: Now) -> BTreeMap<Slot, SourceStatus> {
+        let topology = Arc::clone(&self.shared.topology());
+        let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
+        self.counts_majority = members().any(|member| self.is_long_absent(now, member.slot));
+        members().map(|member| (member.slot, self.source_status(now, member.slot))).collect()
+    }
+
+    /// Ends the additional pings that [`PeerMonitor::source_statuses`] has started.
+    pub(super) fn stop_counting_majority(&mut self) {
+        self.counts_majority = false;
+    }
+
+    /// Whether a member has been absent for as long as the others wait for a missing replica.
+    fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
+        let refound_after = self.shared.settings().refound_after;
+        self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
+    }
+
+    fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
+        let topology = self.shared.topology();
+        if self.shared.is_usable(&topology, slot) {
+            return SourceStatus::Reachable;
+        }
+        let is_lost = self.is_long_absent(now, slot) && self.has_counted_majority(now);
+        if is_lost { SourceStatus::Lost } else { SourceStatus::Down }
+    }
+}
