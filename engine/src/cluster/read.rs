@@ -154,6 +154,8 @@ impl ReadOp {
         if self.finished {
             return None;
         }
+        debug_assert_eq!(self.answers, self.answered.count_ones(), "each replica counts once");
+        debug_assert_eq!(self.pending, self.waiting.count_ones(), "each replica has one query in flight");
         if self.answers >= self.needed && !self.retries_miss() {
             return self.conclude();
         }

@@ -345,6 +345,10 @@ impl Recovery {
                 None => (progress.is_copied(&status), progress.needed, progress.witnesses),
             };
             if done {
+                debug_assert!(
+                    complete >= needed || !progress.awaits(SourceStatus::Reachable, &status),
+                    "a partition is re-founded only when no reachable source has more"
+                );
                 let copies = progress.complete().map(|source| source.copy.clone()).collect();
                 recovered.push(RecoveredPartition {
                     partition,

@@ -159,6 +159,7 @@ impl Hints {
             None => {}
         }
         self.note_age(target, version);
+        debug_assert!(self.bytes <= self.limit_bytes, "hints stay within their memory");
         let cost = cost(key);
         if self.bytes + cost > self.limit_bytes {
             self.spill();

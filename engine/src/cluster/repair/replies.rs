@@ -55,6 +55,7 @@ impl ReplicaPair {
     /// differ.
     pub fn on_digest(&mut self, now: Mono, partition: Partition, mine: u64, theirs: Result<CopyDigest, Refusal>) {
         let Some(state) = self.partitions.get_mut(&partition) else { return };
+        debug_assert!(state.agreed <= self.upto, "replicas agree only on stamps that have settled");
         let theirs = match (theirs, self.passes.get_mut(&partition)) {
             (Ok(theirs), _) => theirs,
             (Err(Refusal::Busy), Some(pass)) => {

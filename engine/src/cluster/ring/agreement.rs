@@ -205,6 +205,7 @@ impl RingKeeper {
             ring.proposal = None;
             return;
         };
+        debug_assert!(change::is_step(&ring.config, &value), "a proposal is one move away from the config");
         out.extend(warning.map(RingEffect::Warn));
         proposal.value = Some(value.clone());
         proposal.resend_at = now.after(RESEND_PERIOD);

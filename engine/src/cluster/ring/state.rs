@@ -218,6 +218,10 @@ impl RingKeeper {
     pub(super) fn adopt(&mut self, now: Mono, config: RingConfig, out: &mut Vec<RingEffect>) {
         let config = Arc::new(config);
         let old = self.ring.take();
+        debug_assert!(
+            old.as_ref().is_none_or(|old| old.config.ring_id != config.ring_id || old.config.epoch < config.epoch),
+            "the epochs of a ring only rise"
+        );
         if old.is_none() {
             self.warn_of_differences(&config, out);
         }
