@@ -6,56 +6,50 @@ cd "$(dirname "$0")/.."
 seeds=${SEEDS:-300}
 work=$PWD/target/mutants
 tree=$work/tree
-survivors=0 caught=0 broken=0
+names=() tests=() replacements=''
 
 export CARGO_TARGET_DIR=$work/target
-# Mutants are built often and run for seconds.
-export CARGO_INCREMENTAL=1
-export CARGO_PROFILE_DEV_CODEGEN_UNITS=256 CARGO_PROFILE_DEV_DEBUG=false
 # A checker must notice the mutant, not a check that a release lacks.
 export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false
 
-# mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once) becomes its NEW; TEST must fail. TEST is `sim`, `leases`
-# (the part of it that is about them), the start of a scenario's name, or FILE/NAME for another file's story.
+# mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once, in a function) becomes its NEW; TEST must fail. TEST is
+# `sim`, `leases` (the part of it that is about them), the start of a scenario's name, or FILE/NAME for a test in another file.
 mutant() {
-  local name=$1 test=$2 file=$3 log=$work/$1.log content changed start=$SECONDS
+  local name=$1 test=$2 file=$3
   shift 3
   if [ -n "${MUTANTS:-}" ] && [[ " $MUTANTS " != *" $name "* ]]; then return; fi
-  content=$(cat "$tree/$file") changed=$content
+  case $test in
+    sim) test=sim::no_acknowledged_write ;;
+    leases) test=sim::each_lease ;;
+    */*) test=${test/\//::} ;;
+    *) test=scenarios::$test ;;
+  esac
+  names+=("$name") tests+=("$test")
   while [ $# -gt 1 ]; do
-    if [ "$(grep -cF -- "$1" "$tree/$file")" != 1 ]; then
-      printf '%-34s BROKEN    its line is not in %s exactly once\n' "$name" "$file"
-      broken=$((broken + 1))
-      return
-    fi
-    changed=${changed/"$1"/"$2"}
+    replacements+=$name$'\t'$file$'\t'$1$'\t'$2$'\n'
     shift 2
   done
-  printf '%s\n' "$changed" >"$tree/$file"
-  verdict "$name" "$test" "$log"
-  printf '%s\n' "$content" >"$tree/$file"
-  printf '%36s(%d s)\n' '' $((SECONDS - start))
 }
 
-verdict() {
-  local name=$1 test=$2 log=$3 command
-  command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml" --package memring-tests --test cluster)
-  case $test in
-    sim) command+=(sim::no_acknowledged_write) ;;
-    leases) command+=(sim::each_lease) ;;
-    */*) command+=("${test%%/*}::${test#*/}") ;;
-    *) command+=("scenarios::$test") ;;
-  esac
-  if ! "${command[@]}" --no-run >"$log" 2>&1; then
-    printf '%-34s BROKEN    does not compile: %s\n' "$name" "$log"
-    broken=$((broken + 1))
-  elif SIM_SEEDS=$seeds "${command[@]}" -- --include-ignored --nocapture >"$log" 2>&1; then
-    printf '%-34s SURVIVED  %s, %d seeds\n' "$name" "$test" "$seeds"
-    survivors=$((survivors + 1))
-  else
-    printf '%-34s caught    %s\n' "$name" "$(complaint "$log")"
-    caught=$((caught + 1))
-  fi
+# One build has all mutants, and the variable MUTANT turns one on.
+run_mutants() {
+  local command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml" --package memring-tests --test cluster)
+  local survivors=0 index name log start
+  printf %s "$replacements" | scripts/mutate.py "$tree" || return
+  "${command[@]}" --no-run >"$work/build.log" 2>&1 || { echo "the mutants do not compile: $work/build.log" && return 1; }
+  for index in "${!names[@]}"; do
+    name=${names[index]} start=$SECONDS
+    log=$work/$name.log
+    if MUTANT=$name SIM_SEEDS=$seeds "${command[@]}" "${tests[index]}" -- --include-ignored --nocapture >"$log" 2>&1; then
+      printf '%-34s SURVIVED  %s, %d seeds' "$name" "${tests[index]}" "$seeds"
+      survivors=$((survivors + 1))
+    else
+      printf '%-34s caught    %s' "$name" "$(complaint "$log")"
+    fi
+    echo " ($((SECONDS - start)) s)"
+  done
+  echo "mutants: $((${#names[@]} - survivors)) caught, $survivors survived"
+  [ "$survivors" = 0 ] && [ "${#names[@]}" -gt 0 ]
 }
 
 # The checker's line with its seed; or the first panic's message, which a scenario's assertion is.
@@ -63,6 +57,7 @@ complaint() {
   grep -m1 -E '^seed [0-9]+: ' "$1" || grep -m1 -A1 'panicked at' "$1" | tail -n 1
 }
 
+rm -rf "$tree"
 mkdir -p "$tree"
 git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents --target-directory "$tree"
 
@@ -415,5 +410,4 @@ mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/
   'open.call.peer == peer && !open.is_large &&' \
   'open.call.peer == peer && open.is_large &&'
 
-echo "mutants: $caught caught, $survivors survived, $broken could not be made"
-[ $((survivors + broken)) -eq 0 ]
+run_mutants
