@@ -329,6 +329,24 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
 }
 
 #[test]
+fn a_delete_that_finds_nothing_reaches_a_replica_that_is_joining() {
+    let mut cluster = Cluster::new(ClusterOptions { nodes: 2, expect: Some(1), ..ClusterOptions::default() }, 1);
+    cluster.start(0);
+    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0])));
+    set(&mut cluster, 0, "key", "value");
+    cluster.start(1);
+    let deadline = cluster.now_us() + 20_000_000;
+    while !holds(&cluster, 1, "key") {
+        assert!(cluster.step(deadline), "the key is not copied");
+    }
+    assert_eq!(cluster.replicas_of(0, "key"), [0], "the move is over");
+    evict(&cluster, 0, "key");
+    assert_eq!(cluster.call(0, "delete key"), Some(Response::NotFound));
+    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0, 1])));
+    assert_eq!(get(&mut cluster, 1, "key", "quorum"), None);
+}
+
+#[test]
 fn a_delete_at_level_one_finds_the_last_copy() {
     let mut cluster = ring(1);
     for (holder, coordinator) in ALL.into_iter().flat_map(|holder| ALL.map(|coordinator| (holder, coordinator))) {

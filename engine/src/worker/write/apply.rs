@@ -227,6 +227,10 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        // A delete that finds nothing still needs a tombstone if a new replica may have copied the key before it was
+        // evicted here.
+        let may_be_copied = || held.eviction_mark() != EvictionMark::NONE && is_moving(ctx, request);
+        let change = if outcome == MutationOutcome::NotFound && may_be_copied() { KeyChange::Delete } else { change };
         let version = held.version().unwrap_or_default();
         let ballot = held.promised().max(version.ballot);
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
@@ -264,6 +268,10 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
 
 fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {
     ctx.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
+}
+
+fn is_moving(ctx: &Context<'_>, request: &WriteRequest) -> bool {
+    ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_some())
 }
 
 fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
