@@ -409,6 +409,12 @@ mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks engine/src/cluster
 mutant the_dead_are_listed statistics/the_list_of_nodes engine/src/report/discovery.rs \
   'if !topology.is_up(member.slot) {' \
   'if false {'
+mutant stop_relies_on_silent_member reconfiguration/two_nodes_that_cannot engine/src/control/departure.rs \
+  '!silent.contains(name)' \
+  '!silent.contains(name) || true'
+mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure engine/src/cluster/membership/inbound.rs \
+  'self.repeat_missed_failures(now, &mut output);' \
+  'let _ = Self::repeat_missed_failures;'
 mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/calls.rs \
   'open.call.peer == peer && !open.is_large &&' \
   'open.call.peer == peer && open.is_large &&'

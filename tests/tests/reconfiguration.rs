@@ -110,6 +110,31 @@ fn a_node_that_is_cut_off_does_not_take_an_earlier_stop_for_a_shutdown() {
 }
 
 #[test]
+fn two_nodes_that_cannot_hear_each_other_do_not_stop_together() {
+    let mut cluster = Cluster::started(options(4, 3), 9);
+    cluster.network.split(&[0], &[1]);
+    (0..2).for_each(|node| cluster.terminate(node, STOP_WAIT));
+    cluster.run_for(seconds(2));
+    assert!(cluster.is_running(0) || cluster.is_running(1));
+    cluster.network.heal();
+    assert!(cluster.run_until(STOP_WAIT, |cluster| !cluster.is_running(0) && !cluster.is_running(1)));
+    assert!(cluster.view(2).expect("it runs").health.has_majority);
+}
+
+#[test]
+fn a_node_that_missed_a_failure_has_that_member_removed_before_it_stops() {
+    let mut cluster = Cluster::started(options(5, 3), 10);
+    cluster.network.split(&[1], &[0, 2, 3, 4]);
+    cluster.run_for(seconds(2));
+    cluster.crash(0);
+    cluster.run_for(seconds(10));
+    cluster.network.heal();
+    cluster.run_for(seconds(15));
+    stop(&mut cluster, 1, STOP_WAIT / 2);
+    assert_eq!(members(&cluster, 2), "n2 n3 n4 n5");
+}
+
+#[test]
 fn a_restart_under_the_same_name_changes_no_ring_config() {
     let mut cluster = Cluster::started(options(4, 3), 2);
     stop(&mut cluster, 0, seconds(1));

@@ -26,7 +26,7 @@ use memring_protocol::version::{Slot, Stamp};
 
 use super::calls::{CallKind, ControlCalls};
 use crate::cluster::departure::{CopyRequirement, OtherCopies, needed_to_stop};
-use crate::cluster::membership::Membership;
+use crate::cluster::membership::{MemberView, Membership};
 use crate::cluster::quorum::Slots;
 use crate::cluster::ring::RingKeeper;
 use crate::effect::Effect;
@@ -65,7 +65,7 @@ pub(super) struct DeparturePlan<'a> {
 struct OtherMembers {
     /// The members that are up, and neither stop nor leave.
     staying: BTreeSet<Slot>,
-    /// The staying members, and those that wait for this node before they stop.
+    /// The staying members that have answered, and those that wait for this node before they stop.
     outlasting: BTreeSet<Slot>,
     /// Whether nobody stays. If some members seem to have failed, a majority must be stopping with this node, or it may
     /// merely be cut off.
@@ -257,6 +257,9 @@ impl Departure {
     ) -> OtherMembers {
         let stopping: BTreeSet<_> =
             membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        // A member that has been silent since this stop began may be stopping too, and be counting on this node.
+        let is_silent = |member: &MemberView| self.is_stopping() && member.heard_at < Some(self.requested_at);
+        let silent: BTreeSet<_> = membership.members().filter(is_silent).map(|member| member.id.name).collect();
         let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
         for RingMember { name, slot, standing: status, .. } in
             layout.config.members.iter().filter(|member| member.slot != me)
@@ -275,7 +278,7 @@ impl Departure {
                 outlasting.extend(Some(*slot).filter(|_| *name > shared.settings().name));
             } else {
                 staying.insert(*slot);
-                outlasting.insert(*slot);
+                outlasting.extend(Some(*slot).filter(|_| !silent.contains(name)));
             }
         }
         let is_shutdown = staying.is_empty() && (!has_failed || going >= majority(layout.config.members.len()));

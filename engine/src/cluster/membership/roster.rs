@@ -23,6 +23,8 @@ pub struct MemberView {
     pub state: MemberState,
     /// Whether it is stopping, and runs only as long as copies depend on it.
     pub is_stopping: bool,
+    /// When this node last received a packet from it.
+    pub heard_at: Option<Mono>,
 }
 
 /// How many reporters of one suspect are remembered. Two decide; the others are kept in case reporters fail.
@@ -269,6 +271,7 @@ impl Roster {
             id: known.id.clone(),
             state: known.state(),
             is_stopping: known.stopping == Some(known.id.generation),
+            heard_at: known.heard_at,
         };
         self.members.values().map(view).collect()
     }
