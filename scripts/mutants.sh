@@ -73,7 +73,7 @@ mutant reads_one_short sim engine/src/worker/read/gather.rs \
   'self.read_op(replicas, next, needed - 1, writer)'
 
 # Terms not respected.
-mutant entries_not_fenced sim engine/src/store/records.rs \
+mutant entries_not_fenced sim engine/src/store/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
 mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/leader.rs \
@@ -117,11 +117,11 @@ mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/repl
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
 mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/partitions.rs \
-  ' ^ shard.eviction_mark(partition).stamp.0)' \
+  ' ^ shard.watermarks.eviction_mark(partition).stamp.0)' \
   ')'
-mutant late_copies_are_stored evictions/a_late_write engine/src/store/records.rs \
-  '(current.is_none() && self.may_have_evicted(' \
-  '(false && self.may_have_evicted('
+mutant late_copies_are_stored evictions/a_late_write engine/src/store/write.rs \
+  'None => self.watermarks.may_have_evicted(' \
+  'None => false && self.watermarks.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
@@ -316,14 +316,14 @@ mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let entry = &entry; let applied = match replicate.resend {'
-mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/tombstones.rs \
-  'age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)' \
+mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard.rs \
+  'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
-mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/tombstones.rs \
-  'age_ms > TOMBSTONE_TTL_MS && self.is_settled(tombstone)' \
+mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard.rs \
+  'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
-mutant expired_forgotten rules/what_has_expired engine/src/store/records.rs \
-  'if is_item && !is_flushed && !self.is_settled(self.record(addr))' \
+mutant expired_forgotten rules/what_has_expired engine/src/store/shard.rs \
+  'if is_item && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && is_item && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \
   'if has_dropped && self.recovery.must_empty(partition)' \

@@ -1,122 +1,192 @@
-//! How shards divide the memory limit: each takes its budget from the shared pool, and returns what it does not need.
+//! How shards divide the memory limit: each takes its budget from a shared pool, and returns what it does not need.
 //!
-//! A shard's budget grows with its contents. It may always grow to the shard's equal share. It may exceed that by the
-//! size of its large values while the pool has free memory.
+//! A budget grows with the shard's contents. Small values spread evenly over the shards. Large values are few, so one
+//! shard may hold three times as much as another. A shard may therefore exceed its equal share by the size of its large
+//! values while the pool has free memory. It is always entitled to its share: if that is lent out, it overdraws the
+//! pool, and its thread then shrinks other shards until the debt is repaid.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use super::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 
-use super::config::StoreConfig;
-use super::log::Tail;
-use super::reserve::{SLACK_SEGMENTS, SpaceRequest};
-use super::shard::Shard;
-use super::shared_pool::SharedPool;
+/// The memory that one shard may use. Every change goes through the pool, so the budgets and the pool's balance always
+/// add up to the limit.
+pub(super) struct Budget {
+    pool: Arc<SharedPool>,
+    bytes: usize,
+    share: usize,
+    has_debt: bool,
+}
 
-/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
-const STEP_SEGMENTS: usize = 4;
-
-impl Shard {
-    /// Creates one of `shards` equal shards, with a small initial budget from the pool.
-    pub(super) fn with_initial_budget(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
-        let mut shard = Self::new(config, shared_pool, shards);
-        shard.budget = shard.shared_pool.take_free(shard.used().min(shard.share));
-        shard.try_reserve(2 * STEP_SEGMENTS * shard.segments.size());
-        shard
+impl Budget {
+    /// Creates an empty budget.
+    pub(super) fn new(pool: &Arc<SharedPool>, share: usize) -> Self {
+        Self { pool: Arc::clone(pool), bytes: 0, share, has_debt: false }
     }
 
-    /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
+    pub(super) fn pool(&self) -> &SharedPool {
+        &self.pool
+    }
+
+    /// Returns the bytes that the shard may use now.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the shard's equal share of the limit, to which the budget may always grow.
+    pub(super) fn share(&self) -> usize {
+        self.share
+    }
+
+    pub(super) fn set_share(&mut self, share: usize) {
+        self.share = share;
+    }
+
+    /// Grows towards `bytes`, as far as the pool has free memory.
+    pub(super) fn grow_to(&mut self, bytes: usize) {
+        self.bytes += self.pool.take_free(bytes.saturating_sub(self.bytes));
+    }
+
+    /// Grows to at least `bytes`, and overdraws the pool if necessary.
+    pub(super) fn overdraw_to(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.has_debt |= self.pool.take(bytes - self.bytes);
+            self.bytes = bytes;
+        }
+    }
+
+    /// Returns everything above `bytes` to the pool.
+    pub(super) fn lower_to(&mut self, bytes: usize) {
+        if bytes < self.bytes {
+            self.pool.give(self.bytes - bytes);
+            self.bytes = bytes;
+        }
+    }
+
+    /// Returns whether the shard has overdrawn the pool since the last call.
     #[inline]
-    pub(super) fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
-        // A full store of small values already has its share, and stops at this check.
-        if self.budget < self.share + self.large_bytes() + need.large {
-            let needed = self.used() + extra + need.len + self.headroom();
-            if needed > self.budget {
-                self.claim_budget(needed, need);
-            }
+    pub(super) fn take_debt(&mut self) -> bool {
+        std::mem::take(&mut self.has_debt)
+    }
+}
+
+/// The memory that shards take their budgets from. Its lock is the innermost one, and is held for a few additions.
+pub(super) struct SharedPool {
+    limit_bytes: AtomicUsize,
+    balance: Mutex<Balance>,
+    /// Whether a large value found too little memory since the shards last returned their unused budget.
+    has_shortage: AtomicBool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Balance {
+    /// Bytes that are in no shard's budget.
+    free: usize,
+    /// Bytes by which the pool is overdrawn.
+    debt: usize,
+    /// Bytes by which the budgets still exceed a lowered limit.
+    excess: usize,
+}
+
+impl SharedPool {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
+        Self {
+            limit_bytes: AtomicUsize::new(limit_bytes),
+            balance: Mutex::new(balance),
+            has_shortage: AtomicBool::new(false),
         }
     }
 
-    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
-    pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
-        let needed = self.used() + bytes;
-        if needed > self.budget && needed <= self.share + self.large_bytes() {
-            self.budget += self.shared_pool.take_free(needed - self.budget);
-        }
-        needed <= self.budget
+    pub(super) fn limit_bytes(&self) -> usize {
+        self.limit_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the large values that were removed, for the caller to drop after it has released the lock.
-    #[inline]
-    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
-        let freed = self.larges.take_freed();
-        if freed.is_some() {
-            self.trim_budget();
-        }
-        freed
-    }
-
-    /// Returns to the pool the budget that the shard will not need soon.
-    pub(super) fn trim_budget(&mut self) {
-        let step = STEP_SEGMENTS * self.segments.size();
-        let kept = self.used() + self.headroom() + step;
-        if self.budget > kept + step {
-            self.shared_pool.give(self.budget - kept);
-            self.budget = kept;
-        }
-    }
-
-    /// Lowers the budget, but not below what is in use.
-    pub(super) fn lower_budget(&mut self, budget: usize) {
-        let budget = budget.max(self.used());
-        if budget < self.budget {
-            self.shared_pool.give(self.budget - budget);
-            self.budget = budget;
-        }
-    }
-
-    /// Returns the bytes that are kept available for moving records.
-    fn headroom(&self) -> usize {
-        SLACK_SEGMENTS * self.unit() + self.segments.size()
-    }
-
-    /// Returns the bytes of large values, by which the budget may exceed the share if the pool has free memory.
-    pub(super) fn large_bytes(&self) -> usize {
-        self.larges.weights()
-    }
-
-    #[cold]
-    fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
-        let needed = needed + STEP_SEGMENTS * self.segments.size();
-        let limit_here = needed.min(self.share + self.large_bytes() + need.large);
-        self.budget += self.shared_pool.take_free(limit_here.saturating_sub(self.budget));
-        if !self.evicts || self.budget >= limit_here {
-            return;
-        }
-        let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
-        let limit = self.shared_pool.limit_bytes();
-        let own = if self.share == limit || minimum > limit / 2 {
-            self.share
-        } else if need.large > 0 && self.shared_pool.flag_shortage() {
-            // Overdraw once, which makes all shards return their unused budget before this one evicts.
-            limit_here
+    /// Changes the limit. After a reduction, returned memory pays off the excess before it can be taken again.
+    pub(super) fn set_limit(&self, limit_bytes: usize) {
+        let mut balance = self.balance.lock();
+        let before = self.limit_bytes.swap(limit_bytes, Ordering::Relaxed);
+        if limit_bytes < before {
+            let less = before - limit_bytes;
+            let at_once = less.min(balance.free);
+            balance.free -= at_once;
+            balance.excess += less - at_once;
         } else {
-            // A large value is stored even if the share has become smaller than it.
-            self.share.max(minimum)
-        };
-        let entitled = limit_here.min(own);
-        if entitled > self.budget {
-            self.has_debt |= self.shared_pool.take(entitled - self.budget);
-            self.budget = entitled;
+            balance.give(limit_bytes - before);
         }
     }
 
-    /// Frees empty segments and returns all unused budget except the headroom.
-    pub(super) fn release_unused(&mut self) {
-        for log in self.logs.of_items() {
-            while matches!(log.tail(&mut self.segments), Tail::Garbage(_)) {}
-        }
-        while self.segments.free() * self.segments.size() > SLACK_SEGMENTS * self.unit() && self.segments.unmap() {}
-        self.lower_budget(self.used() + self.headroom());
+    /// Takes `bytes`, and overdraws the pool if necessary. Returns whether it did.
+    fn take(&self, bytes: usize) -> bool {
+        let mut balance = self.balance.lock();
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        balance.debt += bytes - available;
+        available < bytes
+    }
+
+    /// Takes up to `bytes` without overdrawing, and returns how many it took.
+    fn take_free(&self, bytes: usize) -> usize {
+        let mut balance = self.balance.lock();
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        available
+    }
+
+    /// Records that a large value found too little memory. Returns whether the flag was clear.
+    pub(super) fn flag_shortage(&self) -> bool {
+        !self.has_shortage.swap(true, Ordering::Relaxed)
+    }
+
+    /// Returns whether a large value found too little memory since the last call.
+    pub(super) fn take_shortage(&self) -> bool {
+        self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
+    }
+
+    fn give(&self, bytes: usize) {
+        self.balance.lock().give(bytes);
+    }
+
+    /// Returns the bytes by which the pool is overdrawn.
+    pub(super) fn debt(&self) -> usize {
+        self.balance.lock().debt
+    }
+
+    /// Returns the bytes by which the budgets still exceed a lowered limit.
+    pub(super) fn excess(&self) -> usize {
+        self.balance.lock().excess
+    }
+}
+
+impl Balance {
+    fn give(&mut self, bytes: usize) {
+        let debt = bytes.min(self.debt);
+        let excess = (bytes - debt).min(self.excess);
+        self.debt -= debt;
+        self.excess -= excess;
+        self.free += bytes - debt - excess;
+        debug_assert!(self.free == 0 || self.debt + self.excess == 0, "memory is free only when nothing is owed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_given_back_pays_what_is_owed_then_what_exceeds_the_limit() {
+        let shared_pool = SharedPool::new(100);
+        assert!(!shared_pool.take(70));
+        assert_eq!((shared_pool.take_free(40), shared_pool.take_free(1)), (30, 0));
+        assert!(shared_pool.take(20));
+        shared_pool.set_limit(90);
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (20, 10));
+        shared_pool.give(25);
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (0, 5));
+        shared_pool.set_limit(100);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100), shared_pool.limit_bytes()), (0, 5, 100));
+        shared_pool.give(100);
+        shared_pool.set_limit(40);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100)), (0, 40));
     }
 }

@@ -2,25 +2,86 @@
 
 use memring_protocol::entry::UnixMillis;
 
-use super::classes::{CLASSES, ClassStats};
+use super::classes::{CLASSES, ClassStats, Classes, class_of, item_size};
+use super::context::AccessContext;
+use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::queue::Queue;
-use super::shard::{AccessContext, Shard};
 use super::stats::StoreStats;
+use super::table::RecordTable;
 
 /// How many items at the tail of each queue are sampled for their age. The oldest items are there, and the lock is
 /// held.
 const AGES_MAX: usize = 64;
 
-impl Shard {
-    pub(super) fn stats(&self) -> StoreStats {
+/// The statistics of one shard: in total, by size class and by namespace.
+pub(super) struct ShardCounters {
+    stats: StoreStats,
+    classes: Classes,
+    namespaces: Option<Box<ShardNamespaces>>,
+}
+
+impl ShardCounters {
+    pub(super) fn new() -> Self {
+        Self { stats: StoreStats::default(), classes: Classes::new(), namespaces: None }
+    }
+
+    /// Starts to count items by namespace.
+    pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
+        self.namespaces = Some(Box::new(namespaces));
+    }
+
+    pub(super) fn namespaces(&self) -> Option<&ShardNamespaces> {
+        self.namespaces.as_deref()
+    }
+
+    pub(super) fn namespaces_mut(&mut self) -> Option<&mut ShardNamespaces> {
+        self.namespaces.as_deref_mut()
+    }
+
+    pub(super) fn hits(&self) -> u64 {
+        self.stats.get_hits
+    }
+
+    /// Returns the totals of a shard that uses `used_bytes`.
+    pub(super) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
         StoreStats {
-            curr_items: self.keys() as u64,
-            tombstones: self.log(Queue::TOMBSTONES).len() as u64,
-            used_bytes: self.used() as u64,
-            index_bytes: self.index.bytes() as u64,
-            dead_bytes: self.logs.all().map(|log| log.garbage() as u64).sum(),
+            curr_items: table.keys() as u64,
+            tombstones: table.logs()[Queue::TOMBSTONES].len() as u64,
+            used_bytes: used_bytes as u64,
+            index_bytes: table.index().bytes() as u64,
+            dead_bytes: table.logs().all().map(|log| log.garbage() as u64).sum(),
             ..self.stats
         }
+    }
+
+    /// Returns the statistics of all keys, for a store without namespaces. The caller adds the bytes on disk.
+    pub(super) fn total_namespace_stats(&self, table: &RecordTable) -> NamespaceStats {
+        let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
+        NamespaceStats {
+            items: table.keys() as u64,
+            bytes: self.stats.bytes,
+            disk_bytes: 0,
+            evictions: self.stats.evictions,
+            evicted_age_s,
+        }
+    }
+
+    /// Returns the statistics of each class, with the current ages of its oldest items.
+    pub(super) fn class_stats(&self, table: &RecordTable, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
+        let mut all = *self.classes.all();
+        for queue in table.item_queues() {
+            for addr in table.logs()[queue].oldest_first(table.segments()).take(AGES_MAX) {
+                let record = table.record(addr);
+                if record.is_removed() {
+                    continue;
+                }
+                let age = u64::from(record.seen(now).idle_s);
+                let class = &mut all[class_of(table.item_size(record)) as usize - 1];
+                let oldest = if queue.is_small() { &mut class.age_small_s } else { &mut class.age_main_s };
+                *oldest = age.max(*oldest);
+            }
+        }
+        all
     }
 
     /// Clears the counters and keeps the gauges.
@@ -32,9 +93,60 @@ impl Shard {
         }
     }
 
+    #[inline]
+    pub(super) fn count_hit(&mut self) {
+        self.stats.get_hits += 1;
+    }
+
+    #[inline]
+    pub(super) fn count_miss(&mut self, is_miss: bool) {
+        self.stats.get_misses += u64::from(is_miss);
+    }
+
+    /// Counts a recorded read of an item of this size.
+    #[inline]
+    pub(super) fn count_bump(&mut self, size: usize, is_main: bool) {
+        let class = self.classes.of_size(size);
+        if is_main {
+            class.hits_to_main += 1;
+        } else {
+            class.hits_to_small += 1;
+        }
+    }
+
+    /// Counts a write if it stored a new item, and did not only amend one.
+    #[inline]
+    pub(super) fn count_stored(&mut self, is_new: bool) {
+        self.stats.total_items += u64::from(is_new);
+    }
+
+    pub(super) fn count_too_large(&mut self) {
+        self.stats.too_large += 1;
+    }
+
+    /// Counts an item of this size, or a tombstone, that was refused for lack of memory.
+    pub(super) fn count_out_of_memory(&mut self, size: Option<usize>) {
+        self.stats.out_of_memory += 1;
+        if let Some(size) = size {
+            self.classes.of_size(size).out_of_memory += 1;
+        }
+    }
+
+    pub(super) fn count_dropped_tombstone(&mut self) {
+        self.stats.tombstones_dropped += 1;
+    }
+
+    /// Counts an expired or flushed item of this size that is about to be reclaimed.
+    #[inline]
+    pub(super) fn count_reclaim(&mut self, size: usize, expired_unfetched: bool) {
+        self.stats.reclaimed += 1;
+        self.stats.expired_unfetched += u64::from(expired_unfetched);
+        self.classes.of_size(size).expired_unfetched += u64::from(expired_unfetched);
+    }
+
     /// Counts a client's access to an expired or flushed item.
-    pub(super) fn count_dead(&mut self, ctx: AccessContext, addr: u32) {
-        let record = self.record(addr);
+    pub(super) fn count_dead(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32) {
+        let record = table.record(addr);
         if record.is_tombstone() {
             return;
         }
@@ -46,8 +158,9 @@ impl Shard {
     }
 
     /// Adds a newly written record to the gauges.
-    pub(super) fn count_insert(&mut self, addr: u32) {
-        let Some(footprint) = self.footprint(addr) else { return };
+    #[inline]
+    pub(super) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
+        let Some(footprint) = footprint(table, addr) else { return };
         self.stats.bytes += footprint.bytes;
         let class = self.classes.of_size(footprint.size);
         class.number += 1;
@@ -55,8 +168,8 @@ impl Shard {
         class.bytes += footprint.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            let on_disk = self.bytes_on_disk(addr);
-            self.update_namespace(addr, |stats| {
+            let on_disk = bytes_on_disk(table, addr);
+            self.update_namespace(table, addr, |stats| {
                 (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + footprint.bytes);
                 stats.disk_bytes += on_disk;
             });
@@ -64,29 +177,26 @@ impl Shard {
     }
 
     /// Subtracts a record that is about to be removed from the gauges.
-    pub(super) fn count_remove(&mut self, addr: u32) {
-        let Some(footprint) = self.footprint(addr) else { return };
+    #[inline]
+    pub(super) fn count_remove(&mut self, table: &RecordTable, addr: u32) {
+        let Some(footprint) = footprint(table, addr) else { return };
         self.stats.bytes -= footprint.bytes;
         let class = self.classes.of_size(footprint.size);
         class.number -= 1;
         class.small -= footprint.small;
         class.bytes -= footprint.bytes;
         if self.namespaces.is_some() {
-            let on_disk = self.bytes_on_disk(addr);
-            self.update_namespace(addr, |stats| {
+            let on_disk = bytes_on_disk(table, addr);
+            self.update_namespace(table, addr, |stats| {
                 (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - footprint.bytes);
                 stats.disk_bytes -= on_disk;
             });
         }
     }
 
-    #[cold]
-    fn bytes_on_disk(&self, addr: u32) -> u64 {
-        self.record(addr).disk().map_or(0, |at| at.len() as u64)
-    }
-
     /// Updates the gauges for an item that was overwritten in place.
-    pub(super) fn count_overwrite(&mut self, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
+    #[inline]
+    pub(super) fn count_overwrite(&mut self, table: &RecordTable, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
         let class = self.classes.of_size(from.size);
         class.number -= 1;
@@ -98,13 +208,14 @@ impl Shard {
         class.bytes += to.bytes;
         class.used = 1;
         if self.namespaces.is_some() {
-            self.update_namespace(addr, |stats| stats.bytes = stats.bytes + to.bytes - from.bytes);
+            self.update_namespace(table, addr, |stats| stats.bytes = stats.bytes + to.bytes - from.bytes);
         }
     }
 
     /// Counts a record that is about to be promoted to the main queue, or reinserted in its own.
-    pub(super) fn count_move(&mut self, addr: u32, to: Queue) {
-        let (size, len, from) = (self.item_size(self.record(addr)), self.record(addr).len(), self.queue(addr));
+    #[inline]
+    pub(super) fn count_move(&mut self, table: &RecordTable, addr: u32, to: Queue) {
+        let (size, len, from) = (table.item_size(table.record(addr)), table.record(addr).len(), table.queue(addr));
         self.stats.moves += 1;
         self.stats.moved_bytes += len as u64;
         let class = self.classes.of_size(size);
@@ -118,11 +229,12 @@ impl Shard {
     }
 
     /// Counts a live item that is about to be evicted.
-    pub(super) fn count_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
-        let record = self.record(addr);
+    #[inline]
+    pub(super) fn count_eviction(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32, queue: Queue) {
+        let record = table.record(addr);
         let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
         let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(ctx.now).idle_s);
-        let size = self.item_size(record);
+        let size = table.item_size(record);
         self.stats.evictions += 1;
         self.stats.evictions_small += u64::from(queue.is_small());
         self.stats.evicted_unfetched += unfetched;
@@ -134,7 +246,7 @@ impl Shard {
         class.evicted_active += active;
         class.evicted_time_s = u64::from(idle_s);
         if self.namespaces.is_some() {
-            self.update_namespace(addr, |stats| {
+            self.update_namespace(table, addr, |stats| {
                 stats.evictions += 1;
                 stats.evicted_age_s = u64::from(idle_s);
             });
@@ -142,18 +254,18 @@ impl Shard {
     }
 
     /// Counts an expired or flushed record that eviction is about to reclaim.
-    pub(super) fn count_eviction_reclaim(&mut self, addr: u32) {
-        if !self.record(addr).is_tombstone() {
-            let size = self.item_size(self.record(addr));
+    pub(super) fn count_eviction_reclaim(&mut self, table: &RecordTable, addr: u32) {
+        if !table.record(addr).is_tombstone() {
+            let size = table.item_size(table.record(addr));
             self.stats.reclaimed_by_eviction += 1;
             self.classes.of_size(size).reclaimed += 1;
         }
     }
 
     /// Counts an item that a sweep examines. Returns `is_reclaimed`.
-    pub(super) fn count_examined(&mut self, addr: u32, is_reclaimed: bool) -> bool {
-        if !self.record(addr).is_tombstone() {
-            let size = self.item_size(self.record(addr));
+    pub(super) fn count_examined(&mut self, table: &RecordTable, addr: u32, is_reclaimed: bool) -> bool {
+        if !table.record(addr).is_tombstone() {
+            let size = table.item_size(table.record(addr));
             let class = self.classes.of_size(size);
             class.crawler_items_checked += 1;
             class.crawler_reclaimed += u64::from(is_reclaimed);
@@ -163,41 +275,36 @@ impl Shard {
         is_reclaimed
     }
 
-    /// Returns the statistics of each class, with the current ages of its oldest items.
-    pub(super) fn class_stats(&self, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
-        let mut all = *self.classes.all();
-        for queue in self.item_queues() {
-            for addr in self.log(queue).oldest_first(&self.segments).take(AGES_MAX) {
-                let record = self.record(addr);
-                if record.is_removed() {
-                    continue;
-                }
-                let age = u64::from(record.seen(now).idle_s);
-                let class = &mut all[super::class_of(self.item_size(self.record(addr))) as usize - 1];
-                let oldest = if queue.is_small() { &mut class.age_small_s } else { &mut class.age_main_s };
-                *oldest = age.max(*oldest);
-            }
+    /// Updates the statistics of a record's namespace.
+    #[cold]
+    fn update_namespace(&mut self, table: &RecordTable, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
+        if let Some(namespaces) = &mut self.namespaces {
+            change(namespaces.stats_mut(table.record(addr).key()));
         }
-        all
     }
+}
 
-    /// Returns what a record adds to the gauges, or `None` for a tombstone.
-    #[inline(always)]
-    pub(super) fn footprint(&self, addr: u32) -> Option<ItemFootprint> {
-        let (number, offset) = self.segments.split(addr);
-        let segment = self.segments.get(number);
-        let record = segment.record(offset);
-        if record.is_tombstone() {
-            return None;
-        }
-        let value_len = self.value_len(record);
-        let in_memory = if record.is_on_disk_only() { 0 } else { value_len };
-        Some(ItemFootprint {
-            size: super::item_size(record.key_len(), value_len),
-            bytes: (record.head_len() + in_memory) as u64,
-            small: u64::from(segment.queue.is_small()),
-        })
+/// Returns what a record adds to the gauges, or `None` for a tombstone.
+#[inline(always)]
+fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
+    let (number, offset) = table.segments().split(addr);
+    let segment = table.segments().get(number);
+    let record = segment.record(offset);
+    if record.is_tombstone() {
+        return None;
     }
+    let value_len = table.value_len(record);
+    let in_memory = if record.is_on_disk_only() { 0 } else { value_len };
+    Some(ItemFootprint {
+        size: item_size(record.key_len(), value_len),
+        bytes: (record.head_len() + in_memory) as u64,
+        small: u64::from(segment.queue.is_small()),
+    })
+}
+
+#[cold]
+fn bytes_on_disk(table: &RecordTable, addr: u32) -> u64 {
+    table.record(addr).disk().map_or(0, |at| at.len() as u64)
 }
 
 /// What an item adds to the gauges.

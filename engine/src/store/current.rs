@@ -6,7 +6,8 @@ use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Partition;
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
-use super::shard::{AccessContext, Shard};
+use super::context::AccessContext;
+use super::shard::Shard;
 
 /// The current state of one key, borrowed under its shard's lock.
 pub struct CurrentEntry<'a> {
@@ -28,12 +29,12 @@ impl CurrentEntry<'_> {
     }
 
     /// Returns a copy of the live item or tombstone, or `None` if it is absent, expired or flushed. The value is empty
-    /// if it is [only on disk](Held::is_away).
+    /// if it is [only on disk](CurrentEntry::is_on_disk_only).
     pub fn entry(&self) -> Option<Entry> {
         let addr = self.addr?;
         let dead = self.ctx.is_dead(self.shard.record(addr));
         self.found_dead.set(dead);
-        (!dead).then(|| self.shard.entry(addr))
+        (!dead).then(|| self.shard.table.entry(addr))
     }
 
     /// Returns whether it is a live item whose value is only on disk.
@@ -44,12 +45,12 @@ impl CurrentEntry<'_> {
 
     /// See [`Store::eviction_mark`](super::Store::eviction_mark).
     pub fn eviction_mark(&self) -> EvictionMark {
-        self.shard.eviction_mark(self.partition)
+        self.shard.watermarks.eviction_mark(self.partition)
     }
 
     /// Whether the key is absent, and may have had this version or a newer one.
     pub fn may_have_evicted(&self, version: Version) -> bool {
-        self.addr.is_none() && self.shard.may_have_evicted(self.partition, version)
+        self.addr.is_none() && self.shard.watermarks.may_have_evicted(self.partition, version)
     }
 
     /// Returns whether and when the entry was read.
@@ -59,6 +60,6 @@ impl CurrentEntry<'_> {
 
     /// The ballot that the key's partition has promised.
     pub fn promised(&self) -> Ballot {
-        self.shard.index.promised(self.partition)
+        self.shard.table.index().promised(self.partition)
     }
 }

@@ -11,14 +11,20 @@
 //! The queues are logs, so memory is freed only at their tails. While there is too much garbage, a queue is
 //! *compacted*: live records at its tail move to its head, and none is evicted. Without this, one queue evicted while
 //! the other was full of garbage: with items that expire, live data fell at times from 91 % to 69 % of the memory.
+//!
+//! Each write frees some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free.
+//! Compaction recovers the first missing segment, and eviction the others.
 
+use bytes::Bytes;
 use memring_protocol::entry::Expiry;
 
+use super::context::AccessContext;
 use super::log::{Log, Tail};
 use super::queue::Queue;
 use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
-use super::shard::{AccessContext, Shard};
+use super::shard::Shard;
+use super::shares::DEFAULT_NAMESPACE;
 
 /// The small queue gets 1/N of the memory. The paper uses a tenth, but evicts items that were read once. Here they are
 /// reinserted, so half of that is enough.
@@ -39,6 +45,46 @@ const GARBAGE_DISCOUNT: usize = 16;
 /// Queues are compacted while garbage exceeds 1/N of the memory.
 const GARBAGE_DIVISOR: usize = 16;
 
+/// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
+/// record regardless.
+const WORK_FACTOR: usize = 4;
+
+/// What even the smallest write may move, in bytes.
+const WORK_BYTES_MIN: usize = 8 << 10;
+
+/// The bytes that any write may move before it evicts an item that is being read: about ten microseconds of copying.
+/// Items that were stored together reach the tail together, and with less a hot set would lose a tenth of its items
+/// there.
+const RESCUE_BYTES_MIN: usize = 256 << 10;
+
+/// The space that is kept free, in units of [`Shard::unit`]. The unused parts of the segments at heads and tails count
+/// towards it.
+const SLACK_SEGMENTS: usize = 5;
+
+/// The part of the slack that a write must leave for the moves of the next one.
+const RESERVE_SEGMENTS: usize = 2;
+
+/// With eviction off, the bytes of live records that a write scans for dead ones.
+const SEARCH_BYTES_MAX: usize = 1 << 20;
+
+/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
+const STEP_SEGMENTS: usize = 4;
+
+/// The memory that a write needs.
+pub(super) struct SpaceRequest {
+    pub(super) queue: Queue,
+    /// Bytes of the record's head, which must be contiguous.
+    pub(super) head_len: usize,
+    /// Bytes in the log.
+    pub(super) len: usize,
+    /// Bytes of a large value, outside the log.
+    pub(super) large: usize,
+    /// Bytes by which the index and the expiry histograms may grow.
+    pub(super) extra: usize,
+    /// Whether the write modifies a stored item, which grows by a few bytes.
+    pub(super) amends: bool,
+}
+
 /// The purpose of a step at a queue's tail.
 #[derive(Clone, Copy)]
 enum TailGoal {
@@ -50,7 +96,7 @@ enum TailGoal {
 
 /// The result of one step at a queue's tail.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TailStep {
+enum TailStep {
     /// The step made progress.
     Done,
     /// The oldest record must stay where it is for now.
@@ -61,42 +107,202 @@ pub(super) enum TailStep {
 
 /// The budget and progress of one attempt to free memory.
 #[derive(Default)]
-pub(super) struct EvictionWork {
+struct EvictionWork {
     /// The work done so far, in bytes.
-    pub(super) bytes: usize,
+    bytes: usize,
     /// The limit of `bytes`. Beyond it, the oldest record is evicted instead of moved.
-    pub(super) quota: usize,
+    quota: usize,
     /// Bytes that the write needs in the log.
-    pub(super) needed: usize,
+    needed: usize,
     /// Records moved.
-    pub(super) moves: u32,
+    moves: u32,
     /// Whether anything was moved or dropped.
-    pub(super) changed: bool,
+    changed: bool,
     /// Whether the memory is for a tombstone.
-    pub(super) for_tombstone: bool,
+    for_tombstone: bool,
     /// Whether this is work in advance, which stops instead of evicting when the quota is used up.
-    pub(super) is_ahead: bool,
+    is_ahead: bool,
 }
 
 impl EvictionWork {
-    pub(super) fn is_exhausted(&self) -> bool {
+    fn is_exhausted(&self) -> bool {
         self.bytes > self.quota || self.moves >= MOVES_MAX
     }
 }
 
 impl Shard {
+    /// Frees memory for a write, and some more in advance. Returns whether any record was moved or removed, or `None`
+    /// if the write cannot fit.
+    pub(super) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
+        let for_tombstone = need.queue == Queue::TOMBSTONES;
+        self.largest = self.largest.max(need.len);
+        let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
+        let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
+        let outside_log = need.extra + need.large;
+        let items = self.table.keys() + 1;
+        let extra = outside_log + self.ghost.growth(items);
+        self.grow_budget_for(need, extra);
+        // Do not evict everything for a write that can never fit.
+        if self.fixed_bytes + outside_log + need.len + RESERVE_SEGMENTS * self.unit() + self.table.segments().size()
+            > self.budget.bytes()
+        {
+            return None;
+        }
+        // With eviction off, keep a segment for the first tombstone, so that a full store can still delete.
+        let for_first_tombstone = !self.evicts && !for_tombstone && self.log(Queue::TOMBSTONES).segments() == 0;
+        // A touch is not refused for the few bytes that it adds: the garbage that it leaves makes up for them.
+        let is_touch = need.amends && !self.evicts;
+        let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.table.segments().size());
+        let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
+        work.is_ahead = true;
+        while self.evicts && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
+        // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
+        (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
+        work.quota = quota.max(RESCUE_BYTES_MIN);
+        if !self.table.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
+            self.enforce_pool_maximum(ctx, &mut work, need);
+        }
+        loop {
+            let missing = self.log(need.queue).segments_for(self.table.segments(), need.head_len, need.len) + reserve;
+            // If the allocation fails, continue with the segments that exist.
+            while self.table.segments().free() < missing
+                && self.used() + extra + self.table.segments().cost_of_next() <= self.budget.bytes()
+                && self.table.map()
+            {}
+            let mut over = self.used() + extra > self.budget.bytes();
+            while over && self.table.unmap() {
+                over = self.used() + extra > self.budget.bytes();
+            }
+            if self.table.segments().free() >= missing && !over {
+                break;
+            }
+            if !self.evict_step(ctx, &mut work) {
+                self.unmap_excess();
+                return None;
+            }
+        }
+        self.ghost.fit(items);
+        Some(work.changed)
+    }
+
+    /// Shrinks towards a lower budget, dropping up to `records_max` records. Returns true once the budget is met or
+    /// nothing is left to drop.
+    pub(super) fn shrink_towards(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
+        // Rotating a queue with less than a segment of garbage frees nothing, and would never end.
+        let needed = self.table.segments().size();
+        let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
+        let mut can_continue = true;
+        for _ in 0..records_max {
+            if self.used() <= budget {
+                break;
+            }
+            self.ghost.fit(self.table.keys());
+            if self.table.segments().free() > RESERVE_SEGMENTS {
+                self.table.unmap();
+                continue;
+            }
+            work.moves = 0;
+            can_continue = self.evict_step(ctx, &mut work) || self.table.unmap();
+            if !can_continue {
+                break;
+            }
+        }
+        // Until the next call, writes cannot grow the shard beyond its current use.
+        self.lower_budget(budget);
+        self.budget.bytes() <= budget || !can_continue
+    }
+
+    /// Unmaps free segments to pay for a list or table that has grown beyond the budget.
+    pub(super) fn unmap_excess(&mut self) {
+        while self.used() > self.budget.bytes() && self.table.unmap() {}
+    }
+
+    /// Returns whether [`Shard::shrink_towards`] can reach this share with some headroom, not counting large values.
+    pub(super) fn can_fit(&self, share: usize) -> bool {
+        if self.evicts {
+            self.fixed_bytes < share - share / 8
+        } else {
+            self.min_bytes() - self.table.larges().weights() <= share
+        }
+    }
+
+    /// Returns the bytes that remain in use after dropping everything that may be dropped.
+    pub(super) fn min_bytes(&self) -> usize {
+        if self.evicts {
+            return self.fixed_bytes;
+        }
+        let live: usize = self.table.logs().all().map(|log| log.live()).sum();
+        let rounding = (self.table.logs().all().count() + SLACK_SEGMENTS) * self.table.segments().size();
+        self.overhead() + self.table.larges().bytes() + live + live / 128 + rounding
+    }
+
+    /// Moves up to `bytes_max` bytes of live records from the tails to the heads of their queues while there is too
+    /// much garbage. Dead records are reclaimed on the way.
+    pub(super) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
+        let mut work =
+            EvictionWork { quota: bytes_max, for_tombstone: true, is_ahead: true, ..EvictionWork::default() };
+        while work.bytes < bytes_max && self.has_much_garbage() && self.compact_step(ctx, &mut work) {}
+        self.unmap_excess();
+    }
+
+    /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
+    fn work_ahead(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
+        let (slack, unit) = (self.slack(extra), self.unit());
+        if slack >= SLACK_SEGMENTS * unit {
+            return false;
+        }
+        let cleaned = self.has_much_garbage() && slack >= (SLACK_SEGMENTS - 1) * unit && self.compact_step(ctx, work);
+        cleaned || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
+    }
+
+    /// Evicts from a pool that is above its maximum, up to twice the size of the write.
+    #[cold]
+    fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, need: &SpaceRequest) {
+        let (pool, needed) = (need.queue.pool(), need.len + need.large);
+        let excess = self.excess_of(pool, needed).min(2 * needed);
+        let target = self.pool_weight(pool).saturating_sub(excess);
+        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
+    }
+
+    /// Returns the unit of slack and reserve: a segment, or the largest record so far, which a move may have to copy.
+    fn unit(&self) -> usize {
+        self.table.segments().size().max(self.largest)
+    }
+
+    /// Returns the bytes that are free, or will be once a tail or head reaches the end of its segment, less `extra`.
+    fn slack(&self, extra: usize) -> usize {
+        let size = self.table.segments().size();
+        let heads_and_tails = self.table.logs().sum_of_items(|log| log.slack(self.table.segments()));
+        // With many queues, the unused parts are rarely in the queue that needs them.
+        let heads_and_tails = if self.table.has_one_pool() { heads_and_tails } else { heads_and_tails.min(2 * size) };
+        let unmapped = self.budget.bytes().saturating_sub(self.used() + extra) / size * size;
+        self.table.segments().free() * size + unmapped + heads_and_tails
+    }
+
+    /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
+    pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
+        let fits = |shard: &Self| shard.table.can_move_to(queue, len);
+        fits(self) || (self.try_reserve(self.table.segments().cost_of_next()) && self.table.map() && fits(self))
+    }
+
+    /// Returns whether a segment has an expiry histogram, or there is memory for one.
+    pub(super) fn can_track_expiry(&self, number: u32) -> bool {
+        let has_histogram = self.table.segments().get(number).expiries.is_some();
+        has_histogram || self.table.segments().free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget.bytes()
+    }
+
     /// Does one step towards freeing memory: items first, then stubs, then tombstones. Returns false if nothing may be
     /// dropped.
-    pub(super) fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+    fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         if !self.evicts && self.compact_step(ctx, work) {
             return true;
         }
-        if self.disks.is_some() && self.has_too_many_stubs() {
+        if self.table.has_disks() && self.has_too_many_stubs() {
             work.changed = true;
             return self.evict_oldest_stub(ctx);
         }
         if self.evicts {
-            let step = if self.has_one_pool() {
+            let step = if self.table.has_one_pool() {
                 self.evict_next(ctx, work, 0)
             } else {
                 self.evict_from_pool(ctx, work, self.victim_pool())
@@ -115,7 +321,7 @@ impl Shard {
 
     /// Does one step of eviction in one of several pools.
     #[cold]
-    pub(super) fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+    fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         let step = self.evict_next(ctx, work, pool);
         self.report_pool_usage(pool);
         step
@@ -138,8 +344,8 @@ impl Shard {
 
     /// Does one step of compaction in the queue with the larger fraction of garbage, or else in the other. Returns
     /// false if neither helps.
-    pub(super) fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if !self.has_one_pool() {
+    fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if !self.table.has_one_pool() {
             return self.compact_pools(ctx, work);
         }
         let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
@@ -152,7 +358,7 @@ impl Shard {
     /// Does [`Shard::compact_step`] with several pools, where only the queue with the most garbage is worth it.
     #[cold]
     fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        let wasteful = self.item_queues().max_by_key(|queue| self.log(*queue).garbage());
+        let wasteful = self.table.item_queues().max_by_key(|queue| self.log(*queue).garbage());
         wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
@@ -160,16 +366,20 @@ impl Shard {
     #[inline(always)]
     fn evicts_from_small(&self, pool: usize) -> bool {
         let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
-        let total = if self.has_one_pool() { self.share.max(self.budget) } else { small.weight() + main.weight() };
+        let total = if self.table.has_one_pool() {
+            self.budget.share().max(self.budget.bytes())
+        } else {
+            small.weight() + main.weight()
+        };
         small.weight() > total / SMALL_QUEUE_DIVISOR || main.len() == 0
     }
 
-    pub(super) fn has_much_garbage(&self) -> bool {
-        self.logs.sum_of_items(Log::garbage) > self.share / GARBAGE_DIVISOR
+    fn has_much_garbage(&self) -> bool {
+        self.table.logs().sum_of_items(Log::garbage) > self.budget.share() / GARBAGE_DIVISOR
     }
 
     fn step(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> TailStep {
-        match self.logs[queue].tail(&mut self.segments) {
+        match self.table.tail(queue) {
             Tail::Empty => TailStep::Empty,
             Tail::Garbage(bytes) => {
                 work.bytes += bytes / GARBAGE_DISCOUNT;
@@ -193,7 +403,7 @@ impl Shard {
         let (len, frequency) = (record.len(), record.frequency());
         work.bytes += EXAMINE_COST_BYTES;
         if ctx.is_dead(record) {
-            self.count_eviction_reclaim(addr);
+            self.counters.count_eviction_reclaim(&self.table, addr);
             self.reclaim(ctx, addr);
             work.changed = true;
             return true;
@@ -214,7 +424,7 @@ impl Shard {
         };
         match reinsertion {
             Some((to, frequency))
-                if !work.is_exhausted() && self.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
+                if !work.is_exhausted() && self.table.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
             {
                 work.bytes += len;
                 self.reinsert(ctx, work, addr, to, frequency);
@@ -230,12 +440,7 @@ impl Shard {
 
     /// Returns the main queue of an item's pool.
     fn main_queue_for(&self, addr: u32) -> Queue {
-        Queue::main(if self.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
-    }
-
-    /// Whether a record of this many bytes can be moved to the head of a queue.
-    pub(super) fn can_move_to(&self, queue: Queue, len: usize) -> bool {
-        self.log(queue).segments_for(&self.segments, len.min(self.segments.size()), len) <= self.segments.free()
+        Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
     /// Returns whether there is memory for the expiry histogram of the segment that a record would move to. With
@@ -246,36 +451,200 @@ impl Shard {
             return true;
         }
         let (log, len) = (self.log(to), record.len());
-        match log.segments_for(&self.segments, len.min(self.segments.size()), len) {
+        match log.segments_for(self.table.segments(), len.min(self.table.segments().size()), len) {
             0 => self.can_track_expiry(log.newest_segment()),
-            taken => self.segments.free() > taken || self.used() + EXPIRIES_BYTES <= self.budget,
+            taken => self.table.segments().free() > taken || self.used() + EXPIRIES_BYTES <= self.budget.bytes(),
         }
     }
 
     /// Moves a record to the head of a queue, with a new frequency.
     fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Queue, frequency: u8) {
-        self.count_move(addr, to);
-        let moved = self.relocate(ctx, addr, to);
-        set_frequency(self.segments.bytes_mut(moved), frequency);
+        self.counters.count_move(&self.table, addr, to);
+        let moved = self.table.relocate(ctx, addr, to);
+        set_frequency(self.table.bytes_mut(moved), frequency);
         work.moves += 1;
         work.changed = true;
     }
 
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
     pub(super) fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
-        if self.disks.is_none() || !self.demote(ctx, addr) {
+        debug_assert!(self.record(addr).has_value(), "stubs and tombstones have their own eviction");
+        if !self.table.has_disks() || !self.demote(ctx, addr) {
             self.record_eviction(ctx, addr, queue);
             self.remove(addr);
         }
     }
 
+    /// Records the imminent eviction of a live item: for watchers, the eviction mark, the statistics and the ghost
+    /// queue.
+    #[inline(always)]
+    pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
+        if ctx.watches_evictions {
+            let listing = self.table.metadata(addr);
+            self.evictions.record(listing);
+        }
+        let record = self.record(addr);
+        let (stamp, token) = (record.stamp(), record.token());
+        self.watermarks.raise_evicted_upto(stamp);
+        if self.watermarks.is_replicated() {
+            self.mark_evicted(addr);
+            debug_assert!(
+                self.watermarks.eviction_mark(token.partition()).stamp >= stamp,
+                "the mark covers what is evicted"
+            );
+        }
+        self.counters.count_eviction(&self.table, ctx, addr, queue);
+        self.ghost.remember(self.table.index().hash(token), queue.is_main());
+    }
+
     /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.
     fn evict_oldest_tombstone(&mut self) -> bool {
-        match self.logs[Queue::TOMBSTONES].tail(&mut self.segments) {
+        match self.table.tail(Queue::TOMBSTONES) {
             Tail::Empty => return false,
             Tail::Garbage(_) => {}
             Tail::Live(addr) => self.drop_tombstone(addr),
         }
         true
+    }
+
+    /// The pool in which an item of this key belongs.
+    #[inline]
+    pub(super) fn pool_of(&self, key: &[u8]) -> usize {
+        if self.table.has_one_pool() { DEFAULT_NAMESPACE } else { self.pool_among_many(key) }
+    }
+
+    #[cold]
+    fn pool_among_many(&self, key: &[u8]) -> usize {
+        let namespace =
+            self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key));
+        if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
+    }
+
+    /// Returns the pool to evict from next, when there are several.
+    #[cold]
+    fn victim_pool(&self) -> usize {
+        let Some(namespaces) = self.counters.namespaces() else { return DEFAULT_NAMESPACE };
+        let has_segments = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
+        let pools = (0..self.table.logs().pools()).filter(has_segments);
+        pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
+    }
+
+    /// The logs of a pool.
+    fn pool(&self, pool: usize) -> [&Log; 2] {
+        [self.log(Queue::small(pool)), self.log(Queue::main(pool))]
+    }
+
+    /// Bytes of the items in a pool.
+    fn pool_weight(&self, pool: usize) -> usize {
+        self.pool(pool).iter().map(|log| log.weight()).sum()
+    }
+
+    /// Returns the bytes by which a pool would exceed its maximum with `more` bytes added.
+    fn excess_of(&mut self, pool: usize, more: usize) -> usize {
+        self.report_pool_usage(pool);
+        self.counters.namespaces().map_or(0, |namespaces| namespaces.shares().excess(pool, more))
+    }
+
+    /// Reports a pool's size to the shares.
+    fn report_pool_usage(&mut self, pool: usize) {
+        let weight = self.pool_weight(pool);
+        if let Some(namespaces) = self.counters.namespaces_mut() {
+            namespaces.report_pool(pool, weight);
+        }
+    }
+
+    /// Reports the sizes of all pools to the shares.
+    pub(super) fn report_usage(&mut self) {
+        if !self.table.has_one_pool() {
+            (0..self.table.logs().pools()).for_each(|pool| self.report_pool_usage(pool));
+        }
+    }
+
+    pub(super) fn take_initial_budget(&mut self) {
+        self.budget.grow_to(self.used().min(self.budget.share()));
+        self.try_reserve(2 * STEP_SEGMENTS * self.table.segments().size());
+    }
+
+    /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
+    #[inline]
+    fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
+        // A full store of small values already has its share, and stops at this check.
+        if self.budget.bytes() < self.budget.share() + self.table.larges().weights() + need.large {
+            let needed = self.used() + extra + need.len + self.headroom();
+            if needed > self.budget.bytes() {
+                self.claim_budget(needed, need);
+            }
+        }
+    }
+
+    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
+    fn try_reserve(&mut self, bytes: usize) -> bool {
+        let needed = self.used() + bytes;
+        if needed > self.budget.bytes() && needed <= self.budget.share() + self.table.larges().weights() {
+            self.budget.grow_to(needed);
+        }
+        needed <= self.budget.bytes()
+    }
+
+    #[cold]
+    fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
+        let needed = needed + STEP_SEGMENTS * self.table.segments().size();
+        let limit_here = needed.min(self.budget.share() + self.table.larges().weights() + need.large);
+        self.budget.grow_to(limit_here);
+        if !self.evicts || self.budget.bytes() >= limit_here {
+            return;
+        }
+        let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
+        let limit = self.budget.pool().limit_bytes();
+        let own = if self.budget.share() == limit || minimum > limit / 2 {
+            self.budget.share()
+        } else if need.large > 0 && self.budget.pool().flag_shortage() {
+            // Overdraw once, which makes all shards return their unused budget before this one evicts.
+            limit_here
+        } else {
+            // A large value is stored even if the share has become smaller than it.
+            self.budget.share().max(minimum)
+        };
+        self.budget.overdraw_to(limit_here.min(own));
+    }
+
+    /// Returns the large values that were removed, for the caller to drop after it has released the lock.
+    #[inline]
+    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+        let freed = self.table.take_freed();
+        if freed.is_some() {
+            self.trim_budget();
+        }
+        freed
+    }
+
+    /// Returns to the pool the budget that the shard will not need soon.
+    pub(super) fn trim_budget(&mut self) {
+        let step = STEP_SEGMENTS * self.table.segments().size();
+        let kept = self.used() + self.headroom() + step;
+        if self.budget.bytes() > kept + step {
+            self.budget.lower_to(kept);
+        }
+    }
+
+    /// Lowers the budget, but not below what is in use.
+    pub(super) fn lower_budget(&mut self, budget: usize) {
+        self.budget.lower_to(budget.max(self.used()));
+    }
+
+    /// Frees empty segments and returns all unused budget except the headroom.
+    pub(super) fn release_unused(&mut self) {
+        for queue in self.table.item_queues() {
+            while matches!(self.table.tail(queue), Tail::Garbage(_)) {}
+        }
+        while self.table.segments().free() * self.table.segments().size() > SLACK_SEGMENTS * self.unit()
+            && self.table.unmap()
+        {}
+        self.lower_budget(self.used() + self.headroom());
+    }
+
+    /// Returns the bytes that are kept available for moving records.
+    fn headroom(&self) -> usize {
+        SLACK_SEGMENTS * self.unit() + self.table.segments().size()
     }
 }

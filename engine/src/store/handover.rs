@@ -6,12 +6,13 @@ use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
-use super::partitions::Heat;
+use super::Store;
+use super::change::ApplyOutcome;
+use super::context::AccessContext;
+use super::popularity::{Heat, heat_of};
 use super::record::{AccessHistory, set_history};
 use super::segments::NONE;
-use super::shard::{AccessContext, Shard, WriteError};
-use super::view::ItemView;
-use super::{ApplyOutcome, Store};
+use super::table::{ItemView, RecordTable};
 
 /// The order of export, most valuable first: promoted items, then those of the small queue by their heat.
 const PASSES: [(bool, Heat); 4] = [(true, Heat::Hot), (false, Heat::Hot), (false, Heat::Warm), (false, Heat::Cold)];
@@ -61,14 +62,14 @@ impl Store {
     pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, visit: impl FnMut(&HandoverItem<'_>)) -> bool {
         while handover.remaining.iter().all(Vec::is_empty) {
             let Some((promoted, _)) = PASSES.get(handover.begun) else { return false };
-            handover.remaining = self.shards.iter().map(|shard| shard.lock().segments_of(*promoted)).collect();
+            handover.remaining = self.shards.iter().map(|shard| segments_of(&shard.lock().table, *promoted)).collect();
             (handover.begun, handover.shard) = (handover.begun + 1, 0);
         }
         let shard = handover.shard;
         handover.shard = (shard + 1) % self.shards.len();
         if let Some(number) = handover.remaining[shard].pop() {
             let (promoted, heat) = PASSES[handover.begun - 1];
-            self.shards[shard].lock().visit(self.context(now), number, promoted, heat, visit);
+            visit_segment(&self.shards[shard].lock().table, self.context(now), number, promoted, heat, visit);
         }
         true
     }
@@ -83,8 +84,8 @@ impl Store {
     ) {
         let (ctx, mut shard) = (self.context(now), self.lock(partition));
         shard.reclaim_dead_of(ctx, partition);
-        for addr in shard.members_where(partition, |record| !record.has_value()) {
-            visit(shard.record(addr).key(), &shard.entry_with(addr, Bytes::new()));
+        for addr in shard.table.members_where(partition, |record| !record.has_value()) {
+            visit(shard.record(addr).key(), &shard.table.entry_with(addr, Bytes::new()));
         }
     }
 
@@ -96,76 +97,65 @@ impl Store {
         entry: &EntryRef<'_>,
         access: AccessState,
     ) -> ApplyOutcome {
-        self.with_shard(now, key.partition(), |shard, ctx| shard.inherit(ctx, key, entry, access))
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            // A value that was in memory and on disk returns to memory.
+            if let Some((stub, _)) = shard.stub_of(ctx, key).filter(|(stub, _)| shard.version(*stub) <= entry.version) {
+                shard.remove(stub);
+            }
+            if shard.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
+                return ApplyOutcome::Superseded;
+            }
+            if access.promoted {
+                // A key in the ghost queue is inserted into the main queue.
+                shard.ghost.remember(shard.table.index().hash(key.digest().token()), true);
+            }
+            match shard.put(ctx, key, None, entry, false) {
+                Ok(addr) => {
+                    let AccessState { fetched, frequency, accessed_s, .. } = access;
+                    set_history(shard.table.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
+                    ApplyOutcome::Stored
+                }
+                Err(error) => error.into(),
+            }
+        })
     }
 }
 
-impl Shard {
-    /// Returns the segments of the main queues, or of the small ones, oldest first within each queue.
-    fn segments_of(&self, promoted: bool) -> Vec<u32> {
-        let older = |number: &u32| Some(self.segments.get(*number).older).filter(|&older| older != NONE);
-        let newest = self.item_queues().filter(|queue| queue.is_main() == promoted);
-        let newest = newest.map(|queue| self.log(queue).newest_segment()).filter(|&newest| newest != NONE);
-        let mut numbers: Vec<u32> = newest.flat_map(|newest| std::iter::successors(Some(newest), older)).collect();
-        numbers.reverse();
-        numbers
-    }
+/// Returns the segments of the main queues, or of the small ones, oldest first within each queue.
+fn segments_of(table: &RecordTable, promoted: bool) -> Vec<u32> {
+    let older = |number: &u32| Some(table.segments().get(*number).older).filter(|&older| older != NONE);
+    let newest = table.item_queues().filter(|queue| queue.is_main() == promoted);
+    let newest = newest.map(|queue| table.logs()[queue].newest_segment()).filter(|&newest| newest != NONE);
+    let mut numbers: Vec<u32> = newest.flat_map(|newest| std::iter::successors(Some(newest), older)).collect();
+    numbers.reverse();
+    numbers
+}
 
-    fn visit(
-        &self,
-        ctx: AccessContext,
-        number: u32,
-        promoted: bool,
-        heat: Heat,
-        mut visit: impl FnMut(&HandoverItem<'_>),
-    ) {
-        if !self.segments.is_mapped(number) || self.segments.get(number).queue.is_main() != promoted {
-            return;
-        }
-        for addr in self.addrs_in(number) {
-            let record = self.record(addr);
-            if record.is_removed() || record.is_tombstone() || ctx.is_dead(record) || self.heat(addr) != heat {
-                continue;
-            }
-            let AccessHistory { fetched, frequency, accessed_s } = record.history();
-            let access = AccessState { promoted, fetched, frequency, accessed_s };
-            let item = ItemView::new(self, addr, ctx.now);
-            visit(&HandoverItem {
-                key: record.key(),
-                partition: record.partition(),
-                version: self.version(addr),
-                access,
-                item,
-            });
-        }
+fn visit_segment(
+    table: &RecordTable,
+    ctx: AccessContext,
+    number: u32,
+    promoted: bool,
+    heat: Heat,
+    mut visit: impl FnMut(&HandoverItem<'_>),
+) {
+    if !table.segments().is_mapped(number) || table.segments().get(number).queue.is_main() != promoted {
+        return;
     }
-
-    fn inherit(
-        &mut self,
-        ctx: AccessContext,
-        key: &KeyRef<'_>,
-        entry: &EntryRef<'_>,
-        access: AccessState,
-    ) -> ApplyOutcome {
-        // A value that was in memory and on disk returns to memory.
-        if let Some((stub, _)) = self.stub_of(ctx, key).filter(|(stub, _)| self.version(*stub) <= entry.version) {
-            self.remove(stub);
+    for addr in table.addrs_in(number) {
+        let record = table.record(addr);
+        if record.is_removed() || record.is_tombstone() || ctx.is_dead(record) || heat_of(table, addr) != heat {
+            continue;
         }
-        if self.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
-            return ApplyOutcome::Superseded;
-        }
-        if access.promoted {
-            // A key in the ghost queue is inserted into the main queue.
-            self.ghost.remember(self.index.hash(key.digest().token()), true);
-        }
-        match self.put(ctx, key, None, entry, false) {
-            Ok(addr) => {
-                let AccessState { fetched, frequency, accessed_s, .. } = access;
-                set_history(self.segments.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
-                ApplyOutcome::Stored
-            }
-            Err(WriteError::TooLarge) => ApplyOutcome::TooLarge,
-            Err(WriteError::OutOfMemory) => ApplyOutcome::OutOfMemory,
-        }
+        let AccessHistory { fetched, frequency, accessed_s } = record.history();
+        let access = AccessState { promoted, fetched, frequency, accessed_s };
+        let item = ItemView::new(table, addr, ctx.now);
+        visit(&HandoverItem {
+            key: record.key(),
+            partition: record.partition(),
+            version: table.version(addr),
+            access,
+            item,
+        });
     }
 }

@@ -13,6 +13,9 @@ use super::hash::table_hash;
 /// About one in this many reads is sampled.
 pub(super) const HOT_SAMPLE: u64 = 64;
 
+/// The counts of hot keys are halved after this many seconds.
+const HOT_DECAY_S: u32 = 60;
+
 /// The number of counters. A key with more than 1/32 of the sampled reads is certain to have one.
 pub(super) const HOT_KEYS_MAX: usize = 32;
 
@@ -34,11 +37,16 @@ pub(super) struct HotKeys {
     counters: Vec<Counter>,
     /// The key of each counter, [`KEY_BYTES_MAX`] for each.
     keys: Box<[u8]>,
+    /// The number of reads until the next one is sampled.
+    reads_until_sample: u64,
+    /// When the counts are halved next, in unix seconds.
+    age_at_s: u32,
 }
 
 impl HotKeys {
     pub(super) fn new() -> Self {
-        Self { counters: Vec::with_capacity(HOT_KEYS_MAX), keys: vec![0; HOT_KEYS_MAX * KEY_BYTES_MAX].into() }
+        let keys = vec![0; HOT_KEYS_MAX * KEY_BYTES_MAX].into();
+        Self { counters: Vec::with_capacity(HOT_KEYS_MAX), keys, reads_until_sample: HOT_SAMPLE, age_at_s: 0 }
     }
 
     /// Bytes of its memory; they never change.
@@ -46,9 +54,31 @@ impl HotKeys {
         allocation(self.counters.capacity() * size_of::<Counter>()) + allocation(self.keys.len())
     }
 
-    /// Counts a read of a key.
+    /// Counts down to the next sample, and returns whether this read must be passed to [`HotKeys::sample`].
+    #[inline]
+    pub(super) fn is_sample_due(&mut self) -> bool {
+        self.reads_until_sample -= 1;
+        self.reads_until_sample == 0
+    }
+
+    /// Counts a sampled read and schedules the next. The interval varies with `noise`, so that it cannot resonate with
+    /// a client's access pattern.
     #[cold]
-    pub(super) fn record(&mut self, key: &[u8]) {
+    pub(super) fn sample(&mut self, key: &[u8], noise: u64) {
+        self.record(key);
+        self.reads_until_sample = HOT_SAMPLE / 2 + table_hash(noise, 0) % HOT_SAMPLE;
+    }
+
+    /// Halves all counts if [`HOT_DECAY_S`] have passed since the last time.
+    pub(super) fn age_if_due(&mut self, now_s: u32) {
+        if now_s >= self.age_at_s {
+            self.age_at_s = now_s + HOT_DECAY_S;
+            self.age();
+        }
+    }
+
+    /// Counts a read of a key.
+    fn record(&mut self, key: &[u8]) {
         let hash = hash(key);
         let is_key = |at: &usize| self.counters[*at].hash == hash && self.key(*at) == key;
         if let Some(at) = (0..self.counters.len()).find(is_key) {
@@ -84,7 +114,7 @@ impl HotKeys {
     }
 
     /// Halves all counts, so that old reads fade. A key that falls below one read is dropped.
-    pub(super) fn age(&mut self) {
+    fn age(&mut self) {
         for at in (0..self.counters.len()).rev() {
             let Counter { estimate, error, .. } = self.counters[at];
             if estimate <= 1 {

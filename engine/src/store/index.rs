@@ -210,7 +210,7 @@ impl Index {
     }
 
     /// Returns a partition's index among the partitions of this shard.
-    pub(super) fn local(&self, partition: Partition) -> usize {
+    fn local(&self, partition: Partition) -> usize {
         partition.index() >> self.shard_bits
     }
 

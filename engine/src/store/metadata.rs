@@ -4,6 +4,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks};
 
 use super::classes::{class_of, item_size};
+use super::sync::{AtomicBool, Ordering};
 
 /// The most evicted items that a shard buffers: about 40 KB. That is more than one write evicts, and the buffer is
 /// drained after each loop iteration.
@@ -73,8 +74,42 @@ impl Evictions {
             self.missed += 1;
         }
     }
+}
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.items.is_empty() && self.missed == 0
+/// Whether a store records evictions for a watcher, and whether any shard has some to report.
+pub(super) struct EvictionWatch {
+    is_enabled: AtomicBool,
+    has_evictions: AtomicBool,
+}
+
+impl EvictionWatch {
+    pub(super) fn new() -> Self {
+        Self { is_enabled: AtomicBool::new(false), has_evictions: AtomicBool::new(false) }
+    }
+
+    #[inline]
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Ordering::Relaxed)
+    }
+
+    /// Starts or stops recording. Stopping sets the flag, so that the caller drains all shards.
+    pub(super) fn set_enabled(&self, enabled: bool) {
+        self.is_enabled.store(enabled, Ordering::Relaxed);
+        if !enabled {
+            self.has_evictions.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets the flag if a shard has recorded evictions. It must still be locked, so that a later one sets it again.
+    #[inline]
+    pub(super) fn flag(&self, evictions: &Evictions) {
+        if !evictions.items.is_empty() || evictions.missed > 0 {
+            self.has_evictions.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Clears the flag and returns whether it was set.
+    pub(super) fn take_flag(&self) -> bool {
+        self.has_evictions.swap(false, Ordering::Relaxed)
     }
 }

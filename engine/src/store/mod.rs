@@ -9,11 +9,15 @@
 //!   ├─ shares        each namespace's use of memory, and its minimum and maximum
 //!   ├─ disks         values that were evicted from memory
 //!   └─ Shard (partition mod S, one lock each)
-//!        ├─ index     key -> address of its record; digests and promised ballots of partitions
-//!        ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs
-//!        ├─ segments  equal blocks of memory, each in one log or free
-//!        ├─ larges    values too large for a log
-//!        └─ ghost     fingerprints of evicted keys
+//!        ├─ table       the records
+//!        │    ├─ index     key -> address of its record; digests and promised ballots of partitions
+//!        │    ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs
+//!        │    ├─ segments  equal blocks of memory, each in one log or free
+//!        │    └─ larges    values too large for a log
+//!        ├─ budget      the memory that it may use
+//!        ├─ counters    statistics
+//!        ├─ watermarks  eviction marks and settled stamps of its partitions
+//!        └─ ghost       fingerprints of evicted keys
 //! ```
 //!
 //! A *record* is an entry as it is laid out in memory, and an *address* (`addr`) locates it within its shard. An entry
@@ -25,14 +29,13 @@ mod accounting;
 mod budget;
 mod change;
 mod classes;
-mod cold_items;
 mod config;
+mod context;
 mod counters;
 mod current;
 pub(crate) mod disk;
 mod evict;
 mod expiries;
-mod explain;
 mod flush;
 mod ghost;
 mod handover;
@@ -42,74 +45,189 @@ mod index;
 mod inspect;
 mod large;
 mod layout;
-mod limit;
 mod log;
-mod maintenance;
-mod marks;
+mod memory;
 mod metadata;
 mod namespaces;
 mod partitions;
-mod pools;
 mod popularity;
-mod prefetch;
 mod prefixes;
 mod queue;
-mod rebalance;
 mod record;
-mod records;
 mod removals;
-mod reserve;
-mod scan;
 mod segments;
 mod shard;
-mod shards;
-mod shared_pool;
 mod shares;
 mod stats;
 mod stubs;
 mod sweep;
 mod sync;
+mod table;
 mod terms;
 #[cfg(test)]
 mod tests;
 mod tiering;
-mod tombstones;
-mod view;
 mod watermarks;
 mod write;
 
 use std::cell::Cell;
-use std::sync::Arc;
+use std::hint::black_box;
+use std::sync::{Arc, OnceLock};
 
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, Item, UnixMillis};
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
+use self::budget::SharedPool;
 pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, UpdateOutcome};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
+use self::context::AccessContext;
 pub use self::current::CurrentEntry;
+use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
+use self::flush::FlushRegister;
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;
-pub use self::maintenance::HotKey;
+pub use self::inspect::HotKey;
+use self::metadata::EvictionWatch;
 pub use self::metadata::{Evictions, ItemMetadata, MissReason};
 pub use self::namespaces::NamespaceStats;
+use self::namespaces::ShardNamespaces;
 pub(crate) use self::partitions::bucket_of;
-pub use self::partitions::{EntryPage, Heat, VersionPage};
-pub use self::prefetch::PREFETCH_KEYS_MAX;
+pub use self::partitions::{EntryPage, KnownEntries, MissingValue, VersionPage};
+pub use self::popularity::Heat;
 pub use self::prefixes::Prefixes;
-pub use self::scan::{KnownEntries, MissingValue};
-use self::shard::WriteError;
-pub use self::shards::Store;
+use self::shard::Shard;
+pub use self::shard::TOMBSTONE_TTL_MS;
 pub use self::shares::MemoryShare;
+use self::shares::NamespaceShares;
 pub use self::stats::StoreStats;
-pub use self::tombstones::TOMBSTONE_TTL_MS;
-pub use self::view::ItemView;
+use self::sweep::SweepState;
+use self::sync::{Mutex, MutexGuard};
+pub use self::table::{ItemView, PREFETCH_KEYS_MAX};
+use self::write::WriteError;
+
+/// The least memory per shard: enough that a tenth of it is a useful small queue.
+const SHARD_BYTES: usize = 16 << 20;
+
+/// A shard fits this many of the largest items, unless the store has only one shard.
+const LARGEST_ITEMS: usize = 2;
+
+/// Shards per thread. There are few, so that the keys of a multi-get share shards ([`Store::prefetch`]).
+const SHARDS_PER_THREAD: usize = 8;
+
+/// More shards than threads could ever wait for.
+const SHARDS_MAX: usize = 256;
+
+/// A shard on cache lines of its own, so that two threads on two shards do not slow each other down.
+#[repr(align(128))]
+struct PaddedShard(Mutex<Shard>);
+
+impl std::ops::Deref for PaddedShard {
+    type Target = Mutex<Shard>;
+
+    fn deref(&self) -> &Mutex<Shard> {
+        &self.0
+    }
+}
+
+/// A node's entries, in bounded memory and optionally on disks. It is shared between threads by `Arc`. Every call locks
+/// at most one shard at a time, and none returns with a lock held.
+pub struct Store {
+    shards: Box<[PaddedShard]>,
+    flush: FlushRegister,
+    shared_pool: Arc<SharedPool>,
+    /// The memory shares of the namespaces, if there are any.
+    shares: Option<Arc<NamespaceShares>>,
+    /// Held while shards are shrunk to repay a debt to the shared pool.
+    repaying: Mutex<()>,
+    sweeps: SweepState,
+    /// The disks that evicted values go to, if any.
+    disks: OnceLock<Arc<Disks>>,
+    watch: EvictionWatch,
+}
 
 impl Store {
+    /// An empty store.
+    pub fn new(config: StoreConfig) -> Self {
+        Self::with_namespaces(config, &[])
+    }
+
+    /// Creates an empty store with one namespace for each of these key prefixes.
+    pub fn with_namespaces(config: StoreConfig, prefixes: &[Vec<u8>]) -> Self {
+        let limit_bytes = config.memory_limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
+        let share_min = SHARD_BYTES.max(config.item_bytes_max.saturating_mul(LARGEST_ITEMS));
+        let useful = usize::from(config.threads.max(1)).next_power_of_two() * SHARDS_PER_THREAD;
+        let count = 1 << (limit_bytes / share_min).clamp(1, useful.min(SHARDS_MAX)).ilog2();
+        let shared_pool = Arc::new(SharedPool::new(limit_bytes));
+        let shares = (!prefixes.is_empty()).then(|| Arc::new(NamespaceShares::new(prefixes)));
+        let shard = || {
+            let mut shard = Shard::new(&config, &shared_pool, count);
+            if let Some(shares) = &shares {
+                shard.set_namespaces(ShardNamespaces::new(shares));
+            }
+            PaddedShard(Mutex::new(shard))
+        };
+        Self {
+            shards: std::iter::repeat_with(shard).take(count).collect(),
+            shares,
+            flush: FlushRegister::new(),
+            shared_pool,
+            repaying: Mutex::new(()),
+            sweeps: SweepState::new(),
+            disks: OnceLock::new(),
+            watch: EvictionWatch::new(),
+        }
+    }
+
+    /// Whether values may be on disk.
+    #[inline]
+    pub fn has_disks(&self) -> bool {
+        self.disks.get().is_some()
+    }
+
+    fn context(&self, now: UnixMillis) -> AccessContext<'_> {
+        AccessContext { now, floors: self.flush.floors(now), watches_evictions: self.watch.is_enabled() }
+    }
+
+    fn lock(&self, partition: Partition) -> MutexGuard<'_, Shard> {
+        self.shards[self.shard_of(partition)].lock()
+    }
+
+    fn shard_of(&self, partition: Partition) -> usize {
+        partition.index() & (self.shards.len() - 1)
+    }
+
+    /// Runs `work`, which may allocate or free memory, under the lock of a partition's shard.
+    fn with_shard<R>(
+        &self,
+        now: UnixMillis,
+        partition: Partition,
+        work: impl FnOnce(&mut Shard, AccessContext) -> R,
+    ) -> R {
+        let (ctx, mut shard) = (self.context(now), self.lock(partition));
+        let result = work(&mut shard, ctx);
+        self.unlock(ctx, partition, shard);
+        result
+    }
+
+    /// Unlocks a shard after a write. Then drops the removed large values, because freeing a gigabyte is slow, and
+    /// repays any debt to the shared pool.
+    #[inline]
+    fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
+        self.watch.flag(&shard.evictions);
+        let freed = shard.take_freed();
+        let has_debt = shard.budget.take_debt();
+        drop(shard);
+        drop(freed);
+        if has_debt {
+            self.repay_debt(ctx, Some(self.shard_of(partition)));
+        }
+    }
+
     /// Returns a live item for a client's read. Bumps it, and counts a hit or a miss.
     pub fn get(&self, now: UnixMillis, key: &Key) -> Option<Item> {
         self.fetch(now, key, true).map(|(item, _)| item)
@@ -148,16 +266,16 @@ impl Store {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let Some(addr) = shard.fetch(ctx, &key) else {
-            return if shard.disks.is_some() && shard.is_on_disk_only(ctx, &key) {
+            return if shard.table.has_disks() && shard.is_on_disk_only(ctx, &key) {
                 ItemLookup::Declined
             } else {
                 ItemLookup::Absent
             };
         };
-        let view = ItemView::new(&shard, addr, now);
+        let view = ItemView::new(&shard.table, addr, now);
         let (found, size) = (view_item(&view), view.size());
         let Some(found) = found else { return ItemLookup::Declined };
-        shard.count_hit();
+        shard.counters.count_hit();
         if bump {
             shard.bump_item(ctx, addr, size);
         }
@@ -178,7 +296,7 @@ impl Store {
         if shard.record(addr).is_on_disk_only() {
             return ItemLookup::Declined;
         }
-        let found = (shard.entry(addr), shard.record(addr).seen(now));
+        let found = (shard.table.entry(addr), shard.record(addr).seen(now));
         if bump {
             shard.bump(ctx, addr);
         }
@@ -218,7 +336,7 @@ impl Store {
             let is_on_disk_only = shard.record(addr).is_on_disk_only();
             return (version, if is_on_disk_only { ItemLookup::Declined } else { ItemLookup::Absent });
         }
-        let view = ItemView::new(&shard, addr, now);
+        let view = ItemView::new(&shard.table, addr, now);
         let (found, size) = (view_item(&view), view.size());
         let Some(found) = found else { return (version, ItemLookup::Declined) };
         if bump {
@@ -275,14 +393,15 @@ impl Store {
     ) -> (UpdateOutcome, R) {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let addr = shard.index.find(&shard.segments, &key);
+        let addr = shard.table.find(&key);
         let (version, partition) = (addr.map(|addr| shard.version(addr)), key.partition());
         let current = CurrentEntry { addr, version, shard: &shard, partition, ctx, found_dead: Cell::new(false) };
         let (change, result) = decide(&current);
         if current.found_dead.get()
             && let Some(addr) = addr
         {
-            shard.count_dead(ctx, addr);
+            let Shard { counters, table, .. } = &mut *shard;
+            counters.count_dead(table, ctx, addr);
         }
         let borrowed;
         let (entry, amends, bump) = match &change {
@@ -348,5 +467,20 @@ impl Store {
     /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
     pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
         self.context(now).flushes(&key.into(), stamp)
+    }
+
+    /// Prefetches what lookups of the first [`PREFETCH_KEYS_MAX`] of these keys will read. Locks each shard once.
+    /// No result depends on it. Values are still copied key by key, in request order: grouping them by shard would need
+    /// a second copy.
+    pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
+        let keys = &keys[..keys.len().min(PREFETCH_KEYS_MAX)];
+        let tokens = &mut [(0, Token(0)); PREFETCH_KEYS_MAX][..keys.len()];
+        for (token, key) in tokens.iter_mut().zip(keys) {
+            *token = (self.shard_of(key.partition()), key.digest().token());
+        }
+        tokens.sort_unstable_by_key(|(shard, _)| *shard);
+        for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
+            black_box(self.shards[group[0].0].lock().table.prefetch(group));
+        }
     }
 }

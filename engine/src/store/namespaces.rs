@@ -1,10 +1,13 @@
-//! A shard's statistics by namespace.
+//! A shard's statistics by namespace, and its reports to the namespaces' shares.
 
 use std::ops::AddAssign;
 use std::sync::Arc;
 
 use super::accounting::allocation;
 use super::shares::NamespaceShares;
+
+/// A pool's usage is reported in steps of this many bytes, so that shards rarely write to the same cache line.
+const REPORT_STEP_BYTES: usize = 4 << 10;
 
 /// The contents and evictions of one namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,10 +36,10 @@ impl AddAssign for NamespaceStats {
 
 /// One shard's state for namespaces.
 pub(super) struct ShardNamespaces {
-    pub(super) shares: Arc<NamespaceShares>,
-    pub(super) stats: Box<[NamespaceStats]>,
+    shares: Arc<NamespaceShares>,
+    stats: Box<[NamespaceStats]>,
     /// The bytes of each pool that this shard last reported to `shares`.
-    pub(super) reported: Vec<usize>,
+    reported: Vec<usize>,
 }
 
 impl ShardNamespaces {
@@ -52,6 +55,33 @@ impl ShardNamespaces {
     pub(super) fn reset(&mut self) {
         for stats in &mut self.stats {
             (stats.evictions, stats.evicted_age_s) = (0, 0);
+        }
+    }
+
+    pub(super) fn shares(&self) -> &NamespaceShares {
+        &self.shares
+    }
+
+    /// Returns the statistics by namespace index.
+    pub(super) fn stats(&self) -> &[NamespaceStats] {
+        &self.stats
+    }
+
+    /// Returns the statistics of a key's namespace.
+    pub(super) fn stats_mut(&mut self, key: &[u8]) -> &mut NamespaceStats {
+        &mut self.stats[self.shares.namespace_of(key)]
+    }
+
+    /// Raises the number of pools to `pools`.
+    pub(super) fn grow_pools(&mut self, pools: usize) {
+        self.reported.resize(pools, 0);
+    }
+
+    /// Reports a pool's size to the shares, if it has changed enough.
+    pub(super) fn report_pool(&mut self, pool: usize, bytes: usize) {
+        if bytes.abs_diff(self.reported[pool]) >= REPORT_STEP_BYTES {
+            self.shares.update_usage(pool, self.reported[pool], bytes);
+            self.reported[pool] = bytes;
         }
     }
 }

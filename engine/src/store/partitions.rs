@@ -1,15 +1,76 @@
-//! The store's operations on partitions: promised ballots, digests, and pages of entries.
+//! The store's operations for replication: promised ballots, digests, pages of entries, eviction marks, settled stamps
+//! and popularity.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
-use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
+use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
-use memring_protocol::popularity::PopularItems;
+use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::Store;
+use super::context::AccessContext;
+use super::disk::DiskRead;
 use super::hash::entry_digest;
-use super::scan::{KnownEntries, MissingValue, RawPage};
+use super::popularity::{Heat, heat_of, popularity_of, raise_popularity};
+use super::shard::Shard;
+
+/// The bytes that an entry counts in a page beyond key and value: its version, flags, expiry and lengths on the wire.
+const PAGE_ENTRY_BYTES: usize = 32;
+
+/// One page of a partition's entries, in token order.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct EntryPage {
+    /// The entries with their keys.
+    pub entries: Vec<(Key, Entry)>,
+    /// The cursor of the next page, or `None` at the end.
+    pub next: Option<u64>,
+    /// The entries whose values must still be read from a disk.
+    pub disk_reads: Vec<MissingValue>,
+    /// The popularity of the entries that have been read.
+    pub popular: PopularItems,
+}
+
+/// One page of the versions in some buckets of a partition, without keys and values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VersionPage {
+    /// Token and version of each entry, sorted.
+    pub entries: Vec<(Token, Version)>,
+    /// The first token of the next page, or `None` at the end.
+    pub next: Option<Token>,
+    /// The highest evicted stamp. An entry that is not listed may have been evicted only if its stamp is not above
+    /// this.
+    pub evicted: Stamp,
+}
+
+/// An entry of a page whose value is to be read from a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MissingValue {
+    /// Its index in the page's entries.
+    pub entry: usize,
+    /// Where the value is.
+    pub read: DiskRead,
+}
+
+/// The entries that the requester of a page already has.
+#[derive(Clone, Copy, Default)]
+pub struct KnownEntries<'a> {
+    /// Sorted tokens and versions. These entries are returned without their values.
+    pub versions: &'a [(u64, Version)],
+    /// `versions` covers only the tokens below this one, so a page ends there.
+    pub until: Option<u64>,
+    /// Returns whether to leave an entry out. Called once for each entry, under the shard's lock.
+    pub omits: Option<&'a dyn Fn(Token, Version) -> bool>,
+}
+
+/// One page of a partition's entries, with keys that are not hashed yet.
+struct RawPage {
+    entries: Vec<(Bytes, Entry)>,
+    /// The cursor of the next page.
+    next: Option<u64>,
+    disk_reads: Vec<MissingValue>,
+    popular: PopularItems,
+}
 
 impl Store {
     /// Promises a ballot, so that lower ones are refused from now on. Returns a digest of the partition's current
@@ -17,27 +78,27 @@ impl Store {
     /// ballot if one was promised.
     pub fn promise(&self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
         let mut shard = self.lock(partition);
-        shard.promise(partition, ballot)?;
+        shard.table.promise(partition, ballot)?;
         // Two copies that lack the same key are not equal if only one of them may have evicted it.
-        Ok(shard.index.digest(partition) ^ shard.eviction_mark(partition).stamp.0)
+        Ok(shard.table.index().digest(partition) ^ shard.watermarks.eviction_mark(partition).stamp.0)
     }
 
     /// The highest ballot that a partition has promised; [`Ballot::NONE`] if none.
     pub fn promised(&self, partition: Partition) -> Ballot {
-        self.lock(partition).index.promised(partition)
+        self.lock(partition).table.index().promised(partition)
     }
 
     /// Raises a partition's promised ballot to one learned from the replica that it is copied from.
     pub fn raise_promised(&self, partition: Partition, ballot: Ballot) {
         // A higher promise is fine too.
-        let _ = self.lock(partition).promise(partition, ballot);
+        let _ = self.lock(partition).table.promise(partition, ballot);
     }
 
     /// Returns the XOR of a hash of key and version over all of a partition's entries, including tombstones and dead
     /// ones. It is equal on nodes with equal contents, and 0 if there are none. [`Store::page`] reclaims the dead
     /// entries.
     pub fn digest(&self, partition: Partition) -> u64 {
-        self.lock(partition).index.digest(partition)
+        self.lock(partition).table.index().digest(partition)
     }
 
     /// Returns a partition's items and tombstones in token order from `cursor` on (0 is the start), and the next cursor
@@ -68,14 +129,19 @@ impl Store {
         known: KnownEntries<'_>,
     ) -> EntryPage {
         let ctx = self.context(now);
-        let page = self.lock(partition).page(ctx, partition, None, cursor, limit_bytes, known);
+        let page = read_page(&mut self.lock(partition), ctx, partition, None, cursor, limit_bytes, known);
         with_keys(page)
     }
 
     /// The holder of a partition's promised ballot, if anything was evicted from the partition.
     pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
         let shard = self.lock(partition);
-        shard.index.promised(partition).holder().filter(|_| shard.eviction_mark(partition) != EvictionMark::NONE)
+        shard
+            .table
+            .index()
+            .promised(partition)
+            .holder()
+            .filter(|_| shard.watermarks.eviction_mark(partition) != EvictionMark::NONE)
     }
 
     /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.
@@ -86,17 +152,22 @@ impl Store {
         is_proven: &dyn Fn(Token, Version) -> bool,
     ) {
         let mut shard = self.lock(partition);
-        for addr in shard.members_where(partition, |_| true) {
+        for addr in shard.table.members_where(partition, |_| true) {
             if !is_proven(shard.record(addr).token(), shard.version(addr)) {
                 shard.discard(addr);
             }
         }
-        shard.raise_eviction_mark(partition, mark);
+        shard.watermarks.raise_eviction_mark(partition, mark);
     }
 
     /// Removes a partition's entries, promised ballot and eviction mark.
     pub fn clear_partition(&self, partition: Partition) {
-        self.lock(partition).clear_partition(partition);
+        let mut shard = self.lock(partition);
+        for addr in shard.table.members_where(partition, |_| true) {
+            shard.remove(addr);
+        }
+        shard.table.reset_partition(partition);
+        shard.watermarks.clear_eviction_mark(partition);
     }
 
     /// Returns the digest of each of a partition's [`BUCKETS`], which the six bits of a token after the partition's
@@ -107,7 +178,7 @@ impl Store {
         let mut shard = self.lock(partition);
         shard.reclaim_dead_of(ctx, partition);
         let mut digests = [0; BUCKETS];
-        for addr in shard.index.members(&shard.segments, partition) {
+        for addr in shard.table.members(partition) {
             let token = shard.record(addr).token();
             digests[bucket_of(token)] ^= entry_digest(token.0, shard.version(addr));
         }
@@ -128,15 +199,12 @@ impl Store {
         let ctx = self.context(now);
         let mut shard = self.lock(partition);
         shard.reclaim_dead_of(ctx, partition);
-        let addrs = shard.index.members(&shard.segments, partition);
+        let addrs = shard.table.members(partition);
         let listed = addrs.map(|addr| (shard.record(addr).token(), shard.version(addr)));
         let mut listed: Vec<_> =
             listed.filter(|(token, _)| *token >= first && buckets >> bucket_of(*token) & 1 != 0).collect();
-        let evicted = if shard.watermarks.partitions.is_empty() {
-            shard.evicted_upto
-        } else {
-            shard.eviction_mark(partition).stamp
-        };
+        let marks = &shard.watermarks;
+        let evicted = if marks.is_replicated() { marks.eviction_mark(partition).stamp } else { marks.evicted_upto() };
         drop(shard);
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);
@@ -153,7 +221,7 @@ impl Store {
     /// Returns key and version of the entries with these tokens, which must be sorted. Scans the partition.
     pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
         let shard = self.lock(partition);
-        let addrs = shard.index.members(&shard.segments, partition);
+        let addrs = shard.table.members(partition);
         let matching = addrs.filter(|&addr| tokens.binary_search(&shard.record(addr).token()).is_ok());
         let found: Vec<_> =
             matching.map(|addr| (Bytes::copy_from_slice(shard.record(addr).key()), shard.version(addr))).collect();
@@ -173,56 +241,139 @@ impl Store {
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
         let ctx = self.context(now);
-        let page = self.lock(partition).page(ctx, partition, Some(heat), cursor, limit_bytes, KnownEntries::default());
+        let page = read_page(
+            &mut self.lock(partition),
+            ctx,
+            partition,
+            Some(heat),
+            cursor,
+            limit_bytes,
+            KnownEntries::default(),
+        );
         let EntryPage { entries, next, .. } = with_keys(page);
         (entries, next)
     }
-}
 
-/// One page of a partition's entries, in token order.
-#[derive(Clone, PartialEq, Debug, Default)]
-pub struct EntryPage {
-    /// The entries with their keys.
-    pub entries: Vec<(Key, Entry)>,
-    /// The cursor of the next page, or `None` at the end.
-    pub next: Option<u64>,
-    /// The entries whose values must still be read from a disk.
-    pub disk_reads: Vec<MissingValue>,
-    /// The popularity of the entries that have been read.
-    pub popular: PopularItems,
-}
+    /// Returns a partition's eviction mark. It is empty if the store has never had another replica.
+    pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
+        self.lock(partition).watermarks.eviction_mark(partition)
+    }
 
-/// One page of the versions in some buckets of a partition, without keys and values.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VersionPage {
-    /// Token and version of each entry, sorted.
-    pub entries: Vec<(Token, Version)>,
-    /// The first token of the next page, or `None` at the end.
-    pub next: Option<Token>,
-    /// The highest evicted stamp. An entry that is not listed may have been evicted only if its stamp is not above
-    /// this.
-    pub evicted: Stamp,
-}
+    /// Raises a partition's eviction mark, so that absent keys below `mark` count as evicted.
+    pub(crate) fn raise_eviction_mark(&self, partition: Partition, mark: EvictionMark) {
+        self.lock(partition).watermarks.raise_eviction_mark(partition, mark);
+    }
 
-/// How often an entry has been read, as far as eviction knows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Heat {
-    /// Promoted, or read at least twice since it was stored or moved.
-    Hot,
-    /// Read once.
-    Warm,
-    /// Not read; tombstones too.
-    Cold,
-}
+    /// Evicts the entry with this token if `should_evict` accepts its version. Another replica's `version` then counts
+    /// as evicted too.
+    pub(crate) fn evict_if(&self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
+        let mut shard = self.lock(token.partition());
+        if let Some(addr) = shard.table.find_token(token)
+            && should_evict(shard.version(addr))
+        {
+            shard.discard(addr);
+            shard.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));
+        }
+    }
 
-impl Heat {
-    /// All heats, the hottest first.
-    pub const ALL: [Self; 3] = [Self::Hot, Self::Warm, Self::Cold];
+    /// Records that every replica of the partition has all writes up to this stamp, or newer ones. Entries up to it may
+    /// be forgotten once they are old enough or have expired. Without other replicas the stamp is [`Stamp::MAX`], as it
+    /// is initially.
+    pub fn set_settled(&self, partition: Partition, settled: Stamp) {
+        let mut shard = self.lock(partition);
+        if settled != Stamp::MAX && !shard.watermarks.is_replicated() {
+            shard.begin_replication(self.shards.len());
+        }
+        shard.watermarks.set_settled(partition, settled);
+    }
+
+    /// Discards the settled stamp after the partition was copied anew. Agreements from before `now` do not cover its
+    /// contents.
+    pub fn reset_settled(&self, partition: Partition, now: Stamp) {
+        self.lock(partition).watermarks.reset_settled(partition, now);
+    }
+
+    /// Returns the highest stamp of a tombstone that was dropped for lack of memory before all replicas were known to
+    /// have it, or [`Stamp::ZERO`]. A replica that was down then may still hold the deleted item.
+    pub fn dropped(&self, partition: Partition) -> Stamp {
+        self.lock(partition).watermarks.dropped(partition)
+    }
+
+    /// The reports since the last call: at most [`memring_protocol::limits::POPULAR_ITEMS_MAX`].
+    pub fn take_popular(&self) -> PopularItems {
+        let mut popular = Vec::new();
+        for shard in &self.shards {
+            shard.lock().reports.drain_into(&mut popular);
+        }
+        popular
+    }
+
+    /// Makes an item at least as popular as it is on another replica. Clients see no trace of it.
+    pub fn raise_popularity(&self, token: Token, popularity: Popularity) {
+        let mut shard = self.lock(token.partition());
+        if let Some(addr) = shard.table.find_token(token) {
+            raise_popularity(&mut shard.table, addr, popularity);
+        }
+    }
+
+    /// Returns an item's popularity on this node.
+    pub fn popularity<'k>(&self, key: impl Into<KeyRef<'k>>) -> Popularity {
+        let key = key.into();
+        let shard = self.lock(key.partition());
+        shard.find(&key).map(|addr| popularity_of(&shard.table, addr)).unwrap_or_default()
+    }
 }
 
 /// Which of a partition's buckets a token is in.
 pub(crate) fn bucket_of(token: Token) -> usize {
     (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
+}
+
+/// Implements `Store::page`. Keys are returned as bytes, to be hashed outside the lock.
+fn read_page(
+    shard: &mut Shard,
+    ctx: AccessContext,
+    partition: Partition,
+    heat: Option<Heat>,
+    cursor: u64,
+    limit_bytes: usize,
+    known: KnownEntries<'_>,
+) -> RawPage {
+    let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
+    shard.reclaim_dead_of(ctx, partition);
+    let table = &shard.table;
+    let token = |addr| table.record(addr).token().0;
+    let mut members = table.members_where(partition, |record| record.token().0 >= cursor);
+    members.retain(|&addr| heat.is_none_or(|heat| heat_of(table, addr) == heat));
+    members.sort_unstable_by_key(|&addr| (token(addr), table.record(addr).key()));
+    let (mut entries, mut disk_reads, mut popular) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut bytes, mut last) = (0, cursor);
+    for &addr in &members {
+        // A page ends between tokens only: the next one starts at a token.
+        if (bytes > limit_bytes && token(addr) != last) || until.is_some_and(|until| token(addr) >= until) {
+            return RawPage { entries, next: Some(token(addr)), disk_reads, popular };
+        }
+        if known.omits.is_some_and(|omits| omits(Token(token(addr)), table.version(addr))) {
+            continue;
+        }
+        let key = table.record(addr).key();
+        let is_known = known.versions.binary_search(&(token(addr), table.version(addr))).is_ok();
+        bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { table.value_len(table.record(addr)) };
+        last = token(addr);
+        let entry = match if is_known { Some(Ok(Bytes::new())) } else { shard.locate_value(addr) } {
+            Some(Ok(value)) => table.entry_with(addr, value),
+            Some(Err(read)) => {
+                disk_reads.push(MissingValue { entry: entries.len(), read });
+                table.entry_with(addr, Bytes::new())
+            }
+            None => table.entry(addr),
+        };
+        entries.push((Bytes::copy_from_slice(key), entry));
+        if popularity_of(table, addr) != Popularity::default() {
+            popular.push((Token(token(addr)), popularity_of(table, addr)));
+        }
+    }
+    RawPage { entries, next: None, disk_reads, popular }
 }
 
 /// Converts a page's key bytes to keys. That hashes them, so it is done outside the lock.

@@ -91,11 +91,6 @@ impl Logs {
         self.first.iter().chain(&self.more)
     }
 
-    /// Returns the logs of the items in memory.
-    pub(super) fn of_items(&mut self) -> impl Iterator<Item = &mut Log> {
-        self.first[2..].iter_mut().chain(&mut self.more)
-    }
-
     /// Sums a measure over the logs of the items in memory. Every write calls this, so with one pool there is no loop.
     #[inline(always)]
     pub(super) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {

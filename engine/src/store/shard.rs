@@ -1,31 +1,32 @@
-//! One shard: the records of its partitions in their queues, and the index that finds them.
+//! One shard: its parts, and how its records are read, reclaimed and removed.
+//!
+//! The parts keep their own state and invariants. The shard's methods are the policy that spans them: here, and in
+//! `write` (storing), `evict` (freeing memory), `stubs` (values on disk) and `sweep` (background work).
 
 use std::sync::Arc;
 
-use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::KeyRef;
-use memring_protocol::version::Stamp;
+use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::key_report::{KeyEvent, KeyEventKind};
+use memring_protocol::version::{Ballot, EvictionMark, Version};
 
-use super::classes::Classes;
+use super::budget::{Budget, SharedPool};
 use super::config::StoreConfig;
-use super::disk::Disks;
-use super::flush::{Floors, FlushRegister};
+use super::context::AccessContext;
+use super::counters::ShardCounters;
+use super::disk::Extent;
 use super::ghost::GhostQueue;
-use super::hot::{HOT_SAMPLE, HotKeys};
+use super::hot::HotKeys;
 use super::index::Index;
-use super::large::LargeValues;
-use super::log::Log;
+use super::log::{Log, Tail};
 use super::metadata::Evictions;
 use super::namespaces::ShardNamespaces;
 use super::popularity::PopularityReports;
-use super::queue::{Logs, Queue};
-use super::record::{Record, second_of};
+use super::queue::Queue;
+use super::record::{FIXED_BYTES, Record, record_fetch};
 use super::removals::Removals;
-use super::segments::{EXPIRIES_BYTES, Segments};
-use super::shared_pool::SharedPool;
-use super::stats::StoreStats;
+use super::segments::Segments;
 use super::sync::Mutex;
-use super::terms::TermTable;
+use super::table::RecordTable;
 use super::watermarks::WatermarkTable;
 
 /// Values of up to 1/N of a shard's memory are stored in the log. Space for moving a few of them is kept free.
@@ -35,56 +36,15 @@ const LOG_VALUE_DIVISOR: usize = 256;
 /// copied under the lock.
 const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
 
-/// The time and flush state of one access to the store, which decide whether a record is dead.
-#[derive(Clone, Copy)]
-pub(super) struct AccessContext<'a> {
-    /// Cluster time.
-    pub(super) now: UnixMillis,
-    /// What is flushed.
-    pub(super) floors: Floors<'a>,
-    /// Whether evicted items are recorded for a watcher.
-    pub(super) watches_evictions: bool,
-}
+/// How long a tombstone is kept after its stamp, in milliseconds. Ten minutes is far longer than any message is in
+/// flight, so a late write cannot resurrect a deleted item.
+pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
-impl AccessContext<'_> {
-    #[inline]
-    pub(super) fn is_flushed(self, record: Record<'_>) -> bool {
-        record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
-    }
+/// Tombstones may take 1/N of a shard's memory: 2 %.
+const TOMBSTONES_DIVISOR: usize = 50;
 
-    /// Whether an entry with this key and stamp is flushed.
-    #[inline]
-    pub(super) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
-        stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)
-    }
-
-    /// Returns whether a record is flushed or expired. No reader sees it then, and it stays only until it is reclaimed.
-    #[inline(always)]
-    pub(super) fn is_dead(self, record: Record<'_>) -> bool {
-        self.is_flushed(record) || record.is_expired(self.now)
-    }
-}
-
-#[cold]
-#[inline(never)]
-fn covers_record(register: &FlushRegister, record: Record<'_>) -> bool {
-    register.covers(record.partition(), record.key(), record.stamp())
-}
-
-#[cold]
-#[inline(never)]
-fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool {
-    register.covers(key.partition(), key.as_bytes(), stamp)
-}
-
-/// Why an entry was not stored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WriteError {
-    /// Key and value exceed the item limit.
-    TooLarge,
-    /// Not enough memory can be freed for it.
-    OutOfMemory,
-}
+/// The most tombstones that one maintenance call examines.
+const OLD_TOMBSTONES_MAX: usize = 64;
 
 /// The position at which a sweep resumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -97,46 +57,24 @@ pub(super) struct SweepCursor {
 
 /// An independently locked part of the store, which holds the entries of some partitions.
 pub(super) struct Shard {
-    pub(super) segments: Segments,
-    pub(super) logs: Logs,
-    pub(super) larges: LargeValues,
-    pub(super) terms: TermTable,
+    pub(super) table: RecordTable,
+    pub(super) budget: Budget,
+    pub(super) counters: ShardCounters,
     pub(super) watermarks: WatermarkTable,
     pub(super) reports: PopularityReports,
-    pub(super) index: Index,
     pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
     pub(super) hot: HotKeys,
-    /// The number of reads until the next one is sampled.
-    pub(super) reads_until_sample: u64,
-    /// When the counts of hot keys are to be halved, in unix seconds.
-    pub(super) hot_age_at_s: u32,
-    pub(super) stats: StoreStats,
-    pub(super) classes: Classes,
-    /// The highest stamp of an evicted item. An absent entry with a higher stamp was never stored here.
-    pub(super) evicted_upto: Stamp,
     /// Evictions that have not been reported yet.
     pub(super) evictions: Evictions,
     /// Where the next sweep resumes.
     pub(super) sweep_from: SweepCursor,
     /// The segment at which the next maintenance resumes.
     pub(super) maintain_from: u32,
-    /// The pool that the budget is taken from.
-    pub(super) shared_pool: Arc<SharedPool>,
-    /// The bytes that this shard may use now.
-    pub(super) budget: usize,
-    /// Its equal share of the limit, to which its budget may always grow.
-    pub(super) share: usize,
-    /// Whether it has overdrawn the shared pool since it was last unlocked.
-    pub(super) has_debt: bool,
     /// Whether live items are evicted when memory is full.
     pub(super) evicts: bool,
     pub(super) item_bytes_max: usize,
-    /// The disks that evicted values go to, if any.
-    pub(super) disks: Option<Arc<Disks>>,
-    /// Its statistics by namespace, if there are namespaces.
-    pub(super) namespaces: Option<Box<ShardNamespaces>>,
-    /// See [`Shard::fixed`].
+    /// The bytes in use that do not depend on the contents.
     pub(super) fixed_bytes: usize,
     /// The largest value that is stored in the log.
     pub(super) log_value_max: usize,
@@ -145,110 +83,307 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Creates one of `shards` equal shards of a store, without a budget.
+    /// Creates one of `shards` equal shards of a store, with a small initial budget from the pool.
     pub(super) fn new(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
         let memory_bytes = shared_pool.limit_bytes();
         let share = memory_bytes / shards;
         let (index, hot) = (Index::new(shards, memory_bytes, config.hash_seed), HotKeys::new());
         let removals = Removals::new(share);
         let fixed_bytes = size_of::<Mutex<Self>>() + index.fixed_bytes() + hot.bytes() + removals.bytes();
-        Self {
-            segments: Segments::new(share),
-            logs: Logs::new(),
-            larges: LargeValues::new(),
-            terms: TermTable::new(),
-            watermarks: WatermarkTable::default(),
+        let mut shard = Self {
+            table: RecordTable::new(Segments::new(share), index),
+            budget: Budget::new(shared_pool, share),
+            counters: ShardCounters::new(),
+            watermarks: WatermarkTable::new(shards),
             reports: PopularityReports::default(),
-            index,
             ghost: GhostQueue::new(),
             removals,
             hot,
-            reads_until_sample: HOT_SAMPLE,
-            hot_age_at_s: 0,
-            stats: StoreStats::default(),
-            classes: Classes::new(),
-            evicted_upto: Stamp::ZERO,
             evictions: Evictions::default(),
             sweep_from: SweepCursor::default(),
             maintain_from: 0,
-            shared_pool: Arc::clone(shared_pool),
-            budget: 0,
-            share,
-            has_debt: false,
             evicts: config.evict,
             item_bytes_max: config.item_bytes_max,
-            disks: None,
-            namespaces: None,
             fixed_bytes,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
             largest: 0,
+        };
+        shard.take_initial_budget();
+        shard
+    }
+
+    /// Starts to count items by namespace.
+    pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
+        self.fixed_bytes += namespaces.bytes();
+        self.counters.set_namespaces(namespaces);
+    }
+
+    /// Raises the number of pools to `pools`.
+    pub(super) fn grow_pools(&mut self, pools: usize) {
+        let Some(namespaces) = self.counters.namespaces_mut() else { return };
+        if pools > self.table.logs().pools() {
+            self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
+            namespaces.grow_pools(pools);
+            self.table.grow_pools(pools);
+            self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
         }
     }
 
-    /// Everything that the limit covers, in bytes.
+    /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
+    pub(super) fn begin_replication(&mut self, shards: usize) {
+        self.watermarks.begin_replication();
+        self.reports = PopularityReports::new(self.budget.share(), shards);
+        self.fixed_bytes += self.reports.bytes();
+    }
+
+    /// Returns the bytes of everything that the limit covers.
     pub(super) fn used(&self) -> usize {
-        self.overhead() + self.segments.bytes() + self.larges.bytes()
+        self.overhead() + self.table.segments().bytes() + self.table.larges().bytes()
     }
 
     /// Returns the bytes in use apart from records and large values.
     pub(super) fn overhead(&self) -> usize {
-        self.fixed() + self.index.tables_bytes() + self.ghost.bytes() + self.terms.bytes() + self.watermarks.bytes()
+        self.fixed_bytes + self.table.overhead() + self.ghost.bytes() + self.watermarks.bytes()
     }
 
-    /// Returns the bytes in use that do not depend on the contents.
-    pub(super) fn fixed(&self) -> usize {
-        self.fixed_bytes
+    #[inline(always)]
+    pub(super) fn record(&self, addr: u32) -> Record<'_> {
+        self.table.record(addr)
+    }
+
+    #[inline(always)]
+    pub(super) fn version(&self, addr: u32) -> Version {
+        self.table.version(addr)
     }
 
     pub(super) fn log(&self, queue: Queue) -> &Log {
-        &self.logs[queue]
+        &self.table.logs()[queue]
     }
 
-    /// Returns the number of items with a value in memory.
-    pub(super) fn items(&self) -> usize {
-        self.logs.sum_of_items(Log::len)
-    }
-
-    /// Returns the number of items, including those whose values are only on disk.
-    pub(super) fn keys(&self) -> usize {
-        self.items() + self.log(Queue::STUBS).len()
-    }
-
-    pub(super) fn disks(&self) -> &Disks {
-        self.disks.as_ref().expect("only a store with disks has anything on them")
-    }
-
-    pub(super) fn queue(&self, addr: u32) -> Queue {
-        self.segments.queue(addr)
-    }
-
-    /// The queues of items.
-    pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
-        (0..self.logs.pools()).flat_map(|pool| [Queue::small(pool), Queue::main(pool)])
-    }
-
-    /// The record of a key, dead or alive.
+    /// Returns the address of a key's record, which may be dead. Unlike [`RecordTable::find`], it need not be inlined.
     pub(super) fn find(&self, key: &KeyRef<'_>) -> Option<u32> {
-        self.index.find(&self.segments, key)
+        self.table.find(key)
     }
 
-    /// Returns whether a segment has an expiry histogram, or there is memory for one.
-    pub(super) fn can_track_expiry(&self, number: u32) -> bool {
-        let has_histogram = self.segments.get(number).expiries.is_some();
-        has_histogram || self.segments.free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget
+    /// Finds a key's record. A dead one is reclaimed, and counted if `counts`. If that leaves a tombstone, the
+    /// tombstone is returned.
+    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, counts: bool) -> Option<u32> {
+        let addr = self.find(key)?;
+        if ctx.is_dead(self.record(addr)) {
+            if counts {
+                self.counters.count_dead(&self.table, ctx, addr);
+            }
+            return self.reclaim(ctx, addr);
+        }
+        Some(addr)
     }
 
-    /// Adds a record to its segment's expiry histogram, if it has an expiry.
-    pub(super) fn track_expiry(&mut self, addr: u32, now_s: u32) {
+    /// Finds a live item in memory for a client's read. Counts a miss; the caller counts a hit with
+    /// [`ShardCounters::count_hit`].
+    #[inline(always)]
+    pub(super) fn fetch(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<u32> {
+        let Some(addr) = self.table.find(key) else {
+            self.counters.count_miss(true);
+            return None;
+        };
         let record = self.record(addr);
-        let Some(at_s) = expiry_second(record) else { return };
-        let len = record.len() as u32;
-        let (number, _) = self.segments.split(addr);
-        self.segments.track_expiry(number, now_s, at_s, len);
+        if !record.has_value() {
+            // A stub is neither a hit nor a miss until its value has been read.
+            self.counters.count_miss(record.is_tombstone());
+            return None;
+        }
+        if ctx.is_dead(record) {
+            self.miss_dead(ctx, addr);
+            return None;
+        }
+        Some(addr)
+    }
+
+    #[cold]
+    pub(super) fn miss_dead(&mut self, ctx: AccessContext, addr: u32) {
+        self.counters.count_miss(true);
+        self.counters.count_dead(&self.table, ctx, addr);
+        self.reclaim(ctx, addr);
+    }
+
+    /// Records a read of an item, for eviction and for the access state that meta commands report.
+    pub(super) fn bump(&mut self, ctx: AccessContext, addr: u32) {
+        if !self.record(addr).is_tombstone() {
+            self.bump_item(ctx, addr, self.table.item_size(self.record(addr)));
+        }
+    }
+
+    /// Like [`Shard::bump`], for a record that is known to be an item of this size.
+    #[inline]
+    pub(super) fn bump_item(&mut self, ctx: AccessContext, addr: u32, size: usize) {
+        if self.hot.is_sample_due() {
+            self.sample(addr);
+        }
+        let (number, offset) = self.table.segments().split(addr);
+        let segment = self.table.segment_mut(number);
+        let (is_main, counts) = (segment.queue.is_main(), segment.counts_reads);
+        let is_counted = record_fetch(&mut segment.bytes_mut()[offset as usize..], ctx.now, counts);
+        self.counters.count_bump(size, is_main);
+        if is_counted && self.reports.is_on() {
+            self.reports.report_read(&mut self.table, addr);
+        }
+    }
+
+    /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.
+    #[cold]
+    fn sample(&mut self, addr: u32) {
+        self.hot.sample(self.table.record(addr).key(), self.counters.hits());
+        if self.reports.is_on() {
+            self.reports.report_read(&mut self.table, addr);
+        }
+    }
+
+    /// Removes a dead record and counts it. If another replica may have missed an item that has expired here, its older
+    /// copy may still be live. The item then becomes a tombstone, whose address is returned.
+    pub(super) fn reclaim(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
+        self.record_removal(ctx, addr);
+        let record = self.table.record(addr);
+        let (is_item, is_flushed) = (!record.is_tombstone(), ctx.is_flushed(record));
+        if is_item {
+            self.counters.count_reclaim(self.table.item_size(record), !record.was_fetched() && !is_flushed);
+        }
+        if is_item && !is_flushed && !self.watermarks.is_settled(record) {
+            return self.replace_by_tombstone(ctx, addr);
+        }
+        self.remove(addr);
+        None
+    }
+
+    /// Reclaims the dead entries of a partition.
+    pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
+        for addr in self.table.members_where(partition, |record| ctx.is_dead(record)) {
+            self.reclaim(ctx, addr);
+        }
+    }
+
+    /// Remembers why a tombstone, or an expired or flushed item, is about to be removed.
+    #[cold]
+    pub(super) fn record_removal(&mut self, ctx: AccessContext, addr: u32) {
+        let record = self.table.record(addr);
+        self.removals.insert(record.token(), removal_of(record, ctx));
+    }
+
+    /// Removes a live entry without counting an eviction.
+    pub(super) fn discard(&mut self, addr: u32) {
+        self.mark_evicted(addr);
+        self.remove(addr);
+    }
+
+    /// Raises the eviction mark for a live entry that is about to be dropped.
+    #[inline(never)]
+    pub(super) fn mark_evicted(&mut self, addr: u32) {
+        let (partition, version) = (self.record(addr).partition(), self.version(addr));
+        self.watermarks.raise_eviction_mark(partition, EvictionMark::of(version));
+    }
+
+    /// Removes a record of any kind.
+    pub(super) fn remove(&mut self, addr: u32) {
+        self.counters.count_remove(&self.table, addr);
+        self.table.remove(addr);
+    }
+
+    /// Replaces an item by a stub or a tombstone: see [`RecordTable::strip_value`].
+    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, disk: Option<&Extent>) -> u32 {
+        self.counters.count_remove(&self.table, addr);
+        let stripped = self.table.strip_value(ctx, addr, disk);
+        self.counters.count_insert(&self.table, stripped);
+        stripped
+    }
+
+    /// Replaces an expired item by a tombstone of the same version and returns its address. Drops the item if there is
+    /// no memory for that.
+    fn replace_by_tombstone(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
+        // Assume the longest head, in which the ballot is inline.
+        let len_max = FIXED_BYTES + size_of::<Ballot>() + self.record(addr).key_len();
+        if !self.has_space_in(Queue::TOMBSTONES, len_max) {
+            self.drop_tombstone(addr);
+            return None;
+        }
+        Some(self.strip_value(ctx, addr, None))
+    }
+
+    /// Drops the oldest tombstones while they exceed their share, except for the last one. If their queue is mostly
+    /// garbage, compacts it instead.
+    #[inline]
+    pub(super) fn cap_tombstones(&mut self, ctx: AccessContext) {
+        if self.has_tombstones_above_cap() {
+            self.drop_tombstones_above_cap(ctx);
+        }
+    }
+
+    #[inline]
+    fn has_tombstones_above_cap(&self) -> bool {
+        let (log, size) = (self.log(Queue::TOMBSTONES), self.table.segments().size());
+        log.segments() * size > (self.budget.share() / TOMBSTONES_DIVISOR).max(2 * size) && log.len() > 1
+    }
+
+    #[cold]
+    fn drop_tombstones_above_cap(&mut self, ctx: AccessContext) {
+        while self.has_tombstones_above_cap() {
+            let log = self.log(Queue::TOMBSTONES);
+            let is_mostly_garbage = log.garbage() > log.live();
+            match self.table.tail(Queue::TOMBSTONES) {
+                Tail::Live(addr)
+                    if is_mostly_garbage && self.table.can_move_to(Queue::TOMBSTONES, self.record(addr).len()) =>
+                {
+                    self.table.relocate(ctx, addr, Queue::TOMBSTONES);
+                }
+                Tail::Live(addr) => self.drop_tombstone(addr),
+                Tail::Garbage(_) | Tail::Empty => {}
+            }
+        }
+    }
+
+    /// Whether a tombstone has been kept for long enough, and no replica can have missed it.
+    pub(super) fn is_obsolete(&self, tombstone: Record<'_>, ctx: AccessContext) -> bool {
+        let age_ms = ctx.now.0.saturating_sub(tombstone.stamp().unix_ms());
+        age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)
+    }
+
+    /// Removes the oldest tombstones that have been kept for long enough, [`OLD_TOMBSTONES_MAX`] at most.
+    pub(super) fn drop_old_tombstones(&mut self, ctx: AccessContext) {
+        for _ in 0..OLD_TOMBSTONES_MAX {
+            match self.table.tail(Queue::TOMBSTONES) {
+                Tail::Live(addr) if self.is_obsolete(self.record(addr), ctx) => {
+                    self.record_removal(ctx, addr);
+                    self.remove(addr);
+                }
+                Tail::Garbage(_) => {}
+                Tail::Live(_) | Tail::Empty => return,
+            }
+        }
+    }
+
+    /// Drops a tombstone early for lack of memory, or an expired item that should have become one.
+    pub(super) fn drop_tombstone(&mut self, addr: u32) {
+        let record = self.table.record(addr);
+        if !self.watermarks.is_settled(record) {
+            self.watermarks.raise_dropped(record);
+            self.mark_evicted(addr);
+        }
+        self.counters.count_dropped_tombstone();
+        self.remove(addr);
     }
 }
 
-/// Returns the second in which a record expires, or `None` if it never does.
-pub(super) fn expiry_second(record: Record<'_>) -> Option<u32> {
-    record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
+/// Why a record that is no live item has no value, and since when.
+pub(super) fn removal_of(record: Record<'_>, ctx: AccessContext) -> KeyEvent {
+    let written_ms = record.stamp().unix_ms();
+    if record.is_tombstone() {
+        return KeyEvent { kind: KeyEventKind::Deleted, at_ms: written_ms };
+    }
+    let floor = ctx.floors.highest;
+    let flushed_ms = if record.stamp() <= floor { floor.unix_ms() } else { ctx.now.0 };
+    let expired_ms = record.expiry().unix_millis().filter(|_| record.is_expired(ctx.now));
+    let (kind, at_ms) = match expired_ms {
+        Some(at_ms) if at_ms <= flushed_ms || !ctx.is_flushed(record) => (KeyEventKind::Expired, at_ms),
+        _ => (KeyEventKind::Flushed, flushed_ms),
+    };
+    // A client can store an item that has expired already. Its removal still has to sort after its write.
+    KeyEvent { kind, at_ms: at_ms.max(written_ms + 1) }
 }

@@ -1,18 +1,19 @@
-//! Moves values from memory to disk, and manages the queue of the stubs that remain.
+//! A shard's items whose values are on disk: moving a value there, loading it again, and the queue of stubs.
 //!
 //! A stub is an item's record without its value. So versions, digests and expiry never wait for a disk.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
-use memring_protocol::key::{KEY_BYTES_MAX, KeyRef};
-use memring_protocol::version::Ballot;
+use memring_protocol::key::KeyRef;
 
-use super::disk::{DiskAddr, DiskTier, Extent, Stub, WriteReason, WriteStream};
-use super::layout::{HeadFields, RecordLayout, ValueStorage};
+use super::change::ApplyOutcome;
+use super::context::AccessContext;
+use super::disk::{DiskAddr, DiskRead, DiskTier, Extent, Stub, ValueLocation, WriteReason, WriteStream};
 use super::log::Tail;
 use super::queue::Queue;
-use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
-use super::shard::{AccessContext, Shard};
+use super::record::second_of;
+use super::shard::Shard;
+use super::table::{STUB_HEAD_BYTES_MAX, item_of};
 
 /// Stubs may take 1/N of a shard's memory.
 pub(super) const STUBS_DIVISOR: usize = 2;
@@ -24,10 +25,92 @@ const STUB_GARBAGE_DIVISOR: usize = 32;
 /// The most stubs that move when one is added or removed: enough to pass two removed ones.
 const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
 
-/// The longest head of a stub: fixed fields, optional ones, and a key.
-const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
-
 impl Shard {
+    /// Returns the address of a key's live stub, and where its value is on disk.
+    pub(super) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(u32, Extent)> {
+        let addr = self.find(key)?;
+        let record = self.record(addr);
+        let at = record.disk().filter(|_| record.is_on_disk_only() && !ctx.is_dead(record))?;
+        Some((addr, at))
+    }
+
+    /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
+    #[cold]
+    pub(super) fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
+        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
+        let is_dead = ctx.is_dead(self.record(addr));
+        if is_dead {
+            self.miss_dead(ctx, addr);
+        }
+        !is_dead
+    }
+
+    /// Returns a stub's value if it still waits in memory to be written, or else the read that fetches it. The read of
+    /// a lost value will fail. Returns `None` if the record is no stub.
+    pub(super) fn locate_value(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
+        let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
+        Some(match self.table.disks().tier_at(at).find(at, None) {
+            ValueLocation::Pending(value) => Ok(value),
+            ValueLocation::Written | ValueLocation::Lost => Err(self.read_of(addr, at)),
+        })
+    }
+
+    /// Like [`Shard::apply`], for an item whose value is on disk. If `entry` has an empty value, it is stored as a
+    /// stub.
+    pub(super) fn apply_on_disk(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        at: Extent,
+    ) -> ApplyOutcome {
+        self.compact_stubs(ctx);
+        let current = self.find(key);
+        let (stored, stamp) = (current.map(|addr| self.version(addr)), entry.version.stamp);
+        if self.is_superseded(key, stored, entry.version, stamp) || ctx.flushes(key, stamp) {
+            return ApplyOutcome::Superseded;
+        }
+        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        if self.put_on_disk(ctx, key, current, entry, at) {
+            return ApplyOutcome::Stored;
+        }
+        self.discard_stale(key);
+        ApplyOutcome::OutOfMemory
+    }
+
+    pub(super) fn read_of(&self, addr: u32, at: Extent) -> DiskRead {
+        DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
+    }
+
+    pub(super) fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
+        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
+        let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
+        // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
+        if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
+            && let Some((addr, _)) = self.stub_of(ctx, key)
+        {
+            self.drop_stub(ctx, addr);
+        }
+    }
+
+    fn put_on_disk(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        current: Option<u32>,
+        entry: &EntryRef<'_>,
+        at: Extent,
+    ) -> bool {
+        self.table.disks().tier_at(at).lock().space.retain(at);
+        let is_stored = key.len() + at.value_len as usize <= self.item_bytes_max
+            && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
+        if !is_stored {
+            self.table.disks().tier_at(at).lock().space.release(at);
+        }
+        self.unmap_excess();
+        is_stored
+    }
+
     /// Moves an item's value to disk and replaces its record by a stub. Returns false if the disk does not admit it, or
     /// if there is no memory for the stub.
     #[inline(never)]
@@ -36,23 +119,8 @@ impl Shard {
             return false;
         }
         let Some(at) = self.write_to_disk(ctx, addr) else { return false };
-        let version = self.version(addr);
-        let term = self.terms.acquire(version.ballot).map_or(TermRef::Inline(version.ballot), TermRef::Number);
-        let record = self.segments.record(addr);
-        let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
-        let entry = EntryRef { version, body: BodyRef::Item(item_of(record)) };
-        let layout = RecordLayout::of(&key, &entry, term, false).on_disk(&key, true);
-        // A stub's frequency records whether the value was read since it was written to disk.
-        let history = AccessHistory { frequency: (record.disk() == Some(at)).into(), ..record.history() };
-        let mut head = [0; STUB_HEAD_BYTES_MAX];
-        layout.write_head(
-            &mut head,
-            &key,
-            &entry,
-            &HeadFields { term, storage: ValueStorage::Log, disk: Some(&at), history },
-        );
-        let stub = self.replace_by_head(ctx, addr, Queue::STUBS, &head[..layout.head_len]);
-        self.track_expiry(stub, second_of(ctx.now));
+        let stub = self.strip_value(ctx, addr, Some(&at));
+        self.table.track_expiry(stub, second_of(ctx.now));
         self.compact_stubs(ctx);
         true
     }
@@ -62,36 +130,33 @@ impl Shard {
     pub(super) fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
         let record = self.record(addr);
         if let Some(at) = record.disk() {
-            let space = &mut self.disks().tier_at(at).lock().space;
+            let space = &mut self.table.disks().tier_at(at).lock().space;
             if space.contains(at) {
                 space.retain(at);
                 return Some(at);
             }
         }
-        let (tier, now_s) = (self.disks().tier_for(record.partition()), second_of(ctx.now));
-        let (value_len, stream) = (self.value_len(record), self.stream_of(addr));
+        let (tier, now_s) = (self.table.disks().tier_for(record.partition()), second_of(ctx.now));
+        let (value_len, stream) = (self.table.value_len(record), self.stream_of(addr));
         if !is_worth_writing(tier, value_len, record.expiry(), now_s)
             || !tier.admits(stream, record.key_len(), value_len)
         {
             return None;
         }
         let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(addr, unassigned, self.value(addr)), WriteReason::Evicted, now_s)
+        tier.append(stream, self.stub(addr, unassigned, self.table.value(addr)), WriteReason::Evicted, now_s)
     }
 
     /// Queues the value of an entry that is not stored yet, and returns its extent with one reference. Returns `None`
     /// if no disk admits it, or if the entry is superseded.
     pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        let (tier, now_s) =
-            (self.disks.as_ref().filter(|_| self.evicts)?.tier_for(key.partition()), second_of(ctx.now));
+        let tier = (self.evicts && self.table.has_disks()).then(|| self.table.disks().tier_for(key.partition()))?;
+        let now_s = second_of(ctx.now);
         let (value_len, stream) =
             (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });
-        let is_superseded = match self.find(key) {
-            Some(addr) => self.version(addr) >= entry.version,
-            None => self.may_have_evicted(key.partition(), entry.version),
-        };
-        if is_superseded
+        let stored = self.find(key).map(|addr| self.version(addr));
+        if self.is_superseded(key, stored, entry.version, entry.version.stamp)
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)
         {
@@ -105,7 +170,10 @@ impl Shard {
 
     pub(super) fn stream_of(&self, addr: u32) -> WriteStream {
         let record = self.record(addr);
-        WriteStream { pool: self.pool_of(record.key()), promoted: record.was_fetched() || self.queue(addr).is_main() }
+        WriteStream {
+            pool: self.pool_of(record.key()),
+            promoted: record.was_fetched() || self.table.queue(addr).is_main(),
+        }
     }
 
     pub(super) fn stub(&self, addr: u32, at: Extent, value: Bytes) -> Stub {
@@ -122,17 +190,17 @@ impl Shard {
             if log.garbage() <= log.live() / STUB_GARBAGE_DIVISOR {
                 return;
             }
-            if let Tail::Live(addr) = self.logs[Queue::STUBS].tail(&mut self.segments) {
+            if let Tail::Live(addr) = self.table.tail(Queue::STUBS) {
                 if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
                     return;
                 }
-                self.relocate(ctx, addr, Queue::STUBS);
+                self.table.relocate(ctx, addr, Queue::STUBS);
             }
         }
     }
 
     pub(super) fn has_too_many_stubs(&self) -> bool {
-        self.log(Queue::STUBS).segments() * self.segments.size() > self.share / STUBS_DIVISOR
+        self.log(Queue::STUBS).segments() * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR
     }
 
     /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
@@ -141,7 +209,7 @@ impl Shard {
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         let mut moves = 0;
         loop {
-            let addr = match self.logs[Queue::STUBS].tail(&mut self.segments) {
+            let addr = match self.table.tail(Queue::STUBS) {
                 Tail::Empty => return false,
                 Tail::Garbage(_) => return true,
                 Tail::Live(addr) => addr,
@@ -151,7 +219,7 @@ impl Shard {
                 self.drop_stub(ctx, addr);
                 return true;
             }
-            self.relocate(ctx, addr, Queue::STUBS);
+            self.table.relocate(ctx, addr, Queue::STUBS);
             moves += 1;
         }
     }
@@ -159,10 +227,10 @@ impl Shard {
     /// Returns whether a key's namespace has a smaller fraction of this shard's items than its minimum is of the
     /// memory.
     fn is_below_minimum(&self, key: &[u8]) -> bool {
-        let Some(namespaces) = &self.namespaces else { return false };
-        let (namespace, all) = (namespaces.shares.namespace_of(key), self.keys());
-        namespaces.stats[namespace].items
-            < namespaces.shares.of(namespace).scaled(self.shared_pool.limit_bytes(), all).min as u64
+        let Some(namespaces) = self.counters.namespaces() else { return false };
+        let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
+        namespaces.stats()[namespace].items
+            < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
     }
 
     /// Evicts an item whose value is on disk.
@@ -180,11 +248,4 @@ impl Shard {
 fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
     let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
     value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
-}
-
-/// Returns a record's item with an empty value.
-pub(super) fn item_of(record: Record<'_>) -> ItemRef<'_> {
-    let cas = record.cas().expect("only items go to disk");
-    let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
-    ItemRef { value: ValueRef::Borrowed(&[]), flags, cas, expiry, marks }
 }

@@ -1,9 +1,24 @@
-//! Reclaims dead entries in the background, segment by segment, guided by the expiry histograms.
+//! Background work: reclaims dead entries and compacts garbage, segment by segment, guided by the expiry histograms.
 
+use memring_protocol::entry::UnixMillis;
+
+use super::Store;
+use super::context::AccessContext;
 use super::queue::Queue;
 use super::record::second_of;
 use super::segments::Segment;
-use super::shard::{AccessContext, Shard, SweepCursor, expiry_second};
+use super::shard::{Shard, SweepCursor};
+use super::sync::{AtomicU64, AtomicUsize, Ordering};
+use super::table::expiry_second;
+
+/// The most bytes that maintenance scans under one lock.
+const MAINTAIN_STEP_BYTES: usize = 256 << 10;
+
+/// The most segments that one maintenance call visits, at about 50 ns each.
+const MAINTAIN_SEGMENTS_MAX: usize = 4096;
+
+/// Searching a table of the index costs as much as this many of its entries, even if it is empty.
+const TABLE_COST_ENTRIES: usize = 4;
 
 /// Maintenance scans a segment once 1/N of it has expired.
 const EXPIRED_DIVISOR: usize = 32;
@@ -11,42 +26,156 @@ const EXPIRED_DIVISOR: usize = 32;
 /// The most bytes of live records that one maintenance call moves for compaction: well under a millisecond.
 const COMPACT_BYTES_MAX: usize = 128 << 10;
 
-/// The counts of hot keys are halved after this many seconds.
-const HOT_DECAY_S: u32 = 60;
+/// How far the background work has come over the shards of a store.
+pub(super) struct SweepState {
+    /// The shard that the next sweep starts from.
+    sweep_from: AtomicUsize,
+    /// The shard that the next maintenance starts from.
+    maintain_from: AtomicUsize,
+    /// How often sweeps have come past the last shard.
+    laps: AtomicU64,
+}
+
+impl SweepState {
+    pub(super) fn new() -> Self {
+        Self { sweep_from: AtomicUsize::new(0), maintain_from: AtomicUsize::new(0), laps: AtomicU64::new(0) }
+    }
+
+    pub(super) fn reset_laps(&self) {
+        self.laps.store(0, Ordering::Relaxed);
+    }
+}
 
 /// The result of one maintenance call on a shard.
-pub(super) struct MaintainProgress {
+struct MaintainProgress {
     /// Segments visited.
-    pub(super) segments: usize,
+    segments: usize,
     /// Bytes of the segments that were scanned.
-    pub(super) bytes: usize,
+    bytes: usize,
     /// Records removed.
-    pub(super) removed: usize,
+    removed: usize,
     /// Whether it came past the last segment.
-    pub(super) finished: bool,
+    finished: bool,
 }
 
 /// The result of one sweep of a shard.
 #[derive(Default)]
-pub(super) struct SweepProgress {
+struct SweepProgress {
     /// Segments and records examined.
-    pub(super) examined: usize,
+    examined: usize,
     /// Records removed.
-    pub(super) removed: usize,
+    removed: usize,
     /// Whether it came past the last segment.
-    pub(super) finished: bool,
+    finished: bool,
+}
+
+impl Store {
+    /// Reclaims expired and flushed entries, and tombstones older than [`TOMBSTONE_TTL_MS`](super::TOMBSTONE_TTL_MS).
+    /// Examines up to `entries_max` segments and records from where the last call stopped, one lap at most, and returns
+    /// how many entries it removed.
+    pub fn sweep(&self, now: UnixMillis, entries_max: usize) -> usize {
+        let ctx = self.context(now);
+        let (mut left, mut removed) = (entries_max, 0);
+        let first = self.sweeps.sweep_from.load(Ordering::Relaxed);
+        // One lap, and then the first shard again for the part before its cursor.
+        for step in 0..=self.shards.len() {
+            let at = (first + step) % self.shards.len();
+            let mut shard = self.shards[at].lock();
+            let swept = shard.sweep(ctx, left);
+            left -= swept.examined;
+            removed += swept.removed;
+            drop(shard);
+            if swept.finished && at + 1 == self.shards.len() {
+                self.sweeps.laps.fetch_add(1, Ordering::Relaxed);
+            }
+            if left == 0 {
+                let next = if swept.finished { at + 1 } else { at } % self.shards.len();
+                self.sweeps.sweep_from.store(next, Ordering::Relaxed);
+                break;
+            }
+        }
+        removed
+    }
+
+    /// Scans about `bytes_max` bytes of the segments that are known to hold many dead entries, and compacts queues with
+    /// too much garbage. No shard is locked for longer than a millisecond. Returns how many entries it removed. Call it
+    /// about every 50 ms.
+    pub fn maintain(&self, now: UnixMillis, bytes_max: usize) -> usize {
+        let ctx = self.context(now);
+        let first = self.sweeps.maintain_from.load(Ordering::Relaxed);
+        let (mut segments, mut bytes, mut removed) = (0, 0, 0);
+        let was_short = self.shared_pool.take_shortage();
+        for step in 0..self.shards.len() {
+            let at = (first + step) % self.shards.len();
+            self.sweeps.maintain_from.store(at, Ordering::Relaxed);
+            if bytes >= bytes_max || segments >= MAINTAIN_SEGMENTS_MAX {
+                break;
+            }
+            let bytes_max = MAINTAIN_STEP_BYTES.min(bytes_max - bytes);
+            let mut shard = self.shards[at].lock();
+            let progress = shard.maintain(ctx, MAINTAIN_SEGMENTS_MAX - segments, bytes_max);
+            let freed = shard.take_freed();
+            if was_short {
+                shard.release_unused();
+            }
+            drop(shard);
+            drop(freed);
+            segments += progress.segments;
+            bytes += progress.bytes;
+            removed += progress.removed;
+            if progress.finished && at + 1 == self.shards.len() {
+                self.sweeps.laps.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        if self.shared_pool.debt() > 0 {
+            self.repay_debt(ctx, None);
+        }
+        removed
+    }
+
+    /// Reclaims the entries of flushed prefixes, searching about `entries_max` entries. Returns whether more is to be searched.
+    /// Only one thread may call it.
+    pub fn reclaim_prefixes(&self, now: UnixMillis, entries_max: usize) -> bool {
+        if !self.flush.is_reclaiming() {
+            return false;
+        }
+        let tables = self.shards.len() * self.shards[0].lock().table.index().tables().len();
+        let mut searched = 0;
+        while searched < entries_max {
+            let Some(table) = self.flush.next_table(tables as u64).map(|table| table as usize) else { return false };
+            let (ctx, mut shard) = (self.context(now), self.shards[table % self.shards.len()].lock());
+            searched += shard.reclaim_flushed_in(ctx, table / self.shards.len()) + TABLE_COST_ENTRIES;
+            // Large values are freed without the lock.
+            let freed = shard.take_freed();
+            drop(shard);
+            drop(freed);
+        }
+        true
+    }
+
+    /// Returns how many passes over the entire store sweeps have completed.
+    pub fn laps(&self) -> u64 {
+        self.sweeps.laps.load(Ordering::Relaxed)
+    }
+
+    /// Returns the most segments and records that a complete sweep examines.
+    pub fn sweep_len(&self) -> usize {
+        let sweep_len =
+            |shard: &Shard| shard.table.logs().all().map(|log| log.segments() + log.records()).sum::<usize>();
+        self.shards.iter().map(|shard| sweep_len(&shard.lock())).sum()
+    }
 }
 
 impl Shard {
     /// Examines up to `examined_max` segments and records, from where the last sweep stopped to the last segment at
     /// most.
-    pub(super) fn sweep(&mut self, ctx: AccessContext, examined_max: usize) -> SweepProgress {
+    fn sweep(&mut self, ctx: AccessContext, examined_max: usize) -> SweepProgress {
         let mut swept = SweepProgress::default();
         let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
-        if offset > 0 && self.segments.get(number).generation != generation {
+        if offset > 0 && self.table.segments().get(number).generation != generation {
             offset = 0;
         }
-        while number < self.segments.end() && swept.examined < examined_max {
+        while number < self.table.segments().end() && swept.examined < examined_max {
             if offset == 0 && self.is_in_use(number) {
                 swept.examined += 1;
             }
@@ -62,20 +191,20 @@ impl Shard {
             }
             (number, offset) = (number + 1, 0);
         }
-        swept.finished = number >= self.segments.end();
+        swept.finished = number >= self.table.segments().end();
         self.sweep_from = if swept.finished {
             SweepCursor::default()
         } else {
-            SweepCursor { segment: number, generation: self.segments.get(number).generation, offset }
+            SweepCursor { segment: number, generation: self.table.segments().get(number).generation, offset }
         };
         swept
     }
 
     /// Visits up to `segments_max` segments from where the last call stopped, and scans about `bytes_max` bytes of
     /// those that are worth it. Then drops old tombstones and compacts the queues.
-    pub(super) fn maintain(&mut self, ctx: AccessContext, segments_max: usize, bytes_max: usize) -> MaintainProgress {
+    fn maintain(&mut self, ctx: AccessContext, segments_max: usize, bytes_max: usize) -> MaintainProgress {
         let mut swept = SweepProgress::default();
-        let (end, size) = (self.segments.end(), self.segments.size());
+        let (end, size) = (self.table.segments().end(), self.table.segments().size());
         let (from, mut bytes) = (self.maintain_from.min(end), 0);
         let mut number = from;
         while number < end && ((number - from) as usize) < segments_max && bytes < bytes_max {
@@ -93,16 +222,13 @@ impl Shard {
         self.compact(ctx, COMPACT_BYTES_MAX);
         self.compact_stubs(ctx);
         self.report_usage();
-        if second_of(ctx.now) >= self.hot_age_at_s {
-            self.hot_age_at_s = second_of(ctx.now) + HOT_DECAY_S;
-            self.hot.age();
-        }
+        self.hot.age_if_due(second_of(ctx.now));
         MaintainProgress { segments: (number - from) as usize, bytes, removed: swept.removed, finished }
     }
 
     /// Whether a record in this segment could be dead, or a tombstone too old.
     fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
-        let segment = self.segments.get(number);
+        let segment = self.table.segments().get(number);
         let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
         let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
         // While a paced or prefix flush is in progress, any record up to its stamp may be dead.
@@ -110,8 +236,8 @@ impl Shard {
     }
 
     fn is_worth_scanning(&self, ctx: AccessContext, number: u32) -> bool {
-        let segment = self.segments.get(number);
-        let worth = self.segments.size() / EXPIRED_DIVISOR;
+        let segment = self.table.segments().get(number);
+        let worth = self.table.segments().size() / EXPIRED_DIVISOR;
         let now_s = second_of(ctx.now);
         // A record that expires within this second may still be live.
         let expired_s = now_s.saturating_sub(1);
@@ -123,7 +249,7 @@ impl Shard {
     }
 
     fn is_in_use(&self, number: u32) -> bool {
-        self.segments.is_mapped(number) && self.segments.get(number).used > 0
+        self.table.segments().is_mapped(number) && self.table.segments().get(number).used > 0
     }
 
     /// Reclaims the dead records of a segment from `offset` on, examining at most `left`. Returns true at the segment's
@@ -137,21 +263,21 @@ impl Shard {
         swept: &mut SweepProgress,
     ) -> bool {
         let mut left = left;
-        while let Some(at) = self.segments.get(number).record_from(*offset) {
+        while let Some(at) = self.table.segments().get(number).record_from(*offset) {
             *offset = at;
             if left == 0 {
                 return false;
             }
             left = left.saturating_sub(1);
             swept.examined += 1;
-            let addr = self.segments.addr(number, at);
-            let (record, next) = (self.record(addr), self.segments.get(number).next_offset(at));
+            let addr = self.table.segments().addr(number, at);
+            let (record, next) = (self.record(addr), self.table.segments().get(number).next_offset(at));
             *offset = next;
             if record.is_removed() {
                 continue;
             }
             let is_reclaimed = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
-            if self.count_examined(addr, is_reclaimed) {
+            if self.counters.count_examined(&self.table, addr, is_reclaimed) {
                 self.reclaim(ctx, addr);
                 swept.removed += 1;
             }
@@ -162,7 +288,7 @@ impl Shard {
     /// Updates the flush floor and rebuilds the expiry histogram of a segment that was scanned completely.
     fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
         let now_s = second_of(ctx.now);
-        let segment = self.segments.get_mut(number);
+        let segment = self.table.segment_mut(number);
         segment.floor = ctx.floors.everywhere;
         let Some(mut expiries) = segment.expiries.take() else { return };
         expiries.clear(now_s);
@@ -170,6 +296,19 @@ impl Shard {
             expiries.add(at_s, len);
         }
         segment.expiries = Some(expiries);
+    }
+
+    /// Reclaims the flushed entries of one table of the index, and returns how many entries it examined. Unlike a scan
+    /// of segments, this cannot miss a record that moves between two calls.
+    fn reclaim_flushed_in(&mut self, ctx: AccessContext, table: usize) -> usize {
+        let addrs = &self.table.index().tables()[table];
+        let searched = addrs.len();
+        let flushed: Vec<u32> = addrs.iter().copied().filter(|&addr| ctx.is_flushed(self.record(addr))).collect();
+        for addr in flushed {
+            self.counters.count_examined(&self.table, addr, true);
+            self.reclaim(ctx, addr);
+        }
+        searched
     }
 }
 

@@ -1,28 +1,133 @@
-//! The store's interface for the threads of its disks: which values are still referenced, and which ones of an earlier
-//! run are valid.
+//! The store's operations on values that are on disk.
+//!
+//! A request loads such a value or changes its item without it, and an item whose value cannot be read is evicted. The
+//! threads of the disks check here which values are still referenced, and which ones of an earlier run are valid.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use memring_protocol::entry::{Entry, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
-use memring_protocol::version::Version;
+use memring_protocol::version::{Ballot, Version};
 
+use super::Store;
 use super::change::ApplyOutcome;
-use super::disk::{DiskConfig, DiskStats, DiskTier, Disks, Extent, Stub, UnverifiedValue, WriteReason};
+use super::context::AccessContext;
+use super::disk::{
+    DiskConfig, DiskRead, DiskStats, DiskTier, Disks, Extent, Stub, UnverifiedValue, ValueLocation, WriteReason,
+};
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, second_of, set_disk, set_frequency};
-use super::shard::{AccessContext, Shard};
-use super::shards::Store;
+use super::shard::Shard;
 use super::shares::MemoryShare;
 use super::stubs::STUBS_DIVISOR;
 
 impl Store {
+    /// Returns the disk read that is needed to get the key's value into memory, or `None` if the value is in memory or
+    /// absent.
+    pub fn required_read<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> Option<DiskRead> {
+        let key = key.into();
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            let (addr, at) = shard.stub_of(ctx, &key)?;
+            match shard.table.disks().tier_at(at).find(at, Some(second_of(now))) {
+                ValueLocation::Written => return Some(shard.read_of(addr, at)),
+                ValueLocation::Pending(value) => shard.load_value(ctx, &key, addr, at, &value),
+                ValueLocation::Lost => shard.drop_stub(ctx, addr),
+            }
+            None
+        })
+    }
+
+    /// Returns the version and the value length of a live item whose value is only on disk.
+    pub fn version_on_disk(&self, now: UnixMillis, key: &Key) -> Option<(Version, usize)> {
+        let ctx = self.has_disks().then(|| self.context(now))?;
+        let shard = self.lock(key.partition());
+        shard.stub_of(ctx, &key.into()).map(|(addr, at)| (shard.version(addr), at.value_len as usize))
+    }
+
+    /// Returns a key's entry with the value that was read for it, without loading that into the store. Returns `None`
+    /// if the key has another value by now.
+    pub fn entry_from_disk(
+        &self,
+        now: UnixMillis,
+        key: &Key,
+        read: DiskRead,
+        value: &Bytes,
+    ) -> Option<(Entry, AccessInfo)> {
+        let (ctx, shard) = (self.context(now), self.lock(key.partition()));
+        let (addr, _) = shard.stub_of(ctx, &key.into()).filter(|(_, at)| *at == read.at)?;
+        Some((shard.table.entry_with(addr, value.clone()), shard.record(addr).seen(now)))
+    }
+
+    /// Loads the result of a disk read into memory, unless the key has a newer value. If the read failed, evicts the
+    /// item.
+    pub fn load_value(&self, now: UnixMillis, key: &Key, read: DiskRead, value: Option<&Bytes>) {
+        let key = KeyRef::from(key);
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            match (shard.stub_of(ctx, &key).filter(|(_, at)| *at == read.at), value) {
+                (Some((addr, at)), Some(value)) => shard.load_value(ctx, &key, addr, at, value),
+                (Some((addr, _)), None) => shard.drop_stub(ctx, addr),
+                (None, _) => {}
+            }
+        });
+    }
+
+    /// Like [`Store::apply`], for an entry that no client has requested. Its value goes straight to a disk if one
+    /// admits it: on its way through memory it would evict items that are too small for the disk.
+    pub fn apply_cold(&self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> ApplyOutcome {
+        let key = KeyRef::from(key);
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            if let Some(Err(promised)) = fence.map(|ballot| shard.table.promise(key.partition(), ballot)) {
+                return ApplyOutcome::Fenced(promised);
+            }
+            // A slice would keep the whole message in memory.
+            let full = EntryRef::borrowed(entry);
+            let (BodyRef::Item(item), Some(at)) = (full.body, shard.write_cold(ctx, &key, entry)) else {
+                return shard.apply(ctx, &key, None, &full, entry.version.stamp);
+            };
+            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
+            let applied = shard.apply_on_disk(ctx, &key, &stub, at);
+            shard.table.disks().tier_at(at).lock().space.release(at);
+            applied
+        })
+    }
+
+    /// Changes the expiry of the live item with version `from` and gives it version `to`, without reading its value
+    /// from disk. `to`'s ballot is a fence as in [`Store::apply`]. Returns `None` if neither that item nor a newer
+    /// entry is stored.
+    pub fn touch(
+        &self,
+        now: UnixMillis,
+        key: &Key,
+        from: Version,
+        to: Version,
+        expiry: Expiry,
+    ) -> Option<ApplyOutcome> {
+        let key = KeyRef::from(key);
+        self.with_shard(now, key.partition(), |shard, ctx| {
+            if let Err(promised) = shard.table.promise(key.partition(), to.ballot) {
+                return Some(ApplyOutcome::Fenced(promised));
+            }
+            let addr = shard.find_live(ctx, &key, false)?;
+            if shard.version(addr) >= to {
+                return Some(ApplyOutcome::Superseded);
+            }
+            let mut entry = Some(shard.table.entry(addr)).filter(|entry| entry.version == from)?;
+            let Body::Item(item) = &mut entry.body else { return None };
+            (entry.version, item.expiry) = (to, expiry);
+            let entry = EntryRef::from(&entry);
+            Some(match shard.record(addr).disk() {
+                Some(at) => shard.apply_on_disk(ctx, &key, &entry, at),
+                None => shard.apply(ctx, &key, None, &entry, to.stamp),
+            })
+        })
+    }
+
     /// Attaches 1 to 16 disks. They receive evicted values once their writers have started.
     pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
         let disks = Arc::new(Disks::new(configs));
         assert!(self.disks.set(Arc::clone(&disks)).is_ok(), "disks are named once");
-        self.shards.iter().for_each(|shard| shard.lock().disks = Some(Arc::clone(&disks)));
+        self.shards.iter().for_each(|shard| shard.lock().table.attach_disks(Arc::clone(&disks)));
         disks.tiers.clone()
     }
 
@@ -39,8 +144,11 @@ impl Store {
         let ctx = self.context(now);
         for shard in &self.shards {
             let mut shard = shard.lock();
-            let addrs: Vec<u32> =
-                shard.item_queues().flat_map(|queue| shard.log(queue).oldest_first(&shard.segments)).collect();
+            let addrs: Vec<u32> = shard
+                .table
+                .item_queues()
+                .flat_map(|queue| shard.log(queue).oldest_first(shard.table.segments()))
+                .collect();
             for addr in addrs {
                 if !shard.record(addr).is_removed() && !ctx.is_dead(shard.record(addr)) {
                     shard.demote(ctx, addr);
@@ -53,10 +161,10 @@ impl Store {
     /// finds them.
     pub(crate) fn write_out(&self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
         let (ctx, shard) = (self.context(now), self.lock(partition));
-        if shard.disks().tier_for(partition).number != tier.number {
+        if shard.table.disks().tier_for(partition).number != tier.number {
             return;
         }
-        for addr in shard.index.members(&shard.segments, partition) {
+        for addr in shard.table.members(partition) {
             if shard.record(addr).has_value() && !ctx.is_dead(shard.record(addr)) {
                 shard.write_to_disk(ctx, addr);
             }
@@ -94,7 +202,7 @@ impl Store {
     /// Rewrites a value whose segment is being cleaned. Without the value, or without free space, its item is evicted.
     pub(crate) fn move_value(&self, now: UnixMillis, stub: &Stub, value: Option<Bytes>) {
         self.with_stub(now, stub, |shard, ctx, addr| {
-            let (tier, stream) = (shard.disks().tier_at(stub.at), shard.stream_of(addr));
+            let (tier, stream) = (shard.table.disks().tier_at(stub.at), shard.stream_of(addr));
             let append =
                 |value| tier.append(stream, shard.stub(addr, stub.at, value), WriteReason::Moved, second_of(now));
             let Some(at) = value.and_then(append) else {
@@ -104,8 +212,8 @@ impl Store {
                 drop(state);
                 return shard.drop_stub(ctx, addr);
             };
-            set_disk(shard.segments.bytes_mut(addr), at.addr);
-            set_frequency(shard.segments.bytes_mut(addr), 0);
+            set_disk(shard.table.bytes_mut(addr), at.addr);
+            set_frequency(shard.table.bytes_mut(addr), 0);
         });
     }
 
@@ -127,7 +235,7 @@ impl Store {
     pub(crate) fn restore_stub(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
         self.with_shard(now, key.partition(), |shard, ctx| {
             if shard.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
-                shard.disks().tier_at(at).lock().stats.restored_bytes += u64::from(at.value_len);
+                shard.table.disks().tier_at(at).lock().stats.restored_bytes += u64::from(at.value_len);
             }
         });
     }

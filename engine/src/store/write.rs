@@ -4,56 +4,89 @@
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;
-use memring_protocol::version::{Stamp, Version};
+use memring_protocol::version::{Ballot, Stamp, Version};
 
+use super::change::ApplyOutcome;
+use super::classes::item_size;
+use super::context::AccessContext;
 use super::counters::ItemFootprint;
 use super::disk::Extent;
-use super::layout::{HeadFields, RecordLayout, ValueStorage};
+use super::evict::SpaceRequest;
+use super::layout::RecordLayout;
 use super::queue::Queue;
-use super::record::{AccessHistory, Record, TermRef, second_of};
-use super::reserve::SpaceRequest;
+use super::record::{AccessHistory, Record, second_of};
 use super::segments::EXPIRIES_BYTES;
-use super::shard::{AccessContext, Shard, WriteError};
+use super::shard::Shard;
+use super::table::Draft;
 
-/// An entry about to be written.
-struct Draft<'a> {
-    key: &'a KeyRef<'a>,
-    entry: &'a EntryRef<'a>,
-    term: TermRef,
-    layout: RecordLayout,
-    is_large: bool,
-    /// Whether it modifies the stored item, and so keeps its access history.
-    amends: bool,
-    /// The value's extent, if it is on disk.
-    disk: Option<&'a Extent>,
-    history: AccessHistory,
+/// Why an entry was not stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WriteError {
+    /// Key and value exceed the item limit.
+    TooLarge,
+    /// Not enough memory can be freed for it.
+    OutOfMemory,
 }
 
-impl Draft<'_> {
-    fn write_head(&self, into: &mut [u8], storage: ValueStorage) {
-        let fields = HeadFields { term: self.term, storage, disk: self.disk, history: self.history };
-        self.layout.write_head(into, self.key, self.entry, &fields);
-    }
-
-    /// Returns what the item will add to the gauges.
-    fn footprint(&self, queue: Queue) -> ItemFootprint {
-        let value_len = self.entry.value_len();
-        ItemFootprint {
-            size: super::item_size(self.key.len(), value_len),
-            bytes: (self.layout.head_len + value_len) as u64,
-            small: u64::from(queue.is_small()),
-        }
-    }
-
-    fn value(&self) -> &[u8] {
-        match &self.entry.body {
-            BodyRef::Item(item) if !self.is_large => &item.value,
-            BodyRef::Item(_) | BodyRef::Tombstone => &[],
+impl From<WriteError> for ApplyOutcome {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::TooLarge => Self::TooLarge,
+            WriteError::OutOfMemory => Self::OutOfMemory,
         }
     }
 }
 
 impl Shard {
+    /// Stores an entry if it is newer than the stored one and its term is still current.
+    pub(super) fn apply(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        fence: Option<Ballot>,
+        entry: &EntryRef<'_>,
+        as_of: Stamp,
+    ) -> ApplyOutcome {
+        if let Some(ballot) = fence
+            && let Err(promised) = self.table.promise(key.partition(), ballot)
+        {
+            return ApplyOutcome::Fenced(promised);
+        }
+        let current = self.find(key).map(|addr| (addr, self.version(addr)));
+        let stored = current.map(|(_, version)| version);
+        if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
+            return ApplyOutcome::Superseded;
+        }
+        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        // The same cas token: the same value.
+        let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
+        match self.put(ctx, key, current, entry, amends) {
+            Ok(_) => ApplyOutcome::Stored,
+            Err(error) => {
+                self.discard_stale(key);
+                error.into()
+            }
+        }
+    }
+
+    /// Returns whether version `new` must not replace `stored`, the version of the key's record. If there is none, the
+    /// key may have had a newer version that was evicted. Only evictions from the stamp `as_of` on count for that.
+    #[inline(always)]
+    pub(super) fn is_superseded(&self, key: &KeyRef<'_>, stored: Option<Version>, new: Version, as_of: Stamp) -> bool {
+        match stored {
+            Some(stored) => stored >= new,
+            None => self.watermarks.may_have_evicted(key.partition(), Version { stamp: as_of, ..new }),
+        }
+    }
+
+    /// Removes a key's record when a newer entry could not be stored. A cache may miss, but must not return stale data.
+    #[cold]
+    pub(super) fn discard_stale(&mut self, key: &KeyRef<'_>) {
+        if let Some(addr) = self.find(key) {
+            self.discard(addr);
+        }
+    }
+
     /// Stores an entry in place of `current`, the address and version of its key's record, and returns the new address.
     /// If it `amends` a live item, it keeps that item's access history and does not count as a new item. On an error
     /// nothing has changed except for evictions, which may include `current`.
@@ -65,9 +98,10 @@ impl Shard {
         entry: &EntryRef<'_>,
         amends: bool,
     ) -> Result<u32, WriteError> {
+        debug_assert!(current.is_none_or(|(_, version)| version < entry.version), "the version of a key only rises");
         let is_item = matches!(entry.body, BodyRef::Item(_));
         if is_item && key.len() + entry.value_len() > self.item_bytes_max {
-            self.stats.too_large += 1;
+            self.counters.count_too_large();
             return Err(WriteError::TooLarge);
         }
         let addr = match current.and_then(|(addr, version)| self.overwrite(ctx, key, addr, version, entry, amends)) {
@@ -91,8 +125,8 @@ impl Shard {
         amends: bool,
     ) -> Option<u32> {
         let BodyRef::Item(item) = &entry.body else { return None };
-        let (number, offset) = self.segments.split(addr);
-        let segment = self.segments.get(number);
+        let (number, offset) = self.table.segments().split(addr);
+        let segment = self.table.segments().get(number);
         let (record, queue) = (segment.record(offset), segment.queue);
         let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
         let layout = RecordLayout::of(key, entry, term, is_large);
@@ -109,13 +143,11 @@ impl Shard {
         let draft = Draft { key, entry, term, layout, is_large, amends, disk: None, history };
         let bytes = (record.head_len() + record.value_len()) as u64;
         let small = u64::from(queue.is_small());
-        let from = ItemFootprint { size: super::item_size(record.key_len(), record.value_len()), bytes, small };
-        let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
-        let log = &mut self.logs[queue];
-        log.overwrite(&mut self.segments, addr, layout.head_len, write_head, &item.value);
-        self.index.replace_in_digest(key.digest().token(), version, entry.version);
-        self.count_overwrite(addr, &from, &draft.footprint(queue));
-        self.stats.total_items += u64::from(!amends);
+        let from = ItemFootprint { size: item_size(record.key_len(), record.value_len()), bytes, small };
+        self.table.overwrite(addr, queue, version, &draft, &item.value);
+        let (size, bytes) = (item_size(key.len(), layout.value_len), layout.len() as u64);
+        self.counters.count_overwrite(&self.table, addr, &from, &ItemFootprint { size, bytes, small });
+        self.counters.count_stored(!amends);
         self.schedule_reclaim(ctx, addr, &draft);
         Some(addr)
     }
@@ -137,13 +169,12 @@ impl Shard {
         let amends = amends && current_item.is_some_and(|current| !ctx.is_dead(current));
         let history = history(ctx, current_item, amends);
         let is_large = entry.value_len() > self.log_value_max;
-        let ballot = entry.version.ballot;
-        let term = self.terms.acquire(ballot).map_or(TermRef::Inline(ballot), TermRef::Number);
+        let term = self.table.acquire_term(entry.version.ballot);
         let layout = RecordLayout::of(key, entry, term, is_large);
         let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
         let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
         let addr = self.append_draft(ctx, current, &mut draft).ok_or_else(|| self.refuse(&draft))?;
-        self.stats.total_items += u64::from(is_item && !amends);
+        self.counters.count_stored(is_item && !amends);
         Ok(addr)
     }
 
@@ -154,8 +185,8 @@ impl Shard {
             queue,
             head_len: draft.layout.head_len,
             len: draft.layout.len(),
-            large: if draft.is_large { self.larges.cost(draft.entry.value_len()) } else { 0 },
-            extra: self.index.growth(draft.key.digest().token()),
+            large: if draft.is_large { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
+            extra: self.table.index().growth(draft.key.digest().token()),
             amends: draft.amends,
         };
         if draft.layout.expires() {
@@ -167,27 +198,11 @@ impl Shard {
         if was_stored && current.is_none() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
-        let draft = &*draft;
-        let storage = match &draft.entry.body {
-            BodyRef::Item(item) if draft.is_large => ValueStorage::Large(self.larges.insert(item.value)),
-            BodyRef::Item(_) | BodyRef::Tombstone => ValueStorage::Log,
-        };
-        let write_head = |into: &mut [u8]| draft.write_head(into, storage);
-        let (head_len, log) = (draft.layout.head_len, &mut self.logs[queue]);
-        let addr = log.append(&mut self.segments, ctx.floors.everywhere, head_len, write_head, draft.value());
-        if let ValueStorage::Large(number) = storage {
-            self.logs[queue].large += self.larges.weight(number);
-        }
-        self.index.toggle_in_digest(draft.key.digest().token(), draft.entry.version);
-        self.count_insert(addr);
         if let Some(current) = current {
-            self.count_remove(current);
-            self.index.toggle_in_digest(draft.key.digest().token(), self.version(current));
-            self.index.replace(&self.segments, current, addr);
-            self.free_record(current);
-        } else {
-            self.index.insert(&self.segments, addr);
+            self.counters.count_remove(&self.table, current);
         }
+        let addr = self.table.append(ctx, queue, current, draft);
+        self.counters.count_insert(&self.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
         Some(addr)
     }
@@ -198,11 +213,11 @@ impl Shard {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
-        match current.map(|addr| self.queue(addr)) {
+        match current.map(|addr| self.table.queue(addr)) {
             Some(queue) if queue.is_small() || queue.is_main() => queue,
             _ => {
                 let pool = self.pool_of(draft.key.as_bytes());
-                let Some(was_promoted) = self.ghost.take(self.index.hash(draft.key.digest().token())) else {
+                let Some(was_promoted) = self.ghost.take(self.table.index().hash(draft.key.digest().token())) else {
                     return Queue::small(pool);
                 };
                 // If one round of the main queue was too short for it, it now gets two.
@@ -216,28 +231,23 @@ impl Shard {
     #[inline(always)]
     fn schedule_reclaim(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {
         if draft.layout.expires() {
-            self.track_expiry(addr, second_of(ctx.now));
+            self.table.track_expiry(addr, second_of(ctx.now));
             self.unmap_excess();
         }
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
             // It is flushed already, so force a scan of its segment.
-            let (number, _) = self.segments.split(addr);
-            self.segments.get_mut(number).floor = Stamp::ZERO;
+            let (number, _) = self.table.segments().split(addr);
+            self.table.segment_mut(number).floor = Stamp::ZERO;
         }
     }
 
     #[cold]
     fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
-        if let TermRef::Number(number) = draft.term {
-            self.terms.release(number);
-        }
+        self.table.release_term(draft.term);
         // Return the budget that was claimed for it.
         self.trim_budget();
-        self.stats.out_of_memory += 1;
-        if matches!(draft.entry.body, BodyRef::Item(_)) {
-            let size = super::item_size(draft.key.len(), draft.entry.value_len());
-            self.classes.of_size(size).out_of_memory += 1;
-        }
+        let is_item = matches!(draft.entry.body, BodyRef::Item(_));
+        self.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));
         WriteError::OutOfMemory
     }
 }
@@ -250,5 +260,13 @@ fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> Acc
         // A new value inherits the frequency: how often a key is read predicts more than when it was written.
         Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::fresh(ctx.now) },
         None => AccessHistory::fresh(ctx.now),
+    }
+}
+
+/// Returns whether an entry has the same value as the stored item.
+fn same_value(current: Record<'_>, entry: &EntryRef<'_>) -> bool {
+    match &entry.body {
+        BodyRef::Item(item) => current.cas() == Some(item.cas),
+        BodyRef::Tombstone => false,
     }
 }
