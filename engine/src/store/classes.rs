@@ -2,9 +2,8 @@
 //!
 //! The store has no slabs. Classes exist only for memcached's statistics, and cost nothing but these counters.
 
-use std::ops::AddAssign;
-
 use super::record::FIXED_BYTES;
+use super::stats::stats_struct;
 
 /// The number of classes. The last one holds everything above 32 MiB, which exceeds the largest frame.
 pub const CLASSES: u32 = 20;
@@ -29,26 +28,9 @@ pub fn class_bytes(class: u32) -> usize {
     FIRST_CLASS_BYTES << (class.clamp(1, CLASSES) - 1)
 }
 
-macro_rules! class_stats {
-    (sums { $($(#[$sum_doc:meta])* $sum:ident,)* } maxima { $($(#[$max_doc:meta])* $max:ident,)* }) => {
-        /// The statistics of one class. A reset clears the counters, but not the gauges of what is stored.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-        pub struct ClassStats {
-            $($(#[$sum_doc])* pub $sum: u64,)*
-            $($(#[$max_doc])* pub $max: u64,)*
-        }
-
-        impl AddAssign for ClassStats {
-            fn add_assign(&mut self, other: Self) {
-                $(self.$sum += other.$sum;)*
-                $(self.$max = self.$max.max(other.$max);)*
-            }
-        }
-    };
-}
-
-class_stats! {
-    sums {
+stats_struct! {
+    /// The statistics of one class. A reset clears the counters, but not the gauges of what is stored.
+    ClassStats: sums {
         /// Items stored.
         number,
         /// Stored items that are in the small queue.

@@ -1,36 +1,29 @@
 //! A shard's statistics by namespace, and its reports to the namespaces' shares.
 
-use std::ops::AddAssign;
 use std::sync::Arc;
 
 use super::accounting::allocation;
 use super::shares::NamespaceShares;
+use super::stats::stats_struct;
 
 /// A pool's usage is reported in steps of this many bytes, so that shards rarely write to the same cache line.
 const REPORT_STEP_BYTES: usize = 4 << 10;
 
-/// The contents and evictions of one namespace.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct NamespaceStats {
-    /// Items stored.
-    pub items: u64,
-    /// Bytes of these items, as in [`super::StoreStats::bytes`].
-    pub bytes: u64,
-    /// Bytes that their values take on disk.
-    pub disk_bytes: u64,
-    /// Live items evicted.
-    pub evictions: u64,
-    /// The idle time in seconds of the item that was evicted last: the maximum over all shards.
-    pub evicted_age_s: u64,
-}
-
-impl AddAssign for NamespaceStats {
-    fn add_assign(&mut self, other: Self) {
-        self.items += other.items;
-        self.bytes += other.bytes;
-        self.disk_bytes += other.disk_bytes;
-        self.evictions += other.evictions;
-        self.evicted_age_s = self.evicted_age_s.max(other.evicted_age_s);
+stats_struct! {
+    /// The contents and evictions of one namespace.
+    NamespaceStats: sums {
+        /// Items stored.
+        items,
+        /// Bytes of these items, as in [`super::StoreStats::bytes`].
+        bytes,
+        /// Bytes that their values take on disk.
+        disk_bytes,
+        /// Live items evicted.
+        evictions,
+    }
+    maxima {
+        /// The idle time in seconds of the item that was evicted last: the maximum over all shards.
+        evicted_age_s,
     }
 }
 
