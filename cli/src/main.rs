@@ -8,7 +8,6 @@ mod items;
 mod output;
 mod remote;
 
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -126,18 +125,6 @@ fn help() -> ExitCode {
     // The reader may have closed the pipe.
     let _ = command().print_help();
     ExitCode::SUCCESS
-}
-
-/// Writes to standard output. Errors are ignored, because the reader may close the pipe early
-/// (`memring status | head -1`).
-pub(crate) fn print(text: &str) {
-    print_bytes(text.as_bytes());
-}
-
-/// Like `say`, for bytes that may not be UTF-8.
-pub(crate) fn print_bytes(bytes: &[u8]) {
-    let mut out = std::io::stdout();
-    let _ = out.write_all(bytes).and_then(|()| out.flush());
 }
 
 /// Prints clap's multi-line usage error as a single line, and returns the usage exit code.

@@ -1,5 +1,6 @@
 //! Arguments that several commands accept.
 
+pub(crate) mod copy;
 pub(crate) mod keys;
 pub(crate) mod level;
 pub(crate) mod ttl;

@@ -222,7 +222,7 @@ impl LocalCluster {
         if ready.is_err() {
             eprintln!("memring: not all nodes have found each other after {} s", READY_TIMEOUT.as_secs());
         }
-        crate::print(&format!("{}\n", self.instructions()));
+        crate::output::print(&format!("{}\n", self.instructions()));
     }
 
     async fn wait_until_ready(&self) {

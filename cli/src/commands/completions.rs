@@ -6,7 +6,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command};
 use clap_complete::Shell;
 
-use crate::print_bytes;
+use crate::output::print_bytes;
 
 pub(crate) fn command() -> Command {
     Command::new("completions")

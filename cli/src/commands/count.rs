@@ -10,7 +10,7 @@ use crate::args::keys;
 use crate::args::level;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 pub(crate) fn increase() -> Command {

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::Error;
-use memring_server::doctor;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::status;
 use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
+use crate::remote::admin::{TOKEN_HINT, admin_of, fetch_cluster, parse_error};
 use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};
 use crate::remote::tls;
@@ -34,9 +33,6 @@ const CANCEL_NOTICE_AFTER: Duration = Duration::from_secs(5);
 const PATH: &str = "/api/drain";
 const FORCE_PATH: &str = "/api/drain?force=true";
 const CANCEL_PATH: &str = "/api/drain/cancel";
-
-/// The error message for HTTP status 401 from an admin port.
-pub(crate) const TOKEN_HINT: &str = "it requires a token or a certificate: set --token-file, or --cert";
 
 /// The end of the error with which a node refuses a drain on its client port (`--disable-drain`).
 const DISABLED: &str = "disabled on this node";
@@ -240,17 +236,6 @@ async fn node_name(servers: &Servers, server: &str) -> Result<String, String> {
     name.ok_or_else(|| "the server does not report its node_name; is it a memring node?".to_owned())
 }
 
-/// The admin port of the node with this client address or Unix socket.
-pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
-    let address = status::admin_address(&mut servers.connect(server).await?, server).await?;
-    Ok(servers.admin(address, token))
-}
-
-/// The ring as a node sees it.
-pub(crate) async fn fetch_cluster(admin: &AdminClient) -> Result<doctor::RingStatus, String> {
-    serde_json::from_str(&status::fetch_admin_status(admin).await?).map_err(|error| parse_error(&error))
-}
-
 /// Starts a forced drain, for a node that will stop in any case.
 pub(crate) async fn begin(admin: &AdminClient) -> Result<(), String> {
     post(admin, FORCE_PATH).await.map(drop)
@@ -300,10 +285,6 @@ async fn watch_with(endpoint: &DrainEndpoint<'_>, progress: &mut DrainProgress<'
 
 fn parse(body: &[u8]) -> Result<DrainState, String> {
     serde_json::from_slice(body).map_err(|error| parse_error(&error))
-}
-
-fn parse_error(error: &serde_json::Error) -> String {
-    format!("cannot parse the answer: {error}")
 }
 
 /// Prints the progress of a drain whenever it changes.

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use serde_json::json;
 
-use crate::commands::import;
+use crate::args::copy;
 use crate::items::cache::Cache;
 use crate::items::checkpoint::with_suffix;
 use crate::items::counts::CopyCounts;
@@ -40,8 +40,8 @@ pub(crate) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("File to write, or - for standard output; an existing file is replaced when the new one is complete"),
         )
-        .arg(import::prefix_argument("Write only items whose key begins with this text"))
-        .arg(import::rate_argument())
+        .arg(copy::prefix_argument("Write only items whose key begins with this text"))
+        .arg(copy::rate_argument())
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the number of items"))
         .after_help(
@@ -152,13 +152,13 @@ async fn write(
     let keys = temporary_file(&keys_path)?;
     let mut retry = Retry::default();
     let (all, is_complete) = loop {
-        match list(cache, import::prefix_of(matches), KeyWriter::new(&keys, &keys_path)?, progress).await {
+        match list(cache, copy::prefix_of(matches), KeyWriter::new(&keys, &keys_path)?, progress).await {
             Ok(listed) => break listed,
             Err(error) => retry.wait(error).await?,
         }
     };
     let mut source = SourceReader::new(cache, Duplicates::find(cache, KeyReader::new(&keys, &keys_path, 0)?, all)?);
-    let (mut keys, mut limiter) = (KeyReader::new(&keys, &keys_path, 0)?, RateLimiter::new(import::rate_of(matches)));
+    let (mut keys, mut limiter) = (KeyReader::new(&keys, &keys_path, 0)?, RateLimiter::new(copy::rate_of(matches)));
     let with_name = |error: io::Error| format!("{name}: {error}");
     let mut items = ItemWriter::new(BufWriter::with_capacity(BUFFER_BYTES, out)).map_err(with_name)?;
     let (mut done, mut counts) = (0, CopyCounts::default());

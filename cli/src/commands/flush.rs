@@ -12,7 +12,7 @@ use memring_server::config;
 
 use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::{self, Servers};
 
 /// How often the progress of a gradual flush is polled.

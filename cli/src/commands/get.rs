@@ -11,8 +11,8 @@ use crate::args::keys;
 use crate::args::level;
 use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::print;
-use crate::print_bytes;
+use crate::output::print;
+use crate::output::print_bytes;
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -1,4 +1,5 @@
-//! The subcommands of `memring`.
+//! The subcommands of `memring`. Only `main.rs` imports them; what they share is in `args`, `items`, `remote` and
+//! `output`.
 
 pub(crate) mod bench;
 pub(crate) mod certs;

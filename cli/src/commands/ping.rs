@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -19,7 +19,8 @@ use tokio::time::Instant;
 
 use crate::commands::drain;
 use crate::output::outcome;
-use crate::print;
+use crate::output::print;
+use crate::remote::admin::ADMIN_PORT;
 use crate::remote::http::AdminClient;
 use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
 use crate::remote::tls::{self, NodeFiles, Trust};
@@ -32,9 +33,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How long the node may take to log a line.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The default port of a node's admin HTTP server.
-pub(crate) const ADMIN_PORT: u16 = 11_213;
 
 pub(crate) fn command() -> Command {
     let option = |name: &'static str, variable: &'static str, help: &'static str| {

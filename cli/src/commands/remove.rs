@@ -12,10 +12,10 @@ use memring_server::doctor::{RingStatus, join_names};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::commands::drain;
 use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
+use crate::remote::admin::{TOKEN_HINT, admin_of, fetch_cluster};
 use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};
 use crate::remote::tls;
@@ -80,8 +80,8 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 /// The admin port of this server, or of a member if the server is still waiting to join.
 async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
-    let admin = drain::admin_of(servers, server, token.clone()).await?;
-    let RingStatus { node, members, .. } = drain::fetch_cluster(&admin).await?;
+    let admin = admin_of(servers, server, token.clone()).await?;
+    let RingStatus { node, members, .. } = fetch_cluster(&admin).await?;
     let is_member = members.iter().any(|member| member.name == node);
     let other = members.into_iter().find(|member| !is_member && !member.is_down() && !member.admin.is_empty());
     Ok(other.map_or(admin, |member| servers.admin(member.admin, token)))
@@ -99,7 +99,7 @@ impl Removal {
         self.start(&plan, &names).await?;
         let mut without_quorum = Duration::ZERO;
         loop {
-            let members = drain::fetch_cluster(&self.admin).await?.members;
+            let members = fetch_cluster(&self.admin).await?.members;
             let left: Vec<_> = members.iter().filter(|member| plan.remove.contains(&member.name)).collect();
             if left.is_empty() {
                 break;
@@ -155,7 +155,7 @@ impl Removal {
         match (status, serde_json::from_slice::<RemovalPlan>(&body)) {
             (_, Ok(RemovalPlan { error: Some(error), .. })) => Err(error),
             (200 | 202, Ok(plan)) => Ok(plan),
-            (401, _) => Err(failed(drain::TOKEN_HINT)),
+            (401, _) => Err(failed(TOKEN_HINT)),
             (404, _) => Err(failed("this release cannot remove members: ask a member of a later release")),
             _ => Err(failed(&describe_status(status, &body))),
         }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 
 const EXAMPLES: &str = "\
 You can set the options on the command line, in the environment (MEMRING_MEMORY_LIMIT=1g) or in the configuration

@@ -13,7 +13,7 @@ use crate::args::level;
 use crate::args::ttl;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 /// Part of the server's error message for a value over its size limit.

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::args::keys;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::{self, Servers};
 
 /// The arguments that `stats` accepts.

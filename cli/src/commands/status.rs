@@ -3,13 +3,11 @@
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
-use memring_client::{Connection, Error};
 
-use crate::commands::prestop::ADMIN_PORT;
 use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::print;
-use crate::remote::http::AdminClient;
+use crate::output::print;
+use crate::remote::admin::{ADMIN_PORT, fetch_admin_status, fetch_status};
 use crate::remote::members::ClusterState;
 use crate::remote::servers::{self, Servers};
 
@@ -44,32 +42,4 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         print(&if json::is_enabled(matches) { format!("{body}\n") } else { state.table() });
         Ok(if state.is_healthy() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
-}
-
-/// Fetches the cluster's status as JSON. Prefers the client port, which may be the only reachable one.
-pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<String, String> {
-    let mut connection = servers.connect(server).await?;
-    match connection.status().await {
-        // Earlier releases serve the status only on the admin port.
-        Err(Error::Refused(message)) if message == "ERROR" => {
-            fetch_admin_status(&servers.admin(admin_address(&mut connection, server).await?, None)).await
-        }
-        result => result.map_err(servers::describe_error),
-    }
-}
-
-/// Fetches the JSON of `/api/cluster`.
-pub(crate) async fn fetch_admin_status(admin: &AdminClient) -> Result<String, String> {
-    let body = admin.get("/api/cluster").await;
-    let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
-    Ok(String::from_utf8_lossy(&body).into_owned())
-}
-
-/// The admin address of the node with this client address or Unix socket.
-pub(crate) async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
-    let settings = connection.stats("settings").await.map_err(servers::describe_error)?;
-    let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
-    let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;
-    let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);
-    Ok(format!("{host}:{port}"))
 }

@@ -11,7 +11,7 @@ use crate::args::level;
 use crate::args::ttl;
 use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -11,6 +11,6 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run() -> ExitCode {
-    crate::print(&crate::command().render_version());
+    crate::output::print(&crate::command().render_version());
     ExitCode::SUCCESS
 }

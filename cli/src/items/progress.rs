@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::print;
+use crate::output::print;
 
 /// How often the progress bar is redrawn.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);

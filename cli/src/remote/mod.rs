@@ -1,5 +1,6 @@
 //! Connections to nodes and to the Kubernetes API.
 
+pub(crate) mod admin;
 pub(crate) mod cluster_health;
 pub(crate) mod http;
 pub(crate) mod kubernetes;

@@ -59,7 +59,7 @@ use self::schedule::{Arrivals, Timeline, share};
 use self::transport::TlsState;
 use self::workload::RequestMix;
 use crate::output::outcome::{self, FAILED, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 /// How long connecting may take.

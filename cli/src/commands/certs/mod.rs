@@ -15,7 +15,7 @@ use self::directory::{CertDir, format_date};
 use self::keys::GossipKeyFile;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 
 /// The `--node` value for one certificate that all nodes share, and the base name of its files.
 const EVERY_NODE: &str = "*";

@@ -18,7 +18,7 @@ use super::directory::{self, CertDir};
 use super::keys::{self, GossipKeyFile};
 use super::{days_argument, days_of, dir_argument, dir_of, print_file, renew_all, value};
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::{self, Servers};
 use crate::remote::tls;
 

@@ -7,7 +7,7 @@ use memring_server::doctor::{NodeReport, NodeResult, ReportedMember, RingStatus}
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::commands::status;
+use crate::remote::admin::fetch_status;
 use crate::remote::servers::{self, Servers};
 
 /// How long a peer port may take to accept a connection.
@@ -38,7 +38,7 @@ pub(super) async fn all(servers: &Servers) -> Vec<NodeResult> {
 }
 
 async fn fetch_report(servers: &Servers, server: &str) -> Result<NodeReport, String> {
-    let status = status::fetch_status(servers, server).await?;
+    let status = fetch_status(servers, server).await?;
     let status: RingStatus =
         serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
     let mut connection = servers.connect(server).await?;

@@ -12,7 +12,7 @@ use memring_server::doctor::{DoctorFinding, findings};
 
 use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::{self, Servers};
 
 pub(crate) fn command() -> Command {

@@ -11,7 +11,8 @@ use std::process::ExitCode;
 
 use clap::ArgMatches;
 
-use super::{prefix_of, rate_of, report};
+use super::report;
+use crate::args::copy::{prefix_of, rate_of};
 use crate::items::cache::Cache;
 use crate::items::copy::{BatchClient, ItemRecord};
 use crate::items::counts::CopyCounts;

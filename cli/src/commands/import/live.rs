@@ -10,7 +10,8 @@ use std::time::Duration;
 use clap::ArgMatches;
 use tokio::time::Instant;
 
-use super::{prefix_of, rate_of, report};
+use super::report;
+use crate::args::copy::{prefix_of, rate_of};
 use crate::items::cache::Cache;
 use crate::items::checkpoint::{Checkpoint, ImportJob, Watermark};
 use crate::items::copy::BatchClient;
@@ -22,7 +23,7 @@ use crate::items::retry::{CopyError, Retry};
 use crate::items::source::SourceReader;
 use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::Servers;
 
 /// How often the checkpoint is saved.

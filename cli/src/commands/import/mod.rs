@@ -10,14 +10,12 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use serde_json::json;
 
+use crate::args::copy::{prefix_argument, rate_argument};
 use crate::items::counts::CopyCounts;
 use crate::output::json;
 use crate::output::outcome::{self, FAILED};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
-
-/// The default of `--rate`, in items per second.
-const DEFAULT_RATE: &str = "5000";
 
 pub(crate) fn command() -> Command {
     Command::new("import")
@@ -56,31 +54,6 @@ pub(crate) fn command() -> Command {
              Examples:\n  memring import --from old-cache\n  memring import --from mc-1:11211,mc-2:11211 --server memring-0 --rate 20000\n  \
              memring import items.memring --prefix session:\n  rclone cat s3:backups/items.memring | memring import -",
         )
-}
-
-/// The `--prefix` flag.
-pub(crate) fn prefix_argument(help: &'static str) -> Arg {
-    Arg::new("prefix").long("prefix").value_name("TEXT").default_value("").hide_default_value(true).help(help)
-}
-
-/// Returns the value of `--prefix`.
-pub(crate) fn prefix_of(matches: &ArgMatches) -> &str {
-    matches.get_one::<String>("prefix").map(String::as_str).unwrap_or_default()
-}
-
-/// The `--rate` flag.
-pub(crate) fn rate_argument() -> Arg {
-    Arg::new("rate")
-        .long("rate")
-        .value_name("ITEMS")
-        .default_value(DEFAULT_RATE)
-        .value_parser(value_parser!(u32))
-        .help("Items to copy per second; large values count more; 0 means no limit")
-}
-
-/// Returns the value of `--rate`.
-pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
-    matches.get_one("rate").copied().unwrap_or_default()
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {

@@ -49,7 +49,7 @@ impl UsageError {
 
     /// An invalid value, or an option that memring refuses.
     fn value(line: String) -> Self {
-        Self { line, code: crate::USAGE }
+        Self { line, code: crate::output::outcome::USAGE }
     }
 }
 
@@ -109,7 +109,7 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
 }
 
 fn print_and_succeed(text: &str) -> ExitCode {
-    crate::print(text);
+    crate::output::print(text);
     ExitCode::SUCCESS
 }
 

@@ -17,7 +17,7 @@ use self::owners::Owners;
 use crate::args::keys;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -42,7 +42,7 @@ use self::pool::{Completion, QueryPool};
 use self::screen::Screen;
 use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::print;
+use crate::output::print;
 use crate::remote::servers::{self, Servers};
 
 /// The valid range of `--interval`. Shorter ones make the terminal flicker and load the nodes; longer ones are useless.

@@ -1,0 +1,57 @@
+//! Finds a node's admin port, and fetches the cluster status from a node.
+
+use memring_client::{Connection, Error};
+use memring_server::doctor::RingStatus;
+
+use super::http::AdminClient;
+use super::servers::{self, Servers};
+
+/// The default port of a node's admin HTTP server.
+pub(crate) const ADMIN_PORT: u16 = 11_213;
+
+/// The error message for HTTP status 401 from an admin port.
+pub(crate) const TOKEN_HINT: &str = "it requires a token or a certificate: set --token-file, or --cert";
+
+/// Fetches the cluster's status as JSON. Prefers the client port, which may be the only reachable one.
+pub(crate) async fn fetch_status(servers: &Servers, server: &str) -> Result<String, String> {
+    let mut connection = servers.connect(server).await?;
+    match connection.status().await {
+        // Earlier releases serve the status only on the admin port.
+        Err(Error::Refused(message)) if message == "ERROR" => {
+            fetch_admin_status(&servers.admin(admin_address(&mut connection, server).await?, None)).await
+        }
+        result => result.map_err(servers::describe_error),
+    }
+}
+
+/// Fetches the JSON of `/api/cluster`.
+pub(crate) async fn fetch_admin_status(admin: &AdminClient) -> Result<String, String> {
+    let body = admin.get("/api/cluster").await;
+    let body = body.map_err(|error| format!("admin port at {}: {error}", admin.address()))?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
+}
+
+/// Looks up the admin address of the node with this client address or Unix socket.
+async fn admin_address(connection: &mut Connection, server: &str) -> Result<String, String> {
+    let settings = connection.stats("settings").await.map_err(servers::describe_error)?;
+    let port = settings.iter().find(|(name, _)| name == "admin_port").and_then(|(_, value)| value.parse::<u16>().ok());
+    let port = port.ok_or_else(|| "the server does not report its admin port; is it a memring node?".to_owned())?;
+    let host = server.rsplit_once(':').filter(|_| !server.contains('/')).map_or("127.0.0.1", |(host, _port)| host);
+    Ok(format!("{host}:{port}"))
+}
+
+/// Returns a client for the admin port of the node with this client address or Unix socket.
+pub(crate) async fn admin_of(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
+    let address = admin_address(&mut servers.connect(server).await?, server).await?;
+    Ok(servers.admin(address, token))
+}
+
+/// Fetches the ring as one node sees it.
+pub(crate) async fn fetch_cluster(admin: &AdminClient) -> Result<RingStatus, String> {
+    serde_json::from_str(&fetch_admin_status(admin).await?).map_err(|error| parse_error(&error))
+}
+
+/// Formats the error for a response whose JSON is invalid.
+pub(crate) fn parse_error(error: &serde_json::Error) -> String {
+    format!("cannot parse the answer: {error}")
+}
