@@ -1,22 +1,34 @@
 //! An HTTP client for a node's admin port and the Kubernetes API server.
 
+use std::error::Error;
+use std::future::{pending, poll_fn};
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use hyper::body::Body;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
+use hyper::http::request::Builder;
+use hyper::{Request, Version};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::remote::servers::TLS_HINT;
 use crate::remote::tls::Trust;
 
 /// The size limit of a response: ten times the status of a thousand nodes.
-const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The longest error text of a response that is shown to the user.
 const MESSAGE_BYTES_MAX: usize = 200;
 
 /// The timeout of a request, including connecting.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
+const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
 /// A client for the admin port of one node.
 #[derive(Clone, Debug)]
@@ -57,17 +69,20 @@ impl AdminClient {
 
     /// Sends a request, and returns the response's status and body.
     pub(crate) async fn request(&self, method: &str, path: &str, json: &str) -> io::Result<(u16, Vec<u8>)> {
-        let (address, length) = (&self.address, json.len());
-        let kind = if json.is_empty() { "" } else { "Content-Type: application/json\r\n" };
-        let token = self.token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{token}{kind}Content-Length: {length}\r\n\r\n{json}"
-        );
+        let address = &self.address;
+        let mut request = Request::builder().method(method).uri(path).header(HOST, address);
+        if let Some(token) = &self.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        if !json.is_empty() {
+            request = request.header(CONTENT_TYPE, "application/json");
+        }
+        let request = request.header(CONTENT_LENGTH, json.len());
         let exchange = async {
             let stream = TcpStream::connect(address).await?;
             match &self.trust {
-                Some(trust) => over(trust.handshake(stream, address).await?, &request).await,
-                None => over(stream, &request).await,
+                Some(trust) => send(trust.handshake(stream, address).await?, request, json).await,
+                None => send(stream, request, json).await,
             }
         };
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, exchange).await;
@@ -84,71 +99,60 @@ pub(crate) fn describe_status(status: u16, body: &[u8]) -> String {
     }
 }
 
-/// Sends `request`, a whole one of HTTP/1.0, over a stream: status and body of the answer. How long that may
-/// take is the caller's to say.
-pub(crate) async fn over(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> io::Result<(u16, Vec<u8>)> {
-    stream.write_all(request.as_bytes()).await?;
-    // A TLS stream may buffer writes until it is flushed.
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    let read = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-    let is_whole = read.is_ok() || is_whole(&answer);
-    match (read, status_and_body(answer)) {
-        (Err(error), Err(_)) => Err(error),
-        // Some servers close abruptly. That is harmless if the body is complete, or if the status is an error.
-        (Err(error), Ok((200, _))) if !is_whole => Err(error),
-        (_, answer) => answer,
+/// Sends one request on a new connection, and returns the response's status and body. The caller sets the timeout.
+pub(crate) async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Builder,
+    body: &str,
+) -> io::Result<(u16, Vec<u8>)> {
+    let request = request.version(Version::HTTP_10).body(body.to_owned());
+    let request = request.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream));
+    let (sender, mut connection) = handshake.await.map_err(io::Error::other)?;
+    // hyper reports the connection's errors through the response, so the connection only has to be polled.
+    let drive = async {
+        let _ = (&mut connection).await;
+        pending::<()>().await;
+    };
+    let response = tokio::select! {
+        biased;
+        response = exchange(sender, request) => response,
+        () = drive => unreachable!("it never completes"),
+    };
+    response.map_err(|error| match io_source(&error) {
+        Some(source) => io::Error::new(source.kind(), source.to_string()),
+        None => {
+            let is_tls = connection.into_parts().read_buf.starts_with(TLS_ALERT);
+            io::Error::new(io::ErrorKind::InvalidData, if is_tls { TLS_HINT } else { "not an HTTP response" })
+        }
+    })
+}
+
+/// Returns the I/O or TLS error behind an error of hyper. Without one, the response was malformed.
+fn io_source(error: &hyper::Error) -> Option<&io::Error> {
+    std::iter::successors(error.source(), |&source| source.source()).find_map(|source| source.downcast_ref())
+}
+
+/// Sends the request and reads the response. The body is cut off at about `ANSWER_BYTES_MAX`.
+async fn exchange(mut sender: SendRequest<String>, request: Request<String>) -> hyper::Result<(u16, Vec<u8>)> {
+    let mut response = sender.send_request(request).await?;
+    let (status, mut body) = (response.status().as_u16(), Vec::new());
+    while body.len() < ANSWER_BYTES_MAX {
+        match poll_fn(|cx| Pin::new(response.body_mut()).poll_frame(cx)).await {
+            Some(Ok(frame)) => body.extend(frame.data_ref().into_iter().flatten()),
+            Some(Err(error)) if status == 200 => return Err(error),
+            // Some servers close abruptly. For any other status, a part of the body is enough.
+            Some(Err(_)) | None => break,
+        }
     }
-}
-
-/// Whether the body is there to its end, by what its head says of it.
-fn is_whole(answer: &[u8]) -> bool {
-    let Some(end) = end_of_head(answer) else { return false };
-    let head = String::from_utf8_lossy(&answer[..end]);
-    let length = head.lines().filter_map(|line| line.split_once(':')).find_map(|(name, value)| {
-        if name.eq_ignore_ascii_case("content-length") { value.trim().parse::<usize>().ok() } else { None }
-    });
-    length.is_some_and(|bytes| answer.len() - end - END_OF_HEAD.len() >= bytes)
-}
-
-/// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
-const TLS_ALERT: &[u8] = &[0x15, 0x03];
-
-const END_OF_HEAD: &[u8] = b"\r\n\r\n";
-
-fn end_of_head(answer: &[u8]) -> Option<usize> {
-    answer.windows(END_OF_HEAD.len()).position(|bytes| bytes == END_OF_HEAD)
-}
-
-fn status_and_body(mut answer: Vec<u8>) -> io::Result<(u16, Vec<u8>)> {
-    let is_tls = answer.starts_with(TLS_ALERT);
-    let malformed =
-        || io::Error::new(io::ErrorKind::InvalidData, if is_tls { TLS_HINT } else { "not an HTTP response" });
-    let end = end_of_head(&answer).ok_or_else(malformed)?;
-    let head = std::str::from_utf8(&answer[..end]).map_err(|_| malformed())?;
-    let line = head.lines().next().and_then(|line| line.strip_prefix("HTTP/")).ok_or_else(malformed)?;
-    let status = line.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(malformed)?;
-    Ok((status, answer.split_off(end + END_OF_HEAD.len())))
+    Ok((status, body))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    #[test]
-    fn a_body_is_complete_at_its_content_length() {
-        for (answer, expected) in [
-            ("HTTP/1.0 200 OK\r\nContent-Length: 4\r\n\r\nbody", true),
-            ("HTTP/1.0 200 OK\r\ncontent-length:4\r\nA: b\r\n\r\nbody", true),
-            ("HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nbody", false),
-            ("HTTP/1.0 200 OK\r\nContent-Length: 4\r\n", false),
-            ("HTTP/1.0 200 OK\r\nContent-Length: four\r\n\r\nbody", false),
-            ("HTTP/1.0 200 OK\r\n\r\nbody", false),
-            ("", false),
-        ] {
-            assert_eq!(is_whole(answer.as_bytes()), expected, "{answer:?}");
-        }
-    }
+    use super::*;
 
     #[test]
     fn an_error_status_is_shown_with_the_first_line_of_its_body() {
@@ -162,19 +166,30 @@ mod tests {
         }
     }
 
-    #[test]
-    fn an_answer_has_a_status_and_a_body() {
-        for (answer, expected) in [
-            ("HTTP/1.0 200 OK\r\nA: b\r\n\r\nbody", Some((200, "body"))),
-            ("HTTP/1.1 200 OK\r\n\r\n", Some((200, ""))),
-            ("HTTP/1.0 503 No\r\n\r\nbody", Some((503, "body"))),
-            ("HTTP/1.0 no\r\n\r\nbody", None),
-            ("HTTP/1.0 200 OK\r\n", None),
-            ("VERSION 1\r\n\r\n", None),
-            ("", None),
+    #[tokio::test]
+    async fn a_response_has_a_status_and_a_body() {
+        let malformed = Err("not an HTTP response");
+        for (response, expected) in [
+            ("HTTP/1.0 200 OK\r\nA: b\r\n\r\nbody", Ok((200, "body"))),
+            ("HTTP/1.0 200 OK\r\ncontent-length:4\r\nA: b\r\n\r\nbody", Ok((200, "body"))),
+            ("HTTP/1.1 200 OK\r\n\r\n", Ok((200, ""))),
+            ("HTTP/1.0 503 No\r\nContent-Length: 5\r\n\r\nbody", Ok((503, "body"))),
+            ("HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nbody", Err("end of file before message length reached")),
+            ("HTTP/1.0 200 OK\r\nContent-Length: four\r\n\r\nbody", malformed),
+            ("HTTP/1.0 no\r\n\r\nbody", malformed),
+            ("HTTP/1.0 200 OK\r\n", malformed),
+            ("VERSION 1\r\n\r\n", malformed),
+            ("", malformed),
+            ("\x15\x03\x03\x00\x02\x02\x32", Err(TLS_HINT)),
         ] {
-            let read = status_and_body(answer.as_bytes().to_vec()).ok();
-            assert_eq!(read, expected.map(|(status, body)| (status, body.as_bytes().to_vec())), "{answer:?}");
+            let (client, mut server) = tokio::io::duplex(1024);
+            let serve = async move {
+                assert!(server.read(&mut [0; 1024]).await.expect("a request") > 0);
+                server.write_all(response.as_bytes()).await.expect("sent");
+            };
+            let (result, ()) = tokio::join!(send(client, Request::get("/"), ""), serve);
+            let expected = expected.map(|(status, body)| (status, body.as_bytes().to_vec())).map_err(str::to_owned);
+            assert_eq!(result.map_err(|error| error.to_string()), expected, "{response:?}");
         }
     }
 }

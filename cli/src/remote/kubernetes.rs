@@ -8,6 +8,8 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use hyper::Request;
+use hyper::header::{ACCEPT, AUTHORIZATION, HOST};
 use memring_tls::{ClientFiles, SecureStream, Session, TlsError, client_config, server_name};
 use serde::Deserialize;
 use tokio::net::TcpStream;
@@ -194,11 +196,8 @@ impl ApiServer<'_> {
         let session = Session::client(config, server_name(self.host)?)?;
         let stream = TcpStream::connect((self.host, self.port)).await?;
         let stream = SecureStream::establish(stream, session).await?;
-        let head = format!(
-            "GET {path} HTTP/1.0\r\nHost: {}\r\nAuthorization: Bearer {token}\r\nAccept: application/json\r\n\r\n",
-            self.authority()
-        );
-        Ok(http::over(stream, &head).await?)
+        let request = Request::get(path).header(HOST, self.authority()).header(ACCEPT, "application/json");
+        Ok(http::send(stream, request.header(AUTHORIZATION, format!("Bearer {token}")), "").await?)
     }
 
     /// Formats host and port as in a URL.

@@ -132,7 +132,7 @@ pub(super) struct IntervalStats {
     pub(super) from_sent: Latencies,
     /// Only in an open loop: latencies from the time when each request was due.
     pub(super) from_due: Option<Latencies>,
-    /// The latencies of `felt`, over time.
+    /// The latencies of `observed`, over time.
     pub(super) heat: HeatRecorder,
 }
 
