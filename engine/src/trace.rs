@@ -11,7 +11,7 @@ use memring_protocol::key::Token;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, Message, ReadMode, ReadResult, Reply, Request, RequestId, WriteReply,
 };
-use memring_protocol::text::{Command, Response};
+use memring_protocol::text::{Command, CommandKeys, Response};
 use tracing::Level;
 
 use crate::effect::{Effect, LinkId, Ticket};
@@ -53,26 +53,12 @@ impl<'a> Tracer<'a> {
 
     /// Logs a client's command.
     pub(crate) fn command(self, ticket: Ticket, command: &Command<'_>) {
-        let one = |name: &str, key: &[u8]| format!("{name} {}", self.keys([key].into_iter()));
-        let what = match command {
-            Command::Get { keys, .. } => format!("get {}", self.keys(keys.iter())),
-            Command::GetAndTouch { keys, .. } => format!("gat {}", self.keys(keys.iter())),
-            Command::Store { verb, key, value, .. } => {
-                format!("{} of {} bytes", one(&name_of(verb), key), value.len())
-            }
-            Command::Arithmetic { direction, key, .. } => one(&name_of(direction), key),
-            Command::Touch { key, .. } => one("touch", key),
-            Command::Delete { key, .. } => one("delete", key),
-            Command::MetaGet(request) => one("mg", request.key().to_key().as_bytes()),
-            Command::MetaSet { request, value, .. } => {
-                format!("{} of {} bytes", one("ms", request.key().to_key().as_bytes()), value.len())
-            }
-            Command::MetaDelete(request) => one("md", request.key().to_key().as_bytes()),
-            Command::MetaArithmetic { request, .. } => one("ma", request.key().to_key().as_bytes()),
-            Command::MetaDebug { key } => one("me", key.to_key().as_bytes()),
-            Command::Explain { key } => one("explain", key.to_key().as_bytes()),
-            other => name_of(other),
+        let keys = match command.keys() {
+            CommandKeys::Several(keys) => Some(format!(" {}", self.keys(keys.iter()))),
+            keys => keys.map_first(|key| format!(" {}", self.keys([key].into_iter()))),
         };
+        let size = command.value().map(|value| format!(" of {} bytes", value.len()));
+        let what = format!("{}{}{}", command.name().as_str(), keys.unwrap_or_default(), size.unwrap_or_default());
         self.log(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
     }
 

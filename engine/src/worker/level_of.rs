@@ -1,7 +1,7 @@
 //! The level at which a client's command is answered, for metrics.
 
 use memring_protocol::level::Level;
-use memring_protocol::text::Command;
+use memring_protocol::text::{Access, Command, MetaRequest};
 
 use super::Worker;
 
@@ -9,25 +9,26 @@ impl Worker {
     /// The level that a command's answer waits for: its own, or that of its first key. `None` if the command has no
     /// level.
     pub fn level_of(&mut self, command: &Command<'_>) -> Option<Level> {
+        if let Some(level) = command.meta_request().and_then(MetaRequest::level) {
+            return Some(level);
+        }
+        let writes = match command {
+            // An `mg` is labelled with the read level, even if its flags change the item.
+            Command::MetaGet(_) => false,
+            Command::MetaDebug { .. } | Command::Explain { .. } => return None,
+            _ => match command.access() {
+                Access::Read => false,
+                Access::Write => true,
+                Access::Any | Access::ListNodes | Access::FlushPrefix | Access::Administer | Access::AllKeys => {
+                    return None;
+                }
+            },
+        };
         let mut view = self.topology.take().unwrap_or_else(|| self.shared.follow_topology());
         let topology = view.load();
-        let read = |key: &[u8]| self.shared.read_level(topology, key);
-        let write = |key: &[u8]| self.shared.write_level(topology, key);
-        let level = match command {
-            Command::Get { keys, .. } => keys.iter().next().map(read),
-            Command::GetAndTouch { keys, .. } => keys.iter().next().map(write),
-            Command::Store { key, .. }
-            | Command::Arithmetic { key, .. }
-            | Command::Touch { key, .. }
-            | Command::Delete { key, .. } => Some(write(key)),
-            Command::MetaGet(request) => request.level().or_else(|| Some(read(request.key().to_key().as_bytes()))),
-            Command::MetaSet { request, .. }
-            | Command::MetaDelete(request)
-            | Command::MetaArithmetic { request, .. } => {
-                request.level().or_else(|| Some(write(request.key().to_key().as_bytes())))
-            }
-            _ => None,
-        };
+        let level = command.keys().map_first(|key| {
+            if writes { self.shared.write_level(topology, key) } else { self.shared.read_level(topology, key) }
+        });
         self.topology = Some(view);
         level
     }

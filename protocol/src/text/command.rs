@@ -1,9 +1,14 @@
 //! The parsed commands of the text protocol, which borrow from the connection's buffer.
+//!
+//! Each command's name, access and keys are declared here once. Access control, ordering within a connection, latency
+//! metrics, usage statistics and traces are derived from them.
 
+use super::key_prefix::prefixed;
 use super::keys::Keys;
 use super::meta::{MetaKey, MetaRequest};
 use super::{names, number};
 use crate::entry::StoreMode;
+use crate::key::KEY_BYTES_MAX;
 
 /// A complete, well-formed command. Every key in it has 1 to 250 bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -166,7 +171,218 @@ pub enum Command<'a> {
     Quit,
 }
 
-impl Command<'_> {
+macro_rules! command_names {
+    (data { $($data:ident $data_text:literal,)* } other { $($other:ident $other_text:literal,)* }) => {
+        /// The name of a [`Command`] in metrics and traces. `gets` and `gats` count as `get` and `gat`.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum CommandName {
+            $(#[doc = concat!("`", $data_text, "`.")] $data,)*
+            $(#[doc = concat!("`", $other_text, "`.")] $other,)*
+        }
+
+        impl CommandName {
+            /// The names of the data commands, indexed by discriminant. Each has its own latency histograms.
+            pub const DATA: &[&str] = &[$($data_text,)*];
+
+            /// Returns the name as text.
+            pub fn as_str(self) -> &'static str {
+                [$($data_text,)* $($other_text,)*][self as usize]
+            }
+        }
+    };
+}
+
+command_names! {
+    data {
+        Get "get", GetAndTouch "gat", Set "set", Add "add", Replace "replace", Append "append", Prepend "prepend",
+        Cas "cas", Incr "incr", Decr "decr", Touch "touch", Delete "delete", MetaGet "mg", MetaSet "ms",
+        MetaDelete "md", MetaArithmetic "ma", FlushAll "flush_all",
+    }
+    other {
+        FlushOver "flush_over", FlushPrefix "flush_prefix", MetaDebug "me", MetaNoop "mn", Explain "explain",
+        Version "version", Stats "stats", Config "config", Accepted "accepted", MemoryLimit "cache_memlimit",
+        Crawler "lru_crawler", Watch "watch", RefreshCerts "refresh_certs", Shutdown "shutdown", Quit "quit",
+    }
+}
+
+/// A kind of access that a client must be granted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Access {
+    /// No special right, as for statistics and `version`.
+    Any,
+    /// List the addresses of all nodes.
+    ListNodes,
+    /// Read items.
+    Read,
+    /// Change items.
+    Write,
+    /// Remove all items with a prefix, which counts as the command's key.
+    FlushPrefix,
+    /// Change how the node works.
+    Administer,
+    /// Change or list items whatever their keys.
+    AllKeys,
+}
+
+/// The keys that a command names.
+#[derive(Clone, Copy, Debug)]
+pub enum CommandKeys<'a> {
+    /// The command has no key.
+    None,
+    /// The keys of a retrieval command.
+    Several(&'a Keys<'a>),
+    /// The key of a classic command, or the prefix of `flush_prefix`.
+    One(&'a [u8]),
+    /// The key of a meta command, which may be encoded in base64.
+    Meta(MetaKey<'a>),
+}
+
+impl CommandKeys<'_> {
+    /// Applies `f` to the first key, decoded.
+    #[inline]
+    pub fn map_first<T>(self, f: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        match self {
+            Self::None => None,
+            Self::Several(keys) => keys.iter().next().map(f),
+            Self::One(key) => Some(f(key)),
+            Self::Meta(key) => Some(f(key.bytes(&mut [0; KEY_BYTES_MAX]))),
+        }
+    }
+
+    /// Calls `f` with each key, decoded.
+    #[inline]
+    pub fn for_each(self, f: impl FnMut(&[u8])) {
+        match self {
+            Self::Several(keys) => keys.iter().for_each(f),
+            Self::None | Self::One(_) | Self::Meta(_) => self.map_first(f).unwrap_or_default(),
+        }
+    }
+
+    /// Counts the keys that start with `prefix`.
+    #[inline]
+    pub fn count_with_prefix(self, prefix: &[u8]) -> usize {
+        match self {
+            Self::Several(keys) if prefix.is_empty() => keys.count(),
+            Self::Several(keys) => keys.iter().filter(|key| key.starts_with(prefix)).count(),
+            Self::None | Self::One(_) | Self::Meta(_) => {
+                self.map_first(|key| key.starts_with(prefix)).map_or(0, usize::from)
+            }
+        }
+    }
+}
+
+impl<'a> Command<'a> {
+    /// The table of commands: name, usual access, keys, and the value that is stored. It is always inlined, so that each
+    /// accessor compiles to a match that computes only its own column.
+    #[inline(always)]
+    fn declaration(&self) -> (CommandName, Access, CommandKeys<'_>, Option<&'a [u8]>) {
+        use Access::{Administer, AllKeys, Any, ListNodes, Read, Write};
+        use CommandKeys::{Meta, One, Several};
+        use CommandName as Name;
+        let keyless = |name, access| (name, access, CommandKeys::None, None);
+        match self {
+            Self::Get { keys, .. } => (Name::Get, Read, Several(keys), None),
+            Self::GetAndTouch { keys, .. } => (Name::GetAndTouch, Write, Several(keys), None),
+            Self::Store { verb, key, value, .. } => (verb.command_name(), Write, One(key), Some(value)),
+            Self::Arithmetic { direction: Direction::Increase, key, .. } => (Name::Incr, Write, One(key), None),
+            Self::Arithmetic { direction: Direction::Decrease, key, .. } => (Name::Decr, Write, One(key), None),
+            Self::Touch { key, .. } => (Name::Touch, Write, One(key), None),
+            Self::Delete { key, .. } => (Name::Delete, Write, One(key), None),
+            Self::MetaGet(request) => (Name::MetaGet, Read, Meta(request.key()), None),
+            Self::MetaSet { request, value, .. } => (Name::MetaSet, Write, Meta(request.key()), Some(value)),
+            Self::MetaDelete(request) => (Name::MetaDelete, Write, Meta(request.key()), None),
+            Self::MetaArithmetic { request, .. } => (Name::MetaArithmetic, Write, Meta(request.key()), None),
+            Self::MetaDebug { key } => (Name::MetaDebug, Read, Meta(*key), None),
+            Self::Explain { key } => (Name::Explain, Read, Meta(*key), None),
+            Self::FlushPrefix { prefix, .. } => (Name::FlushPrefix, Access::FlushPrefix, One(prefix), None),
+            Self::FlushAll { .. } => keyless(Name::FlushAll, AllKeys),
+            Self::FlushOver { .. } => keyless(Name::FlushOver, AllKeys),
+            Self::Version => keyless(Name::Version, Any),
+            Self::MetaNoop => keyless(Name::MetaNoop, Any),
+            Self::Accepted { .. } => keyless(Name::Accepted, Administer),
+            Self::MemoryLimit { .. } => keyless(Name::MemoryLimit, Administer),
+            Self::Crawler(Crawler::Enable | Crawler::Disable | Crawler::Crawl) => keyless(Name::Crawler, Administer),
+            Self::Crawler(Crawler::Metadump(_) | Crawler::Mgdump(_)) => keyless(Name::Crawler, AllKeys),
+            Self::Watch(_) => keyless(Name::Watch, AllKeys),
+            Self::RefreshCerts => keyless(Name::RefreshCerts, Administer),
+            Self::Shutdown { .. } => keyless(Name::Shutdown, Administer),
+            Self::ConfigGetCluster | Self::ConfigGetRing => keyless(Name::Config, ListNodes),
+            Self::ConfigGetStatus => keyless(Name::Config, Any),
+            Self::ConfigDrain => keyless(Name::Config, Administer),
+            Self::Stats { .. } => keyless(Name::Stats, Any),
+            Self::Quit => keyless(Name::Quit, Any),
+        }
+    }
+
+    /// Returns the command's name.
+    #[inline]
+    pub fn name(&self) -> CommandName {
+        self.declaration().0
+    }
+
+    /// Returns the access that a client needs for this command. For `mg` and `stats` it depends on the arguments.
+    #[inline]
+    pub fn access(&self) -> Access {
+        match self {
+            // An `mg` writes if it sets an expiry (`T`), creates an item (`N`) or may take a lease (`R`).
+            Self::MetaGet(request) if request.has_any(b"TNR") => Access::Write,
+            Self::Stats { arguments } => match arguments.split(|&byte| byte == b' ').next() {
+                Some(b"reset") => Access::Administer,
+                Some(b"detail" | b"cachedump" | b"hotkeys" | b"slow" | b"usage") => Access::AllKeys,
+                _ => self.declaration().1,
+            },
+            _ => self.declaration().1,
+        }
+    }
+
+    /// Returns the keys that the command names.
+    #[inline]
+    pub fn keys(&self) -> CommandKeys<'_> {
+        self.declaration().2
+    }
+
+    /// Returns the data block of a storage command.
+    #[inline]
+    pub fn value(&self) -> Option<&'a [u8]> {
+        self.declaration().3
+    }
+
+    /// Adds `prefix` to each key, or returns `None` if one becomes too long.
+    pub(super) fn with_prefix(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
+        match &mut self {
+            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.with_prefix(prefix, buffer)?,
+            Self::Store { key, .. }
+            | Self::Arithmetic { key, .. }
+            | Self::Touch { key, .. }
+            | Self::Delete { key, .. }
+            | Self::FlushPrefix { prefix: key, .. } => *key = prefixed(prefix, key, buffer)?,
+            Self::MetaGet(request)
+            | Self::MetaSet { request, .. }
+            | Self::MetaDelete(request)
+            | Self::MetaArithmetic { request, .. } => {
+                *request = request.with_key(request.key().with_prefix(prefix, buffer)?)
+            }
+            Self::MetaDebug { key } | Self::Explain { key } => *key = key.with_prefix(prefix, buffer)?,
+            Self::FlushAll { .. }
+            | Self::FlushOver { .. }
+            | Self::Version
+            | Self::MetaNoop
+            | Self::Accepted { .. }
+            | Self::MemoryLimit { .. }
+            | Self::Crawler(_)
+            | Self::Watch(_)
+            | Self::RefreshCerts
+            | Self::Shutdown { .. }
+            | Self::ConfigGetCluster
+            | Self::ConfigGetRing
+            | Self::ConfigGetStatus
+            | Self::ConfigDrain
+            | Self::Stats { .. }
+            | Self::Quit => {}
+        }
+        Some(self)
+    }
+
     /// Whether every reply to this command, errors included, is to be dropped (`noreply`).
     pub fn is_quiet(&self) -> bool {
         match self {
@@ -203,15 +419,21 @@ impl Command<'_> {
         }
     }
 
-    /// The trace id in a meta command's opaque token, if it has one.
-    pub fn trace(&self) -> Option<[u8; 16]> {
+    /// Returns the key and flags of `mg`, `ms`, `md` or `ma`.
+    #[inline]
+    pub fn meta_request(&self) -> Option<&MetaRequest<'a>> {
         match self {
             Self::MetaGet(request)
             | Self::MetaSet { request, .. }
             | Self::MetaDelete(request)
-            | Self::MetaArithmetic { request, .. } => request.trace(),
+            | Self::MetaArithmetic { request, .. } => Some(request),
             _ => None,
         }
+    }
+
+    /// The trace id in a meta command's opaque token, if it has one.
+    pub fn trace(&self) -> Option<[u8; 16]> {
+        self.meta_request()?.trace()
     }
 }
 
@@ -233,6 +455,18 @@ pub enum StoreVerb {
 }
 
 impl StoreVerb {
+    #[inline]
+    fn command_name(self) -> CommandName {
+        match self {
+            Self::Set => CommandName::Set,
+            Self::Add => CommandName::Add,
+            Self::Replace => CommandName::Replace,
+            Self::Append => CommandName::Append,
+            Self::Prepend => CommandName::Prepend,
+            Self::Cas(_) => CommandName::Cas,
+        }
+    }
+
     /// The command's name on the wire.
     pub(super) fn name(self) -> &'static [u8] {
         match self {

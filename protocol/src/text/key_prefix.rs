@@ -52,46 +52,8 @@ impl<'a> ParseStep<'a> {
     }
 }
 
-impl<'a> Command<'a> {
-    /// Adds `prefix` to each key, or returns `None` if one becomes too long.
-    fn with_prefix(mut self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
-        match &mut self {
-            Self::Get { keys, .. } | Self::GetAndTouch { keys, .. } => *keys = keys.with_prefix(prefix, buffer)?,
-            Self::Store { key, .. }
-            | Self::Arithmetic { key, .. }
-            | Self::Touch { key, .. }
-            | Self::Delete { key, .. }
-            | Self::FlushPrefix { prefix: key, .. } => *key = prefixed(prefix, key, buffer)?,
-            Self::MetaGet(request)
-            | Self::MetaSet { request, .. }
-            | Self::MetaDelete(request)
-            | Self::MetaArithmetic { request, .. } => {
-                *request = request.with_key(request.key().with_prefix(prefix, buffer)?)
-            }
-            Self::MetaDebug { key } | Self::Explain { key } => *key = key.with_prefix(prefix, buffer)?,
-            Self::FlushAll { .. }
-            | Self::FlushOver { .. }
-            | Self::Version
-            | Self::MetaNoop
-            | Self::Accepted { .. }
-            | Self::MemoryLimit { .. }
-            | Self::Crawler(_)
-            | Self::Watch(_)
-            | Self::RefreshCerts
-            | Self::Shutdown { .. }
-            | Self::ConfigGetCluster
-            | Self::ConfigGetRing
-            | Self::ConfigGetStatus
-            | Self::ConfigDrain
-            | Self::Stats { .. }
-            | Self::Quit => {}
-        }
-        Some(self)
-    }
-}
-
 impl<'a> Keys<'a> {
-    fn with_prefix(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
+    pub(super) fn with_prefix(&self, prefix: &[u8], buffer: &'a mut Vec<u8>) -> Option<Self> {
         let mut first_len = None;
         for key in self.iter() {
             if !fits(prefix, key) {
@@ -127,7 +89,7 @@ fn fits(prefix: &[u8], key: &[u8]) -> bool {
     prefix.len() + key.len() <= KEY_BYTES_MAX
 }
 
-fn prefixed<'a>(prefix: &[u8], key: &[u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+pub(super) fn prefixed<'a>(prefix: &[u8], key: &[u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if !fits(prefix, key) {
         return None;
     }

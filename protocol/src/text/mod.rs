@@ -34,7 +34,9 @@ mod trace_id;
 mod uri;
 
 pub use base64::put_key_as_sent;
-pub use command::{Command, Crawler, Direction, ShutdownMode, SlabClasses, StoreVerb, WatchKinds};
+pub use command::{
+    Access, Command, CommandKeys, CommandName, Crawler, Direction, ShutdownMode, SlabClasses, StoreVerb, WatchKinds,
+};
 pub use encode::{
     encode_arithmetic, encode_config_drain, encode_delete, encode_flush_all, encode_flush_over, encode_flush_prefix,
     encode_get, encode_get_and_touch, encode_quit, encode_stats, encode_store, encode_touch, encode_verbosity,

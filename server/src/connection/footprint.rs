@@ -3,46 +3,36 @@
 use std::hash::{DefaultHasher, Hasher};
 
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{Command, MetaKey};
+use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
 
 use super::pipeline::{Footprint, KeyHash};
 
 /// The footprint of a command.
 pub(super) fn of(command: &Command<'_>) -> Footprint {
-    let one = |key: &[u8], writes| Footprint::Keys { hashes: [hash_key(key)].into_iter().collect(), writes };
-    match command {
-        Command::Get { keys, .. } => Footprint::Keys { hashes: keys.iter().map(hash_key).collect(), writes: false },
-        Command::GetAndTouch { keys, .. } => {
-            Footprint::Keys { hashes: keys.iter().map(hash_key).collect(), writes: true }
-        }
-        Command::Store { key, .. }
-        | Command::Arithmetic { key, .. }
-        | Command::Touch { key, .. }
-        | Command::Delete { key, .. } => one(key, true),
-        // An `mg` may take a lease, which changes the item.
-        Command::MetaGet(request) => of_meta(&request.key(), true),
-        Command::MetaSet { request, .. } | Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
-            of_meta(&request.key(), true)
-        }
-        Command::MetaDebug { key } | Command::Explain { key } => of_meta(key, false),
+    let writes = match command {
+        // Any `mg` may take a lease, which changes the item.
+        Command::MetaGet(request) => return of_meta(&request.key(), true),
         Command::Version
         | Command::MetaNoop
         | Command::Accepted { .. }
         | Command::ConfigGetCluster
         | Command::ConfigGetRing
         | Command::ConfigGetStatus
-        | Command::ConfigDrain => Footprint::Nothing,
-        // `stats` must count all earlier commands, and a flush must remove what they wrote.
-        Command::FlushAll { .. }
-        | Command::FlushOver { .. }
-        | Command::FlushPrefix { .. }
-        | Command::MemoryLimit { .. }
-        | Command::Crawler(_)
-        | Command::Watch(_)
-        | Command::RefreshCerts
-        | Command::Shutdown { .. }
-        | Command::Stats { .. }
-        | Command::Quit => Footprint::Barrier,
+        | Command::ConfigDrain => return Footprint::Nothing,
+        _ => match command.access() {
+            Access::Read => false,
+            Access::Write => true,
+            // `stats` must count all earlier commands, and a flush must remove what they wrote.
+            Access::Any | Access::ListNodes | Access::FlushPrefix | Access::Administer | Access::AllKeys => {
+                return Footprint::Barrier;
+            }
+        },
+    };
+    match command.keys() {
+        CommandKeys::Several(keys) => Footprint::Keys { hashes: keys.iter().map(hash_key).collect(), writes },
+        CommandKeys::One(key) => Footprint::Keys { hashes: [hash_key(key)].into_iter().collect(), writes },
+        CommandKeys::Meta(key) => of_meta(&key, writes),
+        CommandKeys::None => Footprint::Barrier,
     }
 }
 

@@ -7,10 +7,10 @@
 use std::cell::Cell;
 
 use memring_engine::now::{Mono, Now};
-use memring_protocol::text::{AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
+use memring_protocol::text::{Access, AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;
-use super::demand::{Access, RequiredAccess};
+use super::demand::RequiredAccess;
 use super::meter::Payers;
 use crate::config::{Rights, Role};
 use crate::limits::rates::AppliedLimit;

@@ -13,7 +13,7 @@ use memring_engine::state::Counter;
 use memring_engine::worker::{AnswerStatus, FastAnswer};
 use memring_protocol::level::Level;
 use memring_protocol::message::StoreMode;
-use memring_protocol::text::{Command, Direction, Response, StoreVerb};
+use memring_protocol::text::{Command, CommandName, Direction, Response};
 use smallvec::SmallVec;
 
 /// The upper bounds of all buckets but the last, in microseconds: from a local hit to what no client waits for.
@@ -23,25 +23,7 @@ pub(crate) const BOUNDS_US: [u64; 17] = [
 ];
 
 /// The values of the `command` label.
-pub(crate) const COMMANDS: [&str; 17] = [
-    "get",
-    "gat",
-    "set",
-    "add",
-    "replace",
-    "append",
-    "prepend",
-    "cas",
-    "incr",
-    "decr",
-    "touch",
-    "delete",
-    "mg",
-    "ms",
-    "md",
-    "ma",
-    "flush_all",
-];
+const COMMANDS: &[&str] = CommandName::DATA;
 
 /// The values of the `level` label.
 pub(crate) const LEVELS: [&str; 5] = ["one", "quorum", "all", "count", "none"];
@@ -65,26 +47,14 @@ pub(crate) struct CommandLabel(u16);
 impl CommandLabel {
     /// Returns `None` for commands about the server itself, which are not timed.
     pub(crate) fn of(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
-        let command = match command {
-            Command::Get { .. } => 0,
-            Command::GetAndTouch { .. } => 1,
-            Command::Store { verb, .. } => match verb {
-                StoreVerb::Set => 2,
-                StoreVerb::Add => 3,
-                StoreVerb::Replace => 4,
-                StoreVerb::Append => 5,
-                StoreVerb::Prepend => 6,
-                StoreVerb::Cas(_) => 7,
-            },
-            Command::Arithmetic { direction: Direction::Increase, .. } => 8,
-            Command::Arithmetic { direction: Direction::Decrease, .. } => 9,
-            Command::Touch { .. } => 10,
-            Command::Delete { .. } => 11,
-            Command::MetaGet(_) => 12,
-            Command::MetaSet { .. } => 13,
-            Command::MetaDelete(_) => 14,
-            Command::MetaArithmetic { .. } => 15,
-            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => 16,
+        Self::of_name(command.name(), level)
+    }
+
+    #[inline]
+    fn of_name(name: CommandName, level: Option<Level>) -> Option<Self> {
+        let command = match name {
+            CommandName::FlushOver | CommandName::FlushPrefix => CommandName::FlushAll as u16,
+            name if (name as usize) < COMMANDS.len() => name as u16,
             _ => return None,
         };
         let level = match level {
@@ -100,23 +70,20 @@ impl CommandLabel {
     /// Like [`Self::of`] for a binary request. One that was translated to a meta command is labelled as the classic
     /// command.
     pub(crate) fn of_binary(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
-        let classic = match command {
+        let name = match command {
             Command::MetaSet { mode, .. } => match mode {
-                StoreMode::Set => StoreVerb::Set,
-                StoreMode::Add => StoreVerb::Add,
-                StoreMode::Replace => StoreVerb::Replace,
-                StoreMode::Append => StoreVerb::Append,
-                StoreMode::Prepend => StoreVerb::Prepend,
+                StoreMode::Set => CommandName::Set,
+                StoreMode::Add => CommandName::Add,
+                StoreMode::Replace => CommandName::Replace,
+                StoreMode::Append => CommandName::Append,
+                StoreMode::Prepend => CommandName::Prepend,
             },
-            Command::MetaDelete(_) => return Self::of(&Command::Delete { key: b"", quiet: false }, level),
-            Command::MetaArithmetic { direction, .. } => {
-                let plain = Command::Arithmetic { direction: *direction, key: b"", delta: 1, quiet: false };
-                return Self::of(&plain, level);
-            }
-            other => return Self::of(other, level),
+            Command::MetaDelete(_) => CommandName::Delete,
+            Command::MetaArithmetic { direction: Direction::Increase, .. } => CommandName::Incr,
+            Command::MetaArithmetic { direction: Direction::Decrease, .. } => CommandName::Decr,
+            other => other.name(),
         };
-        let plain = Command::Store { verb: classic, key: b"", flags: 0, exptime: 0, value: b"", quiet: false };
-        Self::of(&plain, level)
+        Self::of_name(name, level)
     }
 
     /// Returns the value of the `command` label.

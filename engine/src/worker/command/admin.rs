@@ -5,12 +5,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use memring_protocol::text::{Command, Crawler, ErrorReply, Response};
+use memring_protocol::text::{Crawler, ErrorReply, Response};
 
-use super::Commands;
 use super::cluster_stats::SumFormat;
-use crate::effect::{Effect, Ticket};
-use crate::report::discovery::advertised_ring;
+use super::{Commands, respond};
+use crate::effect::Ticket;
 use crate::report::stats;
 use crate::state::DrainState;
 use crate::worker::runtime::context::Context;
@@ -32,34 +31,26 @@ pub(crate) enum StoreTask {
 }
 
 impl Commands {
-    /// Answers an operator's command, at once unless other nodes must be queried.
-    pub(crate) fn administer(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        let response = match command {
-            Command::Stats { arguments: b"cluster" } => return self.start_sum(ctx, ticket, SumFormat::SumOp),
-            Command::ConfigGetStatus => return self.start_sum(ctx, ticket, SumFormat::Status),
-            Command::ConfigDrain => request_drain(ctx),
-            Command::Stats { arguments } => stats::respond(ctx.shared, ctx.cluster_time(), arguments),
-            Command::MemoryLimit { megabytes, .. } => self.set_memory_limit(ctx, *megabytes),
-            Command::Crawler(what) => self.crawl(ctx, *what),
-            Command::ConfigGetCluster => return self.start_node_list(ctx, ticket),
-            Command::ConfigGetRing => advertised_ring(ctx.shared),
-            _ => Response::Failed(ErrorReply::Unknown),
-        };
-        ctx.effects.push(Effect::Respond(ticket, response));
+    /// Answers `stats`: at once, unless the other nodes must be queried.
+    pub(super) fn answer_stats(&mut self, ctx: &mut Context<'_>, ticket: Ticket, arguments: &[u8]) {
+        match arguments {
+            b"cluster" => self.start_sum(ctx, ticket, SumFormat::Stats),
+            _ => respond(ctx, ticket, stats::respond(ctx.shared, ctx.cluster_time(), arguments)),
+        }
     }
 
-    fn set_memory_limit(&mut self, ctx: &mut Context<'_>, megabytes: u32) -> Response {
+    pub(super) fn answer_memory_limit(&mut self, ctx: &mut Context<'_>, ticket: Ticket, megabytes: u32) {
         let bytes = usize::try_from(u64::from(megabytes) << 20).unwrap_or(usize::MAX);
         if !ctx.shared.set_memory_limit(bytes) {
-            return Response::Failed(ErrorReply::MemoryLimitFailed);
+            return respond(ctx, ticket, Response::Failed(ErrorReply::MemoryLimitFailed));
         }
         self.start_task(ctx, StoreTask::Shrink);
-        Response::Ok
+        respond(ctx, ticket, Response::Ok);
     }
 
-    fn crawl(&mut self, ctx: &mut Context<'_>, what: Crawler) -> Response {
+    pub(super) fn answer_crawler(&mut self, ctx: &mut Context<'_>, ticket: Ticket, what: Crawler) {
         let enabled = &ctx.shared.crawler_enabled;
-        match what {
+        let response = match what {
             Crawler::Enable if enabled.swap(true, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerRuns),
             Crawler::Disable if !enabled.swap(false, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerStopped),
             Crawler::Enable | Crawler::Disable => Response::Ok,
@@ -75,7 +66,8 @@ impl Commands {
             }
             // The server sends these listings, page by page.
             Crawler::Metadump(_) | Crawler::Mgdump(_) => Response::Failed(ErrorReply::Unknown),
-        }
+        };
+        respond(ctx, ticket, response);
     }
 
     fn start_task(&mut self, ctx: &mut Context<'_>, task: StoreTask) {
@@ -109,7 +101,7 @@ impl Commands {
 }
 
 /// Handles `config drain`, which makes this node leave the ring.
-fn request_drain(ctx: &Context<'_>) -> Response {
+pub(super) fn request_drain(ctx: &Context<'_>) -> Response {
     if !ctx.shared.settings().drain_enabled {
         return Response::ServerError("drain is disabled on this node".into());
     }

@@ -26,7 +26,7 @@ const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SumFormat {
     /// The sum of all counts.
-    SumOp,
+    Stats,
     /// The state of the cluster, with the load of each member.
     Status,
 }

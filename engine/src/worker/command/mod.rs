@@ -20,11 +20,11 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
-use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Response, StoreVerb};
+use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, MetaRequest, Response, StoreVerb};
 
-use self::admin::StoreTask;
+use self::admin::{StoreTask, request_drain};
 use self::call::MetaCall;
-use self::cluster_stats::SumOp;
+use self::cluster_stats::{SumFormat, SumOp};
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
 use self::flush::{FlushOp, FlushSchedule};
@@ -41,6 +41,7 @@ use super::write::{WriteOp, WriteResult, WriteTarget, Writes};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::now::Mono;
+use crate::report::discovery::advertised_ring;
 use crate::report::{StatusFormatter, VERSION};
 
 /// The requests of one thread's clients, and the operations behind them.
@@ -153,14 +154,14 @@ impl Commands {
         }
     }
 
+    /// Starts a client's command, or answers it at once. The match has no wildcard, so that a new command needs an arm.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let client = Requester::Client(ticket);
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
-                let expiry = expiry(*exptime);
-                self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas);
+                self.start_touching_reads(ctx, ticket, keys, expiry(*exptime), *with_cas);
             }
             Command::Store { verb, key, flags, exptime, value, .. } => {
                 ctx.tally.count_store(key.len(), value.len());
@@ -171,11 +172,7 @@ impl Commands {
                 self.start_write(ctx, WriteTarget::of(key), Mutation::Store(store), client, None);
             }
             Command::Arithmetic { direction, key, delta, .. } => {
-                let step = match direction {
-                    Direction::Increase => ArithmeticStep::Up(*delta),
-                    Direction::Decrease => ArithmeticStep::Down(*delta),
-                };
-                let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step));
+                let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step_of(*direction, *delta)));
                 self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
             Command::Touch { key, exptime, .. } => {
@@ -188,79 +185,62 @@ impl Commands {
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
-            Command::FlushAll { .. } | Command::FlushOver { .. } | Command::FlushPrefix { .. } => {
-                self.flush(ctx, ticket, command)
+            Command::MetaGet(request)
+            | Command::MetaSet { request, .. }
+            | Command::MetaDelete(request)
+            | Command::MetaArithmetic { request, .. }
+                if is_level_too_high(ctx, request) =>
+            {
+                respond(ctx, ticket, Response::Failed(ErrorReply::LevelTooHigh));
             }
-            Command::MetaGet(_)
-            | Command::MetaSet { .. }
-            | Command::MetaDelete(_)
-            | Command::MetaArithmetic { .. }
-            | Command::MetaDebug { .. } => self.start_meta(ctx, ticket, command),
-            other => self.answer_at_once(ctx, ticket, other),
-        }
-    }
-
-    fn flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        ctx.counters.cmd_flush.increment();
-        if !ctx.shared.settings().flush_enabled {
-            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::FlushDisabled)));
-            return;
-        }
-        let schedule = match command {
-            Command::FlushOver { seconds, .. } => FlushSchedule::Over(u64::from(*seconds) * 1000),
-            Command::FlushPrefix { prefix, exptime, .. } => {
-                let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster_time()));
-                FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at)
-            }
-            Command::FlushAll { exptime: Some(exptime), .. } => {
-                ctx.shared.flush_moment(*exptime, ctx.cluster_time()).map_or(FlushSchedule::Now, FlushSchedule::At)
-            }
-            _ => FlushSchedule::Now,
-        };
-        self.start_flush(ctx, ticket, schedule);
-    }
-
-    fn start_meta(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        let level = match command {
-            Command::MetaGet(request) | Command::MetaDelete(request) => request.level(),
-            Command::MetaSet { request, .. } | Command::MetaArithmetic { request, .. } => request.level(),
-            _ => None,
-        };
-        let replicas = ctx.topology.layout().map_or(usize::MAX, |layout| usize::from(layout.config.replicas));
-        if level.is_some_and(|level| level.needed(replicas) > replicas) {
-            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::LevelTooHigh)));
-            return;
-        }
-        match command {
             Command::MetaGet(request) => self.start_meta_get(ctx, ticket, request),
             Command::MetaSet { request, mode, value } => self.start_meta_set(ctx, ticket, request, *mode, value),
             Command::MetaDelete(request) => self.start_meta_delete(ctx, ticket, request),
             Command::MetaArithmetic { request, direction } => {
-                self.start_meta_arithmetic(ctx, ticket, request, *direction);
+                self.start_meta_arithmetic(ctx, ticket, request, *direction)
             }
             Command::MetaDebug { key } => self.start_meta_debug(ctx, ticket, *key),
-            _ => {}
+            Command::MetaNoop => respond(ctx, ticket, Response::MetaNoop),
+            Command::FlushAll { exptime, .. } => self.flush_at(ctx, ticket, None, *exptime),
+            Command::FlushPrefix { prefix, exptime, .. } => self.flush_at(ctx, ticket, Some(*prefix), *exptime),
+            Command::FlushOver { seconds, .. } => {
+                self.flush(ctx, ticket, FlushSchedule::Over(u64::from(*seconds) * 1000))
+            }
+            Command::Explain { key } => self.explains.start(ctx, ticket, key.to_key()),
+            Command::Version => respond(ctx, ticket, Response::Version(VERSION)),
+            Command::Accepted { .. } => respond(ctx, ticket, Response::Ok),
+            Command::Stats { arguments } => self.answer_stats(ctx, ticket, arguments),
+            Command::MemoryLimit { megabytes, .. } => self.answer_memory_limit(ctx, ticket, *megabytes),
+            Command::Crawler(what) => self.answer_crawler(ctx, ticket, *what),
+            Command::ConfigGetCluster => self.start_node_list(ctx, ticket),
+            Command::ConfigGetRing => respond(ctx, ticket, advertised_ring(ctx.shared)),
+            Command::ConfigGetStatus => self.start_sum(ctx, ticket, SumFormat::Status),
+            Command::ConfigDrain => respond(ctx, ticket, request_drain(ctx)),
+            // The server handles these itself, because they concern its connections or its process.
+            Command::Watch(_) | Command::RefreshCerts | Command::Shutdown { .. } => {
+                respond(ctx, ticket, Response::Failed(ErrorReply::Unknown));
+            }
+            Command::Quit => {}
         }
     }
 
-    /// Commands that need no other node. The server has already answered those about its connections.
-    fn answer_at_once(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        let response = match command {
-            Command::Version => Response::Version(VERSION),
-            Command::Accepted { .. } => Response::Ok,
-            Command::MetaNoop => Response::MetaNoop,
-            Command::Quit => return,
-            Command::Explain { key } => return self.explains.start(ctx, ticket, key.to_key()),
-            Command::Stats { .. }
-            | Command::MemoryLimit { .. }
-            | Command::Crawler(_)
-            | Command::ConfigGetCluster
-            | Command::ConfigGetRing
-            | Command::ConfigGetStatus
-            | Command::ConfigDrain => return self.administer(ctx, ticket, command),
-            _ => Response::Failed(ErrorReply::Unknown),
+    /// Flushes all keys, or those with a prefix, now or at `exptime`.
+    fn flush_at(&mut self, ctx: &mut Context<'_>, ticket: Ticket, prefix: Option<&[u8]>, exptime: Option<i64>) {
+        let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster_time()));
+        let schedule = match prefix {
+            Some(prefix) => FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at),
+            None => at.map_or(FlushSchedule::Now, FlushSchedule::At),
         };
-        ctx.effects.push(Effect::Respond(ticket, response));
+        self.flush(ctx, ticket, schedule);
+    }
+
+    fn flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, schedule: FlushSchedule) {
+        ctx.counters.cmd_flush.increment();
+        if ctx.shared.settings().flush_enabled {
+            self.start_flush(ctx, ticket, schedule);
+        } else {
+            respond(ctx, ticket, Response::Failed(ErrorReply::FlushDisabled));
+        }
     }
 
     fn start_touching_reads(
@@ -308,6 +288,23 @@ impl Commands {
             emit_rejected(ctx, ticket, key, reason, StoreCommand::Unknown);
             answer_rejected(ctx, ticket, reason);
         }
+    }
+}
+
+fn respond(ctx: &mut Context<'_>, ticket: Ticket, response: Response) {
+    ctx.effects.push(Effect::Respond(ticket, response));
+}
+
+/// Whether a meta command requests more copies than the ring has replicas.
+fn is_level_too_high(ctx: &Context<'_>, request: &MetaRequest<'_>) -> bool {
+    let replicas = ctx.topology.layout().map_or(usize::MAX, |layout| usize::from(layout.config.replicas));
+    request.level().is_some_and(|level| level.needed(replicas) > replicas)
+}
+
+fn step_of(direction: Direction, delta: u64) -> ArithmeticStep {
+    match direction {
+        Direction::Increase => ArithmeticStep::Up(delta),
+        Direction::Decrease => ArithmeticStep::Down(delta),
     }
 }
 

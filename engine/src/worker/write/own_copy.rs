@@ -113,7 +113,18 @@ impl<P> Writes<P> {
             (MutationOutcome::Item(ItemResult { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
             (MutationOutcome::Touched, Mutation::Touch(expiry)) => held.1 == *expiry,
             (MutationOutcome::Deleted, _) => false,
-            _ => true,
+            // These outcomes name no state that the local copy could lack.
+            (
+                MutationOutcome::Touched
+                | MutationOutcome::NotStored
+                | MutationOutcome::Exists
+                | MutationOutcome::NotFound
+                | MutationOutcome::Miss
+                | MutationOutcome::NonNumeric
+                | MutationOutcome::TooLarge
+                | MutationOutcome::OutOfMemory,
+                _,
+            ) => true,
         }
     }
 }

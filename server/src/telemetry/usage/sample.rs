@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use memring_protocol::binary::BINARY_HEADER_BYTES;
-use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{Command, MetaCode, ReplyLine, ReplyStep, Response, parse_reply};
+use memring_protocol::text::{Access, Command, CommandName, MetaCode, ReplyLine, ReplyStep, Response, parse_reply};
 
 use crate::net::listener::Endpoint;
 
@@ -49,27 +48,18 @@ pub(crate) struct UsageSample {
 impl UsageSample {
     /// Samples a command, or returns `None` if it neither reads nor writes keys.
     pub(crate) fn of(command: &Command<'_>, weight: u64, client: &Endpoint, user: Option<&Arc<[u8]>>) -> Option<Self> {
+        let name = command.name();
+        let only_inspects = matches!(name, CommandName::MetaDebug | CommandName::Explain);
+        if only_inspects || !matches!(command.access(), Access::Read | Access::Write) {
+            return None;
+        }
         let (client, user) = (client.clone(), user.cloned());
         let mut sample = Self { weight, client, user, total: UsageCounts::default(), prefixes: Vec::new() };
-        let mut add = |key: &[u8], reads: u64, value: &[u8]| {
-            sample.add(key, UsageCounts { operations: 1, bytes: (key.len() + value.len()) as u64, reads, hits: 0 });
-        };
-        let scratch = &mut [0; KEY_BYTES_MAX];
-        match command {
-            Command::Get { keys, .. } | Command::GetAndTouch { keys, .. } => {
-                keys.iter().for_each(|key| add(key, 1, b""));
-            }
-            Command::Store { key, value, .. } => add(key, 0, value),
-            Command::Arithmetic { key, .. } | Command::Touch { key, .. } | Command::Delete { key, .. } => {
-                add(key, 0, b"");
-            }
-            Command::MetaGet(request) => add(request.key().bytes(scratch), 1, b""),
-            Command::MetaSet { request, value, .. } => add(request.key().bytes(scratch), 0, value),
-            Command::MetaDelete(request) | Command::MetaArithmetic { request, .. } => {
-                add(request.key().bytes(scratch), 0, b"");
-            }
-            _ => return None,
-        }
+        let reads = u64::from(matches!(name, CommandName::Get | CommandName::GetAndTouch | CommandName::MetaGet));
+        let value_bytes = command.value().map_or(0, <[u8]>::len);
+        command.keys().for_each(|key| {
+            sample.add(key, UsageCounts { operations: 1, bytes: (key.len() + value_bytes) as u64, reads, hits: 0 });
+        });
         Some(sample)
     }
 
