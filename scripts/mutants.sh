@@ -231,7 +231,7 @@ mutant invalidated_stays_won leases engine/src/cluster/mutation.rs \
   'next.marks = next.marks.with(ItemMarks::STALE);'
 mutant gat_takes_leases leases engine/src/worker/command/mod.rs \
   'Mutation::GetAndTouch(expiry), parent, None' \
-  'Mutation::Fetch(memring_protocol::message::Fetch { expiry: Some(expiry), ..Default::default() }), parent, None'
+  'Mutation::MetaGet(memring_protocol::message::GetMutation { expiry: Some(expiry), ..Default::default() }), parent, None'
 mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
   'if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>' \
   'if false && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>'
