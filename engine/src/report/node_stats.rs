@@ -2,8 +2,6 @@
 //!
 //! A snapshot takes each lock briefly and visits every partition once, which takes some hundred microseconds.
 
-use std::sync::atomic::Ordering;
-
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
@@ -31,8 +29,6 @@ pub struct NodeStats {
     pub hints: HintStats,
     /// The repair queue: its entries, its bytes, and its byte limit.
     pub repairs: (usize, usize, usize),
-    /// Partitions that are due for a comparison because of a known risk, or that differ.
-    pub repairs_pending: usize,
     /// The ring config's number; 0 before there is one.
     pub epoch: u64,
     /// How many other rings `--join` leads to.
@@ -55,12 +51,8 @@ pub struct NodeStats {
     pub is_ready: bool,
     /// The other members, by name.
     pub peers: Vec<PeerStats>,
-    /// How often a peer's circuit breaker has opened.
-    pub breaker_trips: u64,
     /// Reads by namespace.
     pub namespaces: Vec<NamespaceReport>,
-    /// How far the cluster's wall clock is ahead of this node's own, in milliseconds.
-    pub clock_offset_ms: i64,
 }
 
 /// Hints, in memory and on disk.
@@ -74,10 +66,6 @@ pub struct HintStats {
     pub limit_bytes: (u64, u64),
     /// The age in milliseconds of the oldest write that some member still lacks.
     pub oldest_age_ms: u64,
-    /// Hints dropped since the start, because they exceeded the limits or the disk lost them.
-    pub dropped: u64,
-    /// Files of hints whose content was damaged.
-    pub bad_segments: u64,
 }
 
 /// Another member's health, as seen in this node's own traffic.
@@ -131,7 +119,6 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         process: **shared.process.load(),
         hints: hint_stats(shared, now),
         repairs,
-        repairs_pending: shared.repairs_pending.load(Ordering::Relaxed),
         epoch: topology.epoch().0,
         other_rings,
         replica_count: topology.layout().map_or(0, |layout| layout.config.replicas),
@@ -143,8 +130,6 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         drain: shared.drain_view(),
         is_ready: shared.is_ready(),
         peers: all_peer_stats(shared, &topology),
-        breaker_trips: shared.peers.trips.load(Ordering::Relaxed),
-        clock_offset_ms: shared.clock_offset_ms.load(Ordering::Relaxed),
     }
 }
 
@@ -156,8 +141,6 @@ fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
         bytes: (hints.bytes() as u64, hints.disk_bytes()),
         limit_bytes: (memory as u64, disk),
         oldest_age_ms: hints.oldest().map_or(0, |oldest| now.0.saturating_sub(oldest.0)),
-        dropped: hints.dropped(),
-        bad_segments: hints.bad_segments(),
     }
 }
 

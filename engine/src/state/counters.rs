@@ -1,44 +1,118 @@
-//! What a node counts of clients' commands and of the cluster.
+//! A node's counters, and the definitions of the statistics that memring adds to memcached's.
 //!
-//! Each thread has its own set and counts without locked instructions, so no two threads write to one cache line. A
-//! reader adds the sets up. No decision may depend on a counter, except whether a ring has had any write.
+//! Each thread has its own set of counters and counts without locked instructions, so no two threads write to one cache
+//! line. A reader adds the sets up. No decision may depend on a counter, except whether a ring has had any write.
+//!
+//! A row of the `own` table below is the only definition of its statistic: `stats`, `stats cluster`, `/metrics` and
+//! docs/metrics.md follow from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::PARTITIONS;
 use parking_lot::Mutex;
 
-use crate::store::{CLASSES, class_of};
+use self::StatSource::{Millis, PerNode, SinceReset, Summed};
+use super::Shared;
+use super::process::ProcessStats;
+use crate::store::{CLASSES, StoreStats, class_of};
 
+/// The definition of a statistic that memcached does not have.
+pub struct OwnStat {
+    /// Its name in `stats`, if it appears there.
+    pub stat: Option<&'static str>,
+    /// Its name in `/metrics`, if it appears there. The name of a counter ends in `_total`.
+    pub metric: Option<&'static str>,
+    /// One sentence that describes it.
+    pub help: &'static str,
+    /// Where its value comes from.
+    pub source: StatSource,
+}
+
+/// How a statistic is read, and how `stats cluster` and `stats reset` treat it.
+#[derive(Clone, Copy)]
+pub enum StatSource {
+    /// A value that `stats cluster` sums over the nodes.
+    Summed(fn(&StatInputs<'_>) -> u64),
+    /// A value whose sum over the nodes has no meaning.
+    PerNode(fn(&StatInputs<'_>) -> u64),
+    /// A duration in milliseconds, which `/metrics` gives in seconds. It is not summed.
+    Millis(fn(&StatInputs<'_>) -> i64),
+    /// A count of the server, which is summed. `stats` gives it since the last `stats reset`, and `/metrics` in total.
+    SinceReset(fn(&ProcessStats) -> u64),
+}
+
+/// The state from which statistics are read. What is costly to collect is collected once for all of them.
+pub struct StatInputs<'a> {
+    shared: &'a Shared,
+    now: UnixMillis,
+    pub(crate) counters: Counters,
+    pub(crate) store: StoreStats,
+}
+
+impl<'a> StatInputs<'a> {
+    /// Sums the counters of all threads and the statistics of all shards.
+    pub fn new(shared: &'a Shared, now: UnixMillis) -> Self {
+        Self { shared, now, counters: shared.counters.sums(), store: shared.store.stats() }
+    }
+}
+
+/// Converts `_` to `None`, and a name to `Some`.
+macro_rules! optional {
+    (_) => {
+        None
+    };
+    ($name:literal) => {
+        Some($name)
+    };
+}
+
+/// Declares a set of counters. `stats reset` clears those in the first block.
+///
+/// The `own` block also declares [`OWN_STATS`]. A row has a help text of one line, the names in `stats` and in `/metrics`
+/// (`_` for none), and either `counted in FIELD`, which adds a counter to the set, or `=` and a [`StatSource`].
 macro_rules! counters {
     ($(#[$type_doc:meta])* $type:ident {
         $($(#[$doc:meta])* $name:ident,)*
-    } kept {
-        $($(#[$kept_doc:meta])* $kept:ident,)*
-    } beside {
-        $($(#[$other_doc:meta])* $other:ident: $other_type:ty,)*
-    }) => {
+    } $(beside {
+        $(#[$other_doc:meta])* $other:ident: $other_type:ty,
+    } own {
+        $(#[doc = $help:literal] ($stat:tt, $metric:tt) $(counted in $field:ident)? $(= $source:expr)?;)*
+    })?) => {
         $(#[$type_doc])*
         #[derive(Debug, Default)]
         pub struct $type {
             $($(#[$doc])* pub $name: Counter,)*
-            $($(#[$kept_doc])* pub $kept: Counter,)*
-            $($(#[$other_doc])* pub $other: $other_type,)*
+            $(
+                $($(#[doc = $help] pub $field: Counter,)?)*
+                $(#[$other_doc])* pub $other: $other_type,
+            )?
         }
 
         impl $type {
             /// Adds the counts of another set.
-            fn take_in(&self, other: &Self) {
+            fn add_set(&self, other: &Self) {
                 $(self.$name.add(other.$name.value());)*
-                $(self.$kept.add(other.$kept.value());)*
+                $($($(self.$field.add(other.$field.value());)?)*)?
             }
 
-            /// Subtracts the counts of the last reset, except for counters that a reset keeps.
-            fn leave_out(&self, before: &Self) {
+            /// Subtracts the counts at the last reset from the counters that a reset clears.
+            fn subtract_set(&self, before: &Self) {
                 $(self.$name.subtract(before.$name.value());)*
             }
         }
+
+        $(
+            /// The statistics that memring adds to memcached's, in the order of `stats`.
+            pub const OWN_STATS: &[OwnStat] = &[$(OwnStat {
+                stat: optional!($stat),
+                metric: optional!($metric),
+                help: $help.trim_ascii(),
+                source: $(Summed(|node| node.counters.$field.value()))? $($source)?,
+            },)*];
+        )?
     };
 }
 
@@ -112,64 +186,135 @@ counters! {
         store_too_large,
         /// Values that found no memory.
         store_no_memory,
-    } kept {
-        /// Reads that too few replicas could answer.
-        reads_unmet,
-        /// Keys read for clients that this node is no replica of.
-        reads_forwarded,
-        /// Reads that queried one more replica than they needed, because the first ones were slow.
-        hedged_reads,
-        /// Reads that were not hedged because the hedging budget was used up.
-        hedges_refused,
-        /// Requests to peers that became silent. They were given up or sent elsewhere.
-        calls_rerouted,
-        /// Writes that too few replicas acknowledged.
-        writes_unmet,
-        /// Reads whose replicas differed and were made to agree.
-        read_repairs,
-        /// Partitions that this node took over as their leader.
-        takeovers,
-        /// Partitions declared complete although too few replicas could give them.
-        partitions_refounded,
-        /// Gossip packets of other rings that were ignored.
-        foreign_packets,
-        /// Hints replayed.
-        hints_replayed,
-        /// Partitions whose digests were compared with another replica's.
-        partitions_compared,
-        /// Those of them that were then compared entry by entry.
-        partitions_differing,
-        /// Copies emptied after a return, because others had dropped tombstones for lack of memory.
-        partitions_emptied,
-        /// Bytes of keys and values that were copied from other replicas.
-        recovery_bytes,
-        /// Entries sent to replicas that were found to lack them.
-        repairs_sent,
-        /// Bytes of their keys and values.
-        repair_bytes,
-        /// Messages with reads that this node has sent to replicas as coordinator.
-        hops_read,
-        /// Messages with versions for replicas to compare.
-        hops_compare,
-        /// Quorum lookups of a key's newest version by a leader.
-        hops_look,
-        /// Writes sent to their leader.
-        hops_forward,
-        /// Writes that this node has sent to other replicas as leader.
-        hops_replicate,
-        /// Promises requested in a takeover.
-        hops_promise,
-        /// Queries of replicas' flush state, before the first write after an idle period.
-        hops_touch,
-        /// Probes and commits of a flush.
-        hops_flush,
-        /// Queries for `stats cluster`.
-        hops_stats,
-        /// Hints and repairs sent to replicas that had missed something.
-        hops_replay,
     } beside {
         /// By size class, from class 1 on.
         classes: [ClassCounters; CLASSES as usize],
+    } own {
+        /// Cluster time minus the node's own clock.
+        ("clock_offset_ms", "memring_clock_offset_seconds")
+            = Millis(|node| node.shared.clock_offset_ms.load(Ordering::Relaxed));
+        /// Ring config version. 0 means no ring.
+        ("ring_epoch", "memring_ring_epoch") = PerNode(|node| node.shared.topology().epoch().0);
+        /// Memory that the limit covers.
+        ("used_bytes", _) = Summed(|node| node.store.used_bytes);
+        /// Tombstones held: records of deleted or expired items.
+        ("tombstones", "memring_tombstones") = Summed(|node| node.store.tombstones);
+        /// Tombstones dropped early for lack of memory.
+        ("tombstones_dropped", "memring_tombstones_dropped_total") = Summed(|node| node.store.tombstones_dropped);
+        /// Reads that too few copies answered.
+        ("reads_unmet", "memring_reads_unmet_total") counted in reads_unmet;
+        /// Writes in doubt: too few copies acknowledged them.
+        ("writes_unmet", "memring_writes_unmet_total") counted in writes_unmet;
+        /// Keys read from other nodes because this node has no copy.
+        ("reads_forwarded", _) counted in reads_forwarded;
+        /// Reads that found differing copies and repaired them.
+        ("read_repairs", "memring_read_repairs_total") counted in read_repairs;
+        /// Slow reads that queried one more replica.
+        ("hedged_reads", "memring_hedged_reads_total") counted in hedged_reads;
+        /// Slow reads that queried no further replica because the limit was reached.
+        ("hedges_refused", "memring_hedges_refused_total") counted in hedges_refused;
+        /// Peers that the node avoids after silence or a lost connection.
+        ("peers_avoided", _) = PerNode(|node| node.shared.peers.counts().0 as u64);
+        /// Peers that answer much later than the others.
+        ("peers_slow", _) = PerNode(|node| node.shared.peers.counts().1 as u64);
+        /// Times that this node began to avoid a peer.
+        ("peer_trips", "memring_peer_breaker_trips_total")
+            = Summed(|node| node.shared.peers.trips.load(Ordering::Relaxed));
+        /// Requests to silent peers that were sent elsewhere or given up.
+        ("calls_rerouted", "memring_calls_rerouted_total") counted in calls_rerouted;
+        /// Partitions that this node took over as leader.
+        ("takeovers", "memring_takeovers_total") counted in takeovers;
+        /// Partitions declared complete although too few complete copies were left.
+        ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
+        /// Hints in memory.
+        ("hints", _) = Summed(|node| node.shared.hints.lock().len() as u64);
+        /// Bytes of hints in memory.
+        ("hint_bytes", _) = Summed(|node| node.shared.hints.lock().bytes() as u64);
+        /// Hints lost because the limit was reached or the disk failed.
+        ("hints_dropped", "memring_hints_dropped_total") = Summed(|node| node.shared.hints.lock().dropped());
+        /// Hints delivered.
+        ("hints_replayed", "memring_hints_replayed_total") counted in hints_replayed;
+        /// Hints on disk, or about to be written.
+        ("hints_on_disk", _) = Summed(|node| node.shared.hints.lock().on_disk_len());
+        /// Bytes of hints on disk.
+        ("hint_disk_bytes", _) = Summed(|node| node.shared.hints.lock().disk_bytes());
+        /// Hint files with unexpected content.
+        ("hint_segments_bad", "memring_hint_segments_bad_total")
+            = Summed(|node| node.shared.hints.lock().bad_segments());
+        /// Partitions compared with another replica.
+        ("partitions_compared", "memring_partitions_compared_total") counted in partitions_compared;
+        /// Compared partitions that differed.
+        ("partitions_differing", "memring_partitions_differing_total") counted in partitions_differing;
+        /// Copies emptied on return, because others had forgotten deletions.
+        ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
+        /// Entries that wait to be sent to replicas that lack them.
+        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repairs.lock().len() as u64);
+        /// Partitions that differ or may differ between replicas.
+        ("repairs_pending", "memring_repairs_pending")
+            = Summed(|node| node.shared.repairs_pending.load(Ordering::Relaxed) as u64);
+        /// Entries sent to replicas that lacked them.
+        ("repairs_sent", "memring_repairs_sent_total") counted in repairs_sent;
+        /// Bytes of keys and values copied from other nodes.
+        ("recovery_bytes", "memring_recovery_bytes_total") counted in recovery_bytes;
+        /// Bytes of keys and values sent as repairs.
+        ("repair_bytes", "memring_repair_sent_bytes_total") counted in repair_bytes;
+        /// Bytes of large values that are being received.
+        ("large_bytes_in", _) = Summed(|node| node.shared.process.load().large_bytes_in);
+        /// Bytes of large values that are being sent.
+        ("large_bytes_out", _) = Summed(|node| node.shared.process.load().large_bytes_out);
+        /// Large values reported as misses because the send limit was reached.
+        ("large_reads_missed", "memring_large_reads_missed_total") = SinceReset(|process| process.large_reads_missed);
+        /// Links to peers closed because too much data waited.
+        ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.process.load().links_given_up);
+        /// Connections refused because there were too many from one address.
+        ("rejected_by_address", _) = SinceReset(|process| process.rejected_by_address);
+        /// Logins that waited, after many failed ones from the same address.
+        ("logins_delayed", "memring_logins_delayed_total") = SinceReset(|process| process.logins_delayed);
+        /// Requests refused at a rate limit.
+        ("requests_limited", _) = SinceReset(|process| process.requests_limited);
+        /// Commands refused because of the user's role or key prefix.
+        ("commands_denied", "memring_commands_denied_total") = SinceReset(|process| process.commands_denied);
+        /// Clients closed because they stalled within a large value.
+        ("slow_senders_closed", _) = SinceReset(|process| process.slow_senders_closed);
+        /// Clients closed because they did not read their replies.
+        ("slow_readers_closed", _) = SinceReset(|process| process.slow_readers_closed);
+        /// Bytes of replies that clients have not read yet.
+        ("unsent_reply_bytes", _) = Summed(|node| node.shared.process.load().unsent_reply_bytes);
+        /// Bytes of requests that have not arrived completely.
+        ("unfinished_request_bytes", _) = Summed(|node| node.shared.process.load().unfinished_request_bytes);
+        /// Partitions that the last paced flush has flushed.
+        ("flush_over_partitions", _) = PerNode(|node| node.shared.flush().paced_partitions(node.now).into());
+        /// Partitions that a paced flush still has to flush.
+        ("flush_over_left", _) = PerNode(|node| {
+            let flush = node.shared.flush();
+            flush.running(node.now).map_or(0, |_| PARTITIONS - flush.paced_partitions(node.now)).into()
+        });
+        /// Pending prefix flushes.
+        ("flush_prefixes", _) = PerNode(|node| node.shared.store.prefixes().table().len() as u64);
+        /// Gossip packets of other rings that were ignored.
+        (_, "memring_foreign_packets_total") counted in foreign_packets;
+
+        // The server reports these as the series of `memring_hops_total`.
+        /// Messages with reads that this node has sent to replicas as coordinator.
+        (_, _) counted in hops_read;
+        /// Messages with versions for replicas to compare.
+        (_, _) counted in hops_compare;
+        /// Quorum lookups of a key's newest version by a leader.
+        (_, _) counted in hops_look;
+        /// Writes sent to their leader.
+        (_, _) counted in hops_forward;
+        /// Writes that this node has sent to other replicas as leader.
+        (_, _) counted in hops_replicate;
+        /// Promises requested in a takeover.
+        (_, _) counted in hops_promise;
+        /// Queries of replicas' flush state, before the first write after an idle period.
+        (_, _) counted in hops_touch;
+        /// Probes and commits of a flush.
+        (_, _) counted in hops_flush;
+        /// Queries for `stats cluster`.
+        (_, _) counted in hops_stats;
+        /// Hints and repairs sent to replicas that had missed something.
+        (_, _) counted in hops_replay;
     }
 }
 
@@ -193,8 +338,6 @@ counters! {
         cas_badval,
         /// Touches that found the item.
         touch_hits,
-    } kept {
-    } beside {
     }
 }
 
@@ -210,16 +353,16 @@ impl Counters {
     }
 
     fn add_all(&self, other: &Self) {
-        self.take_in(other);
+        self.add_set(other);
         for (mine, others) in self.classes.iter().zip(&other.classes) {
-            mine.take_in(others);
+            mine.add_set(others);
         }
     }
 
     fn subtract_all(&self, before: &Self) {
-        self.leave_out(before);
+        self.subtract_set(before);
         for (mine, before) in self.classes.iter().zip(&before.classes) {
-            mine.leave_out(before);
+            mine.subtract_set(before);
         }
     }
 }

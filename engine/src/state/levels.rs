@@ -103,11 +103,6 @@ impl Shared {
         needed
     }
 
-    /// Which of the namespaces a key is in.
-    pub(crate) fn namespace_index(&self, key: &[u8]) -> Option<usize> {
-        self.store.namespace_of(key).checked_sub(1)
-    }
-
     /// Whether all reads and writes are at level one, unless a request specifies more.
     pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
         let levels = self.levels();

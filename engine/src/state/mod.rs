@@ -46,7 +46,7 @@ use parking_lot::Mutex;
 use self::addresses::ALWAYS;
 pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
 use self::counters::CounterSets;
-pub use self::counters::{Counter, Counters};
+pub use self::counters::{Counter, Counters, OWN_STATS, OwnStat, StatInputs, StatSource};
 use self::demand::PartitionDemand;
 use self::details::DetailStats;
 pub use self::drain::{DrainState, DrainView};

@@ -93,7 +93,7 @@ pub struct NamespaceReport {
 impl Shared {
     /// Returns the number of a key's namespace, or 0 if it has none.
     pub(crate) fn namespace_number(&self, key: &[u8]) -> usize {
-        self.namespace_index(key).map_or(0, |index| index + 1)
+        self.store.namespace_of(key)
     }
 
     /// Replaces the shares of the namespaces that the node was started with. Those that `configs` lacks lose their

@@ -5,10 +5,9 @@
 use std::sync::atomic::Ordering;
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::PARTITIONS;
 
 use super::{ReportLines, VERSION, disks, put};
-use crate::state::Shared;
+use crate::state::{OWN_STATS, Shared, StatInputs, StatSource};
 use crate::store::StoreStats;
 
 /// memcached's counts of buffers, all 0 here, because a connection owns its buffers.
@@ -72,33 +71,28 @@ const NOT_SUMMED: &[&str] = &[
     "lrutail_reflocked",
     "moves_to_cold",
     "lru_bumps_dropped",
-    "clock_offset_ms",
-    "ring_epoch",
-    "peers_avoided",
-    "peers_slow",
-    "flush_over_partitions",
-    "flush_over_left",
-    "flush_prefixes",
 ];
 
 /// Whether `stats cluster` sums a statistic over the nodes.
 pub(super) fn is_summed(name: &str) -> bool {
-    ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name))
+    match OWN_STATS.iter().find(|own| own.stat == Some(name)) {
+        Some(own) => matches!(own.source, StatSource::Summed(_) | StatSource::SinceReset(_)),
+        None => ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name)),
+    }
 }
 
 pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
-    let store = shared.store.stats();
+    let inputs = StatInputs::new(shared, now);
     process_lines(shared, &mut lines);
-    command_lines(shared, &store, &mut lines);
-    traffic_lines(shared, &store, &mut lines);
+    command_lines(shared, &inputs, &mut lines);
+    traffic_lines(shared, &inputs.store, &mut lines);
     absent_lines(shared, &mut lines);
     disks::lines(shared, &mut lines);
     tls_lines(shared, &mut lines);
     NETWORK_QUEUES.iter().for_each(|name| put(&mut lines, name, 0));
-    item_lines(&store, &mut lines);
-    own_lines(shared, &store, &mut lines);
-    flush_lines(shared, now, &mut lines);
+    item_lines(&inputs.store, &mut lines);
+    own_lines(shared, &inputs, &mut lines);
     lines
 }
 
@@ -124,8 +118,8 @@ fn process_lines(shared: &Shared, lines: &mut ReportLines) {
     }
 }
 
-fn command_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
-    let counters = shared.counters.sums();
+fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
+    let StatInputs { counters, store, .. } = inputs;
     for (name, count) in [
         ("cmd_get", counters.cmd_get.value()),
         ("cmd_set", counters.cmd_set.value()),
@@ -230,64 +224,15 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
     }
 }
 
-/// The progress of the last paced flush, and the number of pending prefix flushes.
-fn flush_lines(shared: &Shared, now: UnixMillis, lines: &mut ReportLines) {
-    let flush = shared.store.flush();
-    let done = flush.paced_partitions(now);
-    put(lines, "flush_over_partitions", done);
-    put(lines, "flush_over_left", flush.running(now).map_or(0, |_| PARTITIONS - done));
-    put(lines, "flush_prefixes", shared.store.prefixes().table().len());
-}
-
 /// Appends the statistics that only memring has.
-fn own_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
-    let counters = shared.counters.sums();
-    put(lines, "clock_offset_ms", shared.clock_offset_ms.load(Ordering::Relaxed));
-    put(lines, "ring_epoch", shared.topology().epoch().0);
-    put(lines, "used_bytes", store.used_bytes);
-    put(lines, "tombstones", store.tombstones);
-    put(lines, "tombstones_dropped", store.tombstones_dropped);
-    put(lines, "reads_unmet", counters.reads_unmet.value());
-    put(lines, "writes_unmet", counters.writes_unmet.value());
-    put(lines, "reads_forwarded", counters.reads_forwarded.value());
-    put(lines, "read_repairs", counters.read_repairs.value());
-    put(lines, "hedged_reads", counters.hedged_reads.value());
-    put(lines, "hedges_refused", counters.hedges_refused.value());
-    let (avoided, slow) = shared.peers.counts();
-    put(lines, "peers_avoided", avoided);
-    put(lines, "peers_slow", slow);
-    put(lines, "peer_trips", shared.peers.trips.load(Ordering::Relaxed));
-    put(lines, "calls_rerouted", counters.calls_rerouted.value());
-    put(lines, "takeovers", counters.takeovers.value());
-    put(lines, "partitions_refounded", counters.partitions_refounded.value());
-    let hints = shared.hints.lock();
-    put(lines, "hints", hints.len());
-    put(lines, "hint_bytes", hints.bytes());
-    put(lines, "hints_dropped", hints.dropped());
-    put(lines, "hints_replayed", counters.hints_replayed.value());
-    put(lines, "hints_on_disk", hints.on_disk_len());
-    put(lines, "hint_disk_bytes", hints.disk_bytes());
-    put(lines, "hint_segments_bad", hints.bad_segments());
-    drop(hints);
-    put(lines, "partitions_compared", counters.partitions_compared.value());
-    put(lines, "partitions_differing", counters.partitions_differing.value());
-    put(lines, "partitions_emptied", counters.partitions_emptied.value());
-    put(lines, "repairs", shared.repairs.lock().len());
-    put(lines, "repairs_pending", shared.repairs_pending.load(Ordering::Relaxed));
-    put(lines, "repairs_sent", counters.repairs_sent.value());
-    put(lines, "recovery_bytes", counters.recovery_bytes.value());
-    put(lines, "repair_bytes", counters.repair_bytes.value());
+fn own_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
     let (process, before) = (shared.process.load(), shared.process_at_reset.load());
-    put(lines, "large_bytes_in", process.large_bytes_in);
-    put(lines, "large_bytes_out", process.large_bytes_out);
-    put(lines, "large_reads_missed", process.large_reads_missed.saturating_sub(before.large_reads_missed));
-    put(lines, "links_given_up", process.links_given_up);
-    put(lines, "rejected_by_address", process.rejected_by_address.saturating_sub(before.rejected_by_address));
-    put(lines, "logins_delayed", process.logins_delayed.saturating_sub(before.logins_delayed));
-    put(lines, "requests_limited", process.requests_limited.saturating_sub(before.requests_limited));
-    put(lines, "commands_denied", process.commands_denied.saturating_sub(before.commands_denied));
-    put(lines, "slow_senders_closed", process.slow_senders_closed.saturating_sub(before.slow_senders_closed));
-    put(lines, "slow_readers_closed", process.slow_readers_closed.saturating_sub(before.slow_readers_closed));
-    put(lines, "unsent_reply_bytes", process.unsent_reply_bytes);
-    put(lines, "unfinished_request_bytes", process.unfinished_request_bytes);
+    for own in OWN_STATS {
+        let Some(name) = own.stat else { continue };
+        match own.source {
+            StatSource::Summed(read) | StatSource::PerNode(read) => put(lines, name, read(inputs)),
+            StatSource::Millis(read) => put(lines, name, read(inputs)),
+            StatSource::SinceReset(read) => put(lines, name, read(&process).saturating_sub(read(&before))),
+        }
+    }
 }

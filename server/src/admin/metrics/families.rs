@@ -143,7 +143,7 @@ fn with_exemplars(written: &str, exemplars: Vec<Option<Exemplar>>) -> String {
 }
 
 impl MetricKind {
-    fn in_text(self) -> &'static str {
+    pub(super) fn in_text(self) -> &'static str {
         match self {
             Self::Counter | Self::BareCounter => "counter",
             Self::Gauge => "gauge",

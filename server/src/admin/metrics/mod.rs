@@ -3,31 +3,22 @@
 //! Metrics are gathered on each scrape, and nothing is kept in between. Only the configuration and the ring's members
 //! add series, never what clients send. Must not count anything itself.
 
-mod disks;
 mod exporter;
 mod families;
-mod namespaces;
 mod own;
-mod security;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use memring_engine::now::Now;
-use memring_engine::report::{self, NodeStats};
+use memring_engine::report;
 
 use self::families::Families;
-use crate::limits::cgroup;
 use crate::node::context::ServerContext;
-use crate::runtime::process;
 use crate::telemetry::inspect::{HistoryTotals, MemoryUse};
-use crate::telemetry::latency::{Latencies, LatencySum};
-use crate::telemetry::log;
-use crate::telemetry::spans::{BucketKey, Exemplar};
+use crate::telemetry::latency::Latencies;
 
 /// The media type by which Prometheus requests OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text";
@@ -39,29 +30,6 @@ pub(crate) struct Metrics {
     pub(crate) context: Arc<ServerContext>,
     /// The latency histograms of each worker; empty if requests are not timed.
     pub(crate) latencies: Vec<Arc<Latencies>>,
-}
-
-/// The values that one scrape gathers for memring's own metrics.
-struct ScrapeValues {
-    stats: NodeStats,
-    latencies: Vec<LatencySum>,
-    /// Requests of clients that wait for other nodes.
-    in_flight: u64,
-    /// Bytes that wait to be sent to peers.
-    queued: BTreeMap<SocketAddr, usize>,
-    unsent_replies_bytes_max: u64,
-    unfinished_requests_bytes_max: u64,
-    /// The name of each rate limit, and the reads and writes that it has refused.
-    limited: Vec<(String, u64, u64)>,
-    resident_bytes: u64,
-    /// The memory limit of the control group; 0 without one.
-    cgroup_limit_bytes: u64,
-    log_lines_suppressed: u64,
-    exemplars: BTreeMap<BucketKey, Exemplar>,
-    /// The numbers of spans sent and dropped.
-    spans: (u64, u64),
-    /// The numbers of connections that used the text and the binary protocol.
-    protocols: (u64, u64),
 }
 
 impl Metrics {
@@ -98,28 +66,9 @@ impl Metrics {
     fn gather(&self, now: Now) -> Families {
         let shared = &self.context.shared;
         self.context.resources.publish_stats(shared);
-        let scrape = ScrapeValues {
-            stats: report::node_stats(shared, now.cluster),
-            latencies: Latencies::sums(&self.latencies),
-            in_flight: self.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum(),
-            queued: self.context.resources.link_budget.queued(),
-            unsent_replies_bytes_max: self.context.resources.backlog.limit_bytes() as u64,
-            unfinished_requests_bytes_max: self.context.resources.partial_requests.limit_bytes() as u64,
-            limited: self.context.resources.rates.refused().collect(),
-            resident_bytes: process::resident_bytes(),
-            cgroup_limit_bytes: cgroup::limit_bytes().unwrap_or(0),
-            log_lines_suppressed: log::suppressed_lines(),
-            exemplars: self.context.exemplars.all(),
-            protocols: (
-                self.context.resources.connections.spoke_text.value(),
-                self.context.resources.connections.spoke_binary.value(),
-            ),
-            spans: (self.context.spans.sent.value(), self.context.spans.dropped.value()),
-        };
         let mut families = Families::default();
         exporter::collect(|arguments| report::stat_lines(shared, now.cluster, arguments), &mut families);
-        own::collect(&scrape, shared.settings(), &mut families);
-        security::collect(&self.context.security, &mut families);
+        own::collect(&self.context, Latencies::sums(&self.latencies), now.cluster, &mut families);
         families
     }
 }

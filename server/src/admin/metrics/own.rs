@@ -1,390 +1,401 @@
 //! memring's own metrics, for which memcached has no names.
 //!
-//! The only open-ended label values are the names of ring members and the prefixes of configured namespaces.
+//! Those that are also in `stats` are defined in the engine's [`OWN_STATS`], and all others in the tables here. A metric
+//! is a counter if its name ends in `_total`. The test below keeps docs/metrics.md in line with both definitions.
+//!
+//! The only open-ended label values are the names of ring members, rate limits and configured namespaces.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
-use MetricKind::{Counter, Gauge, Histogram};
-use memring_engine::report::{NodeStats, PeerStats};
-use memring_engine::state::Settings;
+use memring_engine::report::{self, NodeStats, PeerStats};
+use memring_engine::state::{DrainState, NamespaceReport, OWN_STATS, StatInputs, StatSource};
+use memring_engine::store::{DiskStats, MemoryShare};
+use memring_protocol::entry::UnixMillis;
 
-use super::ScrapeValues;
+use self::SeriesShape::{Any, By, One};
+use super::families::MetricValue::{Float, Integer};
 use super::families::{Families, Labels, MetricKind, MetricValue};
-use super::{disks, namespaces};
+use crate::limits::cgroup;
+use crate::node::context::ServerContext;
+use crate::runtime::process;
 use crate::telemetry::latency::{BOUNDS_US, LatencySum};
-use crate::telemetry::spans::{BucketKey, Exemplar};
+use crate::telemetry::log;
+
+/// The state from which one scrape reads its values.
+struct Scrape<'a> {
+    context: &'a ServerContext,
+    node: NodeStats,
+    /// All 0 without disks.
+    disks: DiskStats,
+    latencies: Vec<LatencySum>,
+    /// The bytes that wait to be sent to each peer.
+    queued: BTreeMap<SocketAddr, usize>,
+}
+
+type ReadValue = fn(&Scrape<'_>) -> u64;
+
+/// The label values and the value of each series.
+type SeriesList = Vec<(Vec<String>, MetricValue)>;
+
+/// The definition of a metric: its name, its help text, and how its series are read.
+struct Metric(&'static str, &'static str, SeriesShape);
+
+/// The series of a metric.
+enum SeriesShape {
+    /// One series without labels.
+    One(ReadValue),
+    /// A series for each fixed value of one label.
+    By(&'static str, &'static [(&'static str, ReadValue)]),
+    /// Any series with these labels. The function returns their label values in the same order.
+    Any(&'static [&'static str], fn(&Scrape<'_>) -> SeriesList),
+}
+
+const DURATION: &str = "memring_request_duration_seconds";
+
+#[rustfmt::skip]
+const ALWAYS: &[Metric] = &[
+    Metric("memring_build_info", "Always 1. The label is the release.",
+        By("version", &[(env!("CARGO_PKG_VERSION"), |_| 1)])),
+    Metric("memring_node_info", "Always 1. The labels identify the node.", Any(&["name", "zone", "cluster_name"], |s| {
+        let settings = s.context.shared.settings();
+        vec![(vec![settings.name.to_string(), settings.zone.clone(), settings.cluster.clone()], Integer(1))]
+    })),
+    Metric("memring_ready", "1 if the node is in a ring and is not stopping.", One(|s| s.node.is_ready.into())),
+    Metric("memring_log_lines_suppressed_total", "Log lines suppressed because one call site logged too many.",
+        One(|_| log::suppressed_lines())),
+    Metric("process_resident_memory_bytes", "Resident memory of the process.", One(|_| process::resident_bytes())),
+    Metric("memring_control_group_memory_limit_bytes", "Memory limit of the process's control group. 0 means no limit.",
+        One(|_| cgroup::limit_bytes().unwrap_or(0))),
+
+    // Clients.
+    Metric(DURATION, "Duration of client commands.", Any(&["command", "level", "outcome"], histograms)),
+    Metric("memring_trace_spans_total", "Trace spans, by whether the receiver has accepted them.", By("outcome", &[
+        ("sent", |s| s.context.spans.sent.value()),
+        ("dropped", |s| s.context.spans.dropped.value()),
+    ])),
+    Metric("memring_requests_in_flight", "Client requests that wait for other nodes.",
+        One(|s| s.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum())),
+    Metric("memring_connections_opened_total", "Client connections that have sent something, by protocol.",
+        By("protocol", &[
+            ("ascii", |s| s.context.resources.connections.spoke_text.value()),
+            ("binary", |s| s.context.resources.connections.spoke_binary.value()),
+        ])),
+    Metric("memring_connections_closed_total", "Client connections closed by the node.", By("reason", &[
+        ("idle", |s| s.node.process.idle_kicks),
+        ("slow_sender", |s| s.node.process.slow_senders_closed),
+        ("slow_reader", |s| s.node.process.slow_readers_closed),
+    ])),
+    Metric("memring_connections_rejected_total", "Client connections refused at a limit.", By("limit", &[
+        ("all", |s| s.node.process.rejected_connections.saturating_sub(s.node.process.rejected_by_address)),
+        ("address", |s| s.node.process.rejected_by_address),
+    ])),
+    Metric("memring_logins_total", "Client logins.", By("outcome", &[
+        ("ok", |s| s.node.process.auth_cmds.saturating_sub(s.node.process.auth_errors)),
+        ("failed", |s| s.node.process.auth_errors),
+    ])),
+    Metric("memring_requests_limited_total", "Requests refused at a rate limit.", Any(&["limit", "kind"], |s| {
+        let refused = s.context.resources.rates.refused();
+        refused.flat_map(|(limit, reads, writes)| split(&limit, [("read", reads), ("write", writes)])).collect()
+    })),
+
+    // Namespaces. The label is called `prefix`, because Kubernetes gives each target a label `namespace`.
+    Metric("memring_namespace_gets_total", "Keys read, by configured key prefix.", Any(&["prefix", "outcome"], |s| {
+        s.node.namespaces.iter().flat_map(|it| split(&prefix(it), [("hit", it.hits), ("miss", it.misses)])).collect()
+    })),
+    Metric("memring_namespace_bytes", "Bytes of the items held, by configured key prefix.",
+        Any(&["prefix"], |s| per_namespace(s, |it| it.held.bytes))),
+    Metric("memring_namespace_disk_bytes", "Bytes of values on disk, by configured key prefix.",
+        Any(&["prefix"], |s| per_namespace(s, |it| it.held.disk_bytes))),
+    Metric("memring_namespace_items", "Items held, by configured key prefix.",
+        Any(&["prefix"], |s| per_namespace(s, |it| it.held.items))),
+    Metric("memring_namespace_evictions_total", "Items evicted, by configured key prefix.",
+        Any(&["prefix"], |s| per_namespace(s, |it| it.held.evictions))),
+    Metric("memring_namespace_evicted_age_seconds",
+        "Time for which the last evicted item had not been read, by configured key prefix.",
+        Any(&["prefix"], |s| per_namespace(s, |it| it.held.evicted_age_s))),
+    Metric("memring_namespace_share_bytes", "Configured share of the memory, by key prefix and bound.",
+        Any(&["prefix", "bound"], |s| s.node.namespaces.iter().flat_map(|it| {
+            let bounds = [("min", it.share.min, MemoryShare::NONE.min), ("max", it.share.max, MemoryShare::NONE.max)];
+            let given = bounds.into_iter().filter(|(_, bytes, none)| bytes != none);
+            split(&prefix(it), given.map(|(bound, bytes, _)| (bound, bytes as u64)))
+        }).collect())),
+
+    // Replication.
+    Metric("memring_hops_total", "Requests to other nodes, by purpose.", By("kind", &[
+        ("read", |s| s.node.counters.hops_read.value()),
+        ("compare", |s| s.node.counters.hops_compare.value()),
+        ("look", |s| s.node.counters.hops_look.value()),
+        ("forward", |s| s.node.counters.hops_forward.value()),
+        ("replicate", |s| s.node.counters.hops_replicate.value()),
+        ("promise", |s| s.node.counters.hops_promise.value()),
+        ("touch", |s| s.node.counters.hops_touch.value()),
+        ("flush", |s| s.node.counters.hops_flush.value()),
+        ("stats", |s| s.node.counters.hops_stats.value()),
+        ("replay", |s| s.node.counters.hops_replay.value()),
+    ])),
+    Metric("memring_hints", "Hints kept for other replicas.",
+        By("place", &[("memory", |s| s.node.hints.count.0), ("disk", |s| s.node.hints.count.1)])),
+    Metric("memring_hint_bytes", "Bytes of hints.",
+        By("place", &[("memory", |s| s.node.hints.bytes.0), ("disk", |s| s.node.hints.bytes.1)])),
+    Metric("memring_hint_limit_bytes", "Limit for the bytes of hints.",
+        By("place", &[("memory", |s| s.node.hints.limit_bytes.0), ("disk", |s| s.node.hints.limit_bytes.1)])),
+    Metric("memring_hint_oldest_age_seconds", "Age of the oldest write that waits for a member. 0 means none.",
+        Any(&[], |s| vec![(Vec::new(), Float(s.node.hints.oldest_age_ms as f64 / 1e3))])),
+
+    // Ring and peers.
+    Metric("memring_other_rings", "Other rings that --join leads to. Above 0, the cluster is split.",
+        One(|s| s.node.other_rings as u64)),
+    Metric("memring_replicas", "Copies of each item. 0 means no ring.", One(|s| s.node.replica_count.into())),
+    Metric("memring_members", "Ring members, as this node sees them.", Any(&["state"], |s| {
+        s.node.members.iter().map(|&(state, count)| (vec![state.to_owned()], Integer(count as u64))).collect()
+    })),
+    Metric("memring_majority_lost", "1 while this node sees no majority of the ring's members.",
+        One(|s| s.node.is_in_minority.into())),
+    Metric("memring_partitions_without_quorum", "Partitions with too few replicas up for this node's write level.",
+        One(|s| s.node.partitions_without_quorum as u64)),
+    Metric("memring_partitions", "Partitions that this node holds a copy of.",
+        By("state", &[("synced", |s| s.node.partitions.0 as u64), ("recovering", |s| s.node.partitions.1 as u64)])),
+    Metric("memring_partitions_led", "Partitions led by this node.", One(|s| s.node.partitions_led as u64)),
+    Metric("memring_drain_state", "1 for the node's current drain state.", By("state", &[
+        ("none", |s| (s.node.drain.state == DrainState::None).into()),
+        ("draining", |s| (s.node.drain.state == DrainState::Draining).into()),
+        ("drained", |s| (s.node.drain.state == DrainState::Drained).into()),
+    ])),
+    Metric("memring_drain_partitions", "Partitions that a drain hands over in total.",
+        One(|s| s.node.drain.partitions_total as u64)),
+    Metric("memring_drain_partitions_left", "Partitions that a drain still has to hand over.",
+        One(|s| s.node.drain.partitions_left as u64)),
+    Metric("memring_peer_queue_bytes", "Bytes that wait to be sent to a peer.", Any(&["peer"], |s| {
+        per_peer(s, |peer| Integer(peer.address.and_then(|to| s.queued.get(&to)).map_or(0, |bytes| *bytes as u64)))
+    })),
+    Metric("memring_peer_breaker_state", "1 for the current state of the peer's breaker.", Any(&["peer", "state"], |s| {
+        let states = |peer: &PeerStats| PeerStats::BREAKERS.map(|state| (state, u64::from(state == peer.breaker)));
+        s.node.peers.iter().flat_map(|peer| split(&peer.name, states(peer))).collect()
+    })),
+    Metric("memring_peer_slow", "1 if a peer answers much later than the others.",
+        Any(&["peer"], |s| per_peer(s, |peer| Integer(peer.is_slow.into())))),
+    Metric("memring_peer_replies_total", "Timed replies of a peer.",
+        Any(&["peer"], |s| per_peer(s, |peer| Integer(peer.replies)))),
+    Metric("memring_peer_reply_seconds_total", "Total time of a peer's timed replies.",
+        Any(&["peer"], |s| per_peer(s, |peer| Float(peer.replies_took_us as f64 / 1e6)))),
+
+    // Memory.
+    Metric("memring_evictions_total", "Live items evicted.", By("queue", &[
+        ("small", |s| s.node.store.evictions_small),
+        ("main", |s| s.node.store.evictions.saturating_sub(s.node.store.evictions_small)),
+    ])),
+    Metric("memring_store_index_bytes", "Memory of the store's index.", One(|s| s.node.store.index_bytes)),
+    Metric("memring_store_dead_bytes", "Memory of replaced or removed items that is not free yet.",
+        One(|s| s.node.store.dead_bytes)),
+    Metric("memring_memory_bytes", "Accounted memory, by use.", By("part", &[
+        ("store", |s| s.node.store.used_bytes),
+        ("hints", |s| s.node.hints.bytes.0),
+        ("repairs", |s| s.node.repairs.1 as u64),
+        ("unsent_replies", |s| s.node.process.unsent_reply_bytes),
+        ("unfinished_requests", |s| s.node.process.unfinished_request_bytes),
+        ("large_in", |s| s.node.process.large_bytes_in),
+        ("large_out", |s| s.node.process.large_bytes_out),
+        ("peer_queues", |s| s.queued.values().sum::<usize>() as u64),
+    ])),
+    Metric("memring_memory_limit_bytes", "Memory limits, by use.", By("part", &[
+        ("store", |s| s.node.store.limit_maxbytes),
+        ("hints", |s| s.node.hints.limit_bytes.0),
+        ("repairs", |s| s.node.repairs.2 as u64),
+        ("unsent_replies", |s| s.context.resources.backlog.limit_bytes() as u64),
+        ("unfinished_requests", |s| s.context.resources.partial_requests.limit_bytes() as u64),
+    ])),
+];
+
+#[rustfmt::skip]
+const WITH_DISKS: &[Metric] = &[
+    Metric("memring_disk_limit_bytes", "Size of the disk files.", One(|s| s.disks.capacity_bytes)),
+    Metric("memring_disk_items", "Items whose values are only on disk.", One(|s| s.disks.items)),
+    Metric("memring_disks_failing", "Disk files that take no writes.", One(|s| s.disks.failing)),
+    Metric("memring_disk_bytes", "Bytes of segments in use, of live values in them, and on the way there.", By("part", &[
+        ("used", |s| s.disks.used_bytes),
+        ("live", |s| s.disks.live_bytes),
+        ("waiting", |s| s.disks.waiting_bytes),
+    ])),
+    Metric("memring_disk_values_total", "Values offered to, read from, moved on and evicted from disk.", By("event", &[
+        ("admitted", |s| s.disks.admitted),
+        ("declined", |s| s.disks.declined),
+        ("read", |s| s.disks.reads),
+        ("moved", |s| s.disks.moved),
+        ("evicted", |s| s.disks.evicted),
+    ])),
+    Metric("memring_disk_transferred_bytes_total", "Bytes that were admitted, written, read, and kept of the last run.",
+        By("kind", &[
+            ("admitted", |s| s.disks.admitted_bytes),
+            ("written", |s| s.disks.written_bytes),
+            ("read", |s| s.disks.read_bytes),
+            ("restored", |s| s.disks.restored_bytes),
+        ])),
+    Metric("memring_disk_failures_total", "Failed or timed-out disk operations. Each costs hits.", By("reason", &[
+        ("slow_read", |s| s.disks.late_reads),
+        ("slow_write", |s| s.disks.refused),
+        ("read", |s| s.disks.failed_reads),
+        ("write", |s| s.disks.failed_writes),
+        ("damaged", |s| s.disks.damaged),
+    ])),
+];
+
+#[rustfmt::skip]
+const WITH_TLS: &[Metric] = &[
+    Metric("memring_tls_handshakes_total", "TLS handshakes with clients, nodes and at the admin port.", By("outcome", &[
+        ("ok", |s| s.context.security.handshakes.value()),
+        ("failed", |s| s.context.security.failed_handshakes.value()),
+    ])),
+    Metric("memring_peers_refused_total", "Links and packets of nodes that were refused.",
+        One(|s| s.context.security.refused_peers.value())),
+    Metric("memring_tls_certificate_expiry_timestamp_seconds",
+        "When the node's certificate expires. With two certificates, the earlier time.",
+        Any(&[], |s| s.context.security.certificate_expiry().map(|at| (Vec::new(), Integer(at))).into_iter().collect())),
+];
 
 /// Adds all of memring's own metrics to `families`.
-pub(super) fn collect(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
-    collect_node(scrape, settings, families);
-    collect_requests(scrape, families);
-    collect_counters(&scrape.stats, families);
-    collect_hints(&scrape.stats, families);
-    collect_ring(&scrape.stats, families);
-    collect_store(&scrape.stats, families);
-    collect_memory(scrape, families);
-    disks::collect(scrape.stats.disks, families);
-    collect_peers(scrape, families);
-    collect_clients(scrape, families);
-}
-
-pub(super) fn label(name: &'static str, value: impl Into<Cow<'static, str>>) -> Labels {
-    vec![(name, value.into())]
-}
-
-pub(super) fn integer(number: impl TryInto<u64>) -> MetricValue {
-    MetricValue::Integer(number.try_into().unwrap_or(u64::MAX))
-}
-
-fn seconds(us: u64) -> MetricValue {
-    MetricValue::Float(us as f64 / 1e6)
-}
-
-/// Returns a series for each state in `all`: 1 for the current state, and 0 for the others.
-fn one_of<'a>(
-    name: &'static str,
-    all: &'a [&'static str],
-    current: &'a str,
-) -> impl Iterator<Item = (Labels, MetricValue)> + 'a {
-    all.iter().map(move |state| (label(name, *state), integer(u64::from(*state == current))))
-}
-
-fn collect_node(scrape: &ScrapeValues, settings: &Settings, families: &mut Families) {
-    let stats = &scrape.stats;
-    let version = label("version", env!("CARGO_PKG_VERSION"));
-    families.add(("memring_build_info", Gauge, "Always 1. The label is the release."), [(version, integer(1u64))]);
-    let mut identity = label("name", settings.name.to_string());
-    identity
-        .extend([("zone", Cow::Owned(settings.zone.clone())), ("cluster_name", Cow::Owned(settings.cluster.clone()))]);
-    families.add(("memring_node_info", Gauge, "Always 1. The labels identify the node."), [(identity, integer(1u64))]);
-    families.add_one(
-        ("memring_ready", Gauge, "1 if the node is in a ring and is not stopping."),
-        integer(u64::from(stats.is_ready)),
-    );
-    families.add_one(
-        ("memring_clock_offset_seconds", Gauge, "Cluster time minus the node's own clock."),
-        MetricValue::Float(stats.clock_offset_ms as f64 / 1e3),
-    );
-    families.add_one(
-        ("memring_log_lines_suppressed_total", Counter, "Log lines suppressed because one call site logged too many."),
-        integer(scrape.log_lines_suppressed),
-    );
-    families.add_one(
-        ("process_resident_memory_bytes", Gauge, "Resident memory of the process."),
-        integer(scrape.resident_bytes),
-    );
-    families.add_one(
-        (
-            "memring_control_group_memory_limit_bytes",
-            Gauge,
-            "Memory limit of the process's control group. 0 means no limit.",
-        ),
-        integer(scrape.cgroup_limit_bytes),
-    );
-}
-
-fn collect_requests(scrape: &ScrapeValues, families: &mut Families) {
-    families.add(
-        ("memring_request_duration_seconds", Histogram, "Duration of client commands."),
-        scrape.latencies.iter().map(|sum| histogram(sum, &scrape.exemplars)),
-    );
-    let spans = [("sent", scrape.spans.0), ("dropped", scrape.spans.1)];
-    families.add(
-        ("memring_trace_spans_total", Counter, "Trace spans, by whether the receiver has accepted them."),
-        spans.map(|(outcome, count)| (label("outcome", outcome), integer(count))),
-    );
-    families.add_one(
-        ("memring_requests_in_flight", Gauge, "Client requests that wait for other nodes."),
-        integer(scrape.in_flight),
-    );
-    namespaces::collect(&scrape.stats.namespaces, families);
-}
-
-fn histogram(sum: &LatencySum, exemplars: &BTreeMap<BucketKey, Exemplar>) -> (Labels, MetricValue) {
-    let labels = vec![
-        ("command", Cow::Borrowed(sum.command)),
-        ("level", Cow::Borrowed(sum.level)),
-        ("outcome", Cow::Borrowed(sum.outcome)),
-    ];
-    let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
-    let buckets: Vec<_> = bounds.zip(sum.counts).collect();
-    let exemplar = |bucket| exemplars.get(&(sum.command, sum.level, sum.outcome, bucket)).copied();
-    let exemplars = if exemplars.is_empty() { Vec::new() } else { (0..buckets.len()).map(exemplar).collect() };
-    (labels, MetricValue::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
-}
-
-fn collect_counters(stats: &NodeStats, families: &mut Families) {
-    let counters = &stats.counters;
-    let hops = [
-        ("read", &counters.hops_read),
-        ("compare", &counters.hops_compare),
-        ("look", &counters.hops_look),
-        ("forward", &counters.hops_forward),
-        ("replicate", &counters.hops_replicate),
-        ("promise", &counters.hops_promise),
-        ("touch", &counters.hops_touch),
-        ("flush", &counters.hops_flush),
-        ("stats", &counters.hops_stats),
-        ("replay", &counters.hops_replay),
-    ];
-    let hops = hops.map(|(kind, count)| (label("kind", kind), integer(count.value())));
-    families.add(("memring_hops_total", Counter, "Requests to other nodes, by purpose."), hops);
-    for (name, count, help) in [
-        ("memring_reads_unmet_total", &counters.reads_unmet, "Reads that too few copies answered."),
-        ("memring_writes_unmet_total", &counters.writes_unmet, "Writes in doubt: too few copies acknowledged them."),
-        ("memring_read_repairs_total", &counters.read_repairs, "Reads that found differing copies and repaired them."),
-        ("memring_hedged_reads_total", &counters.hedged_reads, "Slow reads that queried one more replica."),
-        (
-            "memring_hedges_refused_total",
-            &counters.hedges_refused,
-            "Slow reads that queried no further replica because the limit was reached.",
-        ),
-        (
-            "memring_calls_rerouted_total",
-            &counters.calls_rerouted,
-            "Requests to silent peers that were sent elsewhere or given up.",
-        ),
-        ("memring_takeovers_total", &counters.takeovers, "Partitions that this node took over as leader."),
-        (
-            "memring_partitions_refounded_total",
-            &counters.partitions_refounded,
-            "Partitions declared complete although too few complete copies were left.",
-        ),
-        (
-            "memring_partitions_emptied_total",
-            &counters.partitions_emptied,
-            "Copies emptied on return, because others had forgotten deletions.",
-        ),
-        (
-            "memring_partitions_compared_total",
-            &counters.partitions_compared,
-            "Partitions compared with another replica.",
-        ),
-        ("memring_partitions_differing_total", &counters.partitions_differing, "Compared partitions that differed."),
-        ("memring_repairs_sent_total", &counters.repairs_sent, "Entries sent to replicas that lacked them."),
-        ("memring_recovery_bytes_total", &counters.recovery_bytes, "Bytes of keys and values copied from other nodes."),
-        ("memring_repair_sent_bytes_total", &counters.repair_bytes, "Bytes of keys and values sent as repairs."),
-        ("memring_hints_replayed_total", &counters.hints_replayed, "Hints delivered."),
-    ] {
-        families.add_one((name, Counter, help), integer(count.value()));
+pub(super) fn collect(context: &ServerContext, latencies: Vec<LatencySum>, now: UnixMillis, families: &mut Families) {
+    let (node, inputs) = (report::node_stats(&context.shared, now), StatInputs::new(&context.shared, now));
+    for own in OWN_STATS {
+        let Some(name) = own.metric else { continue };
+        let value = match own.source {
+            StatSource::Summed(read) | StatSource::PerNode(read) => Integer(read(&inputs)),
+            StatSource::Millis(read) => Float(read(&inputs) as f64 / 1e3),
+            StatSource::SinceReset(read) => Integer(read(&node.process)),
+        };
+        families.add_one((name, kind_of(name), own.help), value);
     }
-    families.add_one(
-        ("memring_repairs_queued", Gauge, "Entries that wait to be sent to replicas that lack them."),
-        integer(stats.repairs.0),
-    );
-    families.add_one(
-        ("memring_repairs_pending", Gauge, "Partitions that differ or may differ between replicas."),
-        integer(stats.repairs_pending),
-    );
+    let tables = [(ALWAYS, true), (WITH_DISKS, node.disks.is_some()), (WITH_TLS, context.security.is_enabled())];
+    let (disks, queued) = (node.disks.unwrap_or_default(), context.resources.link_budget.queued());
+    let scrape = Scrape { context, node, disks, latencies, queued };
+    for Metric(name, help, shape) in tables.into_iter().filter(|(_, is_on)| *is_on).flat_map(|(table, _)| table) {
+        families.add((name, kind_of(name), help), shape.read(&scrape));
+    }
 }
 
-fn collect_hints(stats: &NodeStats, families: &mut Families) {
-    let hints = &stats.hints;
-    let by_tier = |(memory, disk): (u64, u64)| {
-        [(label("place", "memory"), integer(memory)), (label("place", "disk"), integer(disk))]
+fn kind_of(name: &str) -> MetricKind {
+    match name {
+        DURATION => MetricKind::Histogram,
+        _ if name.ends_with("_total") => MetricKind::Counter,
+        _ => MetricKind::Gauge,
+    }
+}
+
+impl SeriesShape {
+    fn read(&self, scrape: &Scrape<'_>) -> Vec<(Labels, MetricValue)> {
+        match *self {
+            One(read) => vec![(Labels::new(), Integer(read(scrape)))],
+            By(label, series) => {
+                series.iter().map(|&(value, read)| (vec![(label, value.into())], Integer(read(scrape)))).collect()
+            }
+            Any(labels, read) => {
+                let named =
+                    |values: Vec<String>| labels.iter().copied().zip(values.into_iter().map(Cow::Owned)).collect();
+                read(scrape).into_iter().map(|(values, value)| (named(values), value)).collect()
+            }
+        }
+    }
+}
+
+/// Returns a series for each of `parts`, with `first` and the part's name as its label values.
+fn split(first: &str, parts: impl IntoIterator<Item = (&'static str, u64)>) -> SeriesList {
+    parts.into_iter().map(|(second, count)| (vec![first.to_owned(), second.to_owned()], Integer(count))).collect()
+}
+
+fn per_peer(scrape: &Scrape<'_>, read: impl Fn(&PeerStats) -> MetricValue) -> SeriesList {
+    scrape.node.peers.iter().map(|peer| (vec![peer.name.clone()], read(peer))).collect()
+}
+
+fn per_namespace(scrape: &Scrape<'_>, read: fn(&NamespaceReport) -> u64) -> SeriesList {
+    scrape.node.namespaces.iter().map(|namespace| (vec![prefix(namespace)], Integer(read(namespace)))).collect()
+}
+
+/// Returns the label value of a namespace: its prefix and a star, or `default` for all other keys.
+fn prefix(namespace: &NamespaceReport) -> String {
+    namespace.prefix.as_ref().map_or_else(|| "default".to_owned(), |prefix| format!("{}*", prefix.escape_ascii()))
+}
+
+fn histograms(scrape: &Scrape<'_>) -> SeriesList {
+    let all = scrape.context.exemplars.all();
+    let histogram = |sum: &LatencySum| {
+        let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6).chain([f64::INFINITY]);
+        let buckets: Vec<_> = bounds.zip(sum.counts).collect();
+        let exemplar = |bucket| all.get(&(sum.command, sum.level, sum.outcome, bucket)).copied();
+        let exemplars = if all.is_empty() { Vec::new() } else { (0..buckets.len()).map(exemplar).collect() };
+        let labels = [sum.command, sum.level, sum.outcome].map(str::to_owned).to_vec();
+        (labels, MetricValue::Histogram { sum: sum.sum_us as f64 / 1e6, buckets, exemplars })
     };
-    families.add(("memring_hints", Gauge, "Hints kept for other replicas."), by_tier(hints.count));
-    families.add(("memring_hint_bytes", Gauge, "Bytes of hints."), by_tier(hints.bytes));
-    families.add(("memring_hint_limit_bytes", Gauge, "Limit for the bytes of hints."), by_tier(hints.limit_bytes));
-    families.add_one(
-        ("memring_hint_oldest_age_seconds", Gauge, "Age of the oldest write that waits for a member. 0 means none."),
-        MetricValue::Float(hints.oldest_age_ms as f64 / 1e3),
-    );
-    families.add_one(
-        ("memring_hints_dropped_total", Counter, "Hints lost because the limit was reached or the disk failed."),
-        integer(hints.dropped),
-    );
-    families.add_one(
-        ("memring_hint_segments_bad_total", Counter, "Hint files with unexpected content."),
-        integer(hints.bad_segments),
-    );
+    scrape.latencies.iter().map(histogram).collect()
 }
 
-fn collect_ring(stats: &NodeStats, families: &mut Families) {
-    families.add_one(("memring_ring_epoch", Gauge, "Ring config version. 0 means no ring."), integer(stats.epoch));
-    families.add_one(
-        ("memring_other_rings", Gauge, "Other rings that --join leads to. Above 0, the cluster is split."),
-        integer(stats.other_rings),
-    );
-    families.add_one(
-        ("memring_foreign_packets_total", Counter, "Gossip packets of other rings that were ignored."),
-        integer(stats.counters.foreign_packets.value()),
-    );
-    families
-        .add_one(("memring_replicas", Gauge, "Copies of each item. 0 means no ring."), integer(stats.replica_count));
-    let members = stats.members.iter().map(|(state, count)| (label("state", *state), integer(*count)));
-    families.add(("memring_members", Gauge, "Ring members, as this node sees them."), members);
-    families.add_one(
-        ("memring_majority_lost", Gauge, "1 while this node sees no majority of the ring's members."),
-        integer(u8::from(stats.is_in_minority)),
-    );
-    families.add_one(
-        (
-            "memring_partitions_without_quorum",
-            Gauge,
-            "Partitions with too few replicas up for this node's write level.",
-        ),
-        integer(stats.partitions_without_quorum),
-    );
-    let (synced, recovering) = stats.partitions;
-    let partitions = [(label("state", "synced"), integer(synced)), (label("state", "recovering"), integer(recovering))];
-    families.add(("memring_partitions", Gauge, "Partitions that this node holds a copy of."), partitions);
-    families.add_one(("memring_partitions_led", Gauge, "Partitions led by this node."), integer(stats.partitions_led));
-    let drain = stats.drain.state.as_str();
-    let states = one_of("state", &["none", "draining", "drained"], drain);
-    families.add(("memring_drain_state", Gauge, "1 for the node's current drain state."), states);
-    families.add_one(
-        ("memring_drain_partitions", Gauge, "Partitions that a drain hands over in total."),
-        integer(stats.drain.partitions_total),
-    );
-    families.add_one(
-        ("memring_drain_partitions_left", Gauge, "Partitions that a drain still has to hand over."),
-        integer(stats.drain.partitions_left),
-    );
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn collect_store(stats: &NodeStats, families: &mut Families) {
-    let store = &stats.store;
-    let main = store.evictions.saturating_sub(store.evictions_small);
-    let evictions =
-        [(label("queue", "small"), integer(store.evictions_small)), (label("queue", "main"), integer(main))];
-    families.add(("memring_evictions_total", Counter, "Live items evicted."), evictions);
-    families.add_one(
-        ("memring_tombstones", Gauge, "Tombstones held: records of deleted or expired items."),
-        integer(store.tombstones),
-    );
-    families.add_one(
-        ("memring_tombstones_dropped_total", Counter, "Tombstones dropped early for lack of memory."),
-        integer(store.tombstones_dropped),
-    );
-    families.add_one(("memring_store_index_bytes", Gauge, "Memory of the store's index."), integer(store.index_bytes));
-    families.add_one(
-        ("memring_store_dead_bytes", Gauge, "Memory of replaced or removed items that is not free yet."),
-        integer(store.dead_bytes),
-    );
-}
+    const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
-fn collect_memory(scrape: &ScrapeValues, families: &mut Families) {
-    let NodeStats { store, process, hints, repairs, .. } = &scrape.stats;
-    let queued: usize = scrape.queued.values().sum();
-    let parts = [
-        ("store", store.used_bytes),
-        ("hints", hints.bytes.0),
-        ("repairs", repairs.1 as u64),
-        ("unsent_replies", process.unsent_reply_bytes),
-        ("unfinished_requests", process.unfinished_request_bytes),
-        ("large_in", process.large_bytes_in),
-        ("large_out", process.large_bytes_out),
-        ("peer_queues", queued as u64),
-    ];
-    families.add(
-        ("memring_memory_bytes", Gauge, "Accounted memory, by use."),
-        parts.map(|(part, bytes)| (label("part", part), integer(bytes))),
-    );
-    let limits = [
-        ("store", store.limit_maxbytes),
-        ("hints", hints.limit_bytes.0),
-        ("repairs", repairs.2 as u64),
-        ("unsent_replies", scrape.unsent_replies_bytes_max),
-        ("unfinished_requests", scrape.unfinished_requests_bytes_max),
-    ];
-    families.add(
-        ("memring_memory_limit_bytes", Gauge, "Memory limits, by use."),
-        limits.map(|(part, bytes)| (label("part", part), integer(bytes))),
-    );
-}
+    /// Returns the labels, the help text and the condition of each metric, by name.
+    fn definitions() -> BTreeMap<&'static str, (String, &'static str, &'static str)> {
+        let mut all: BTreeMap<_, _> =
+            OWN_STATS.iter().filter_map(|own| Some((own.metric?, (String::new(), own.help, "")))).collect();
+        for (table, condition) in [(ALWAYS, ""), (WITH_DISKS, " Only with `--disk`."), (WITH_TLS, " Only with TLS.")] {
+            for Metric(name, help, shape) in table {
+                let labels = match shape {
+                    One(_) => String::new(),
+                    By(label, [_]) => format!("`{label}`"),
+                    By(label, series) => {
+                        format!("`{label}` ({})", series.iter().map(|(value, _)| *value).collect::<Vec<_>>().join(", "))
+                    }
+                    Any(labels, _) => labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", "),
+                };
+                assert!(all.insert(name, (labels, help, condition)).is_none(), "{name} is defined twice");
+            }
+        }
+        all
+    }
 
-fn collect_peers(scrape: &ScrapeValues, families: &mut Families) {
-    let peers = &scrape.stats.peers;
-    let each = |value: fn(&PeerStats) -> MetricValue| {
-        peers.iter().map(move |peer| (label("peer", peer.name.clone()), value(peer)))
-    };
-    let queued = peers.iter().map(|peer| {
-        let bytes = peer.address.and_then(|address| scrape.queued.get(&address)).copied().unwrap_or(0);
-        (label("peer", peer.name.clone()), integer(bytes))
-    });
-    families.add(("memring_peer_queue_bytes", Gauge, "Bytes that wait to be sent to a peer."), queued);
-    let breakers = peers.iter().flat_map(|peer| {
-        one_of("state", &PeerStats::BREAKERS, peer.breaker).map(move |(state, value)| {
-            let mut labels = label("peer", peer.name.clone());
-            labels.extend(state);
-            (labels, value)
-        })
-    });
-    families.add(("memring_peer_breaker_state", Gauge, "1 for the current state of the peer's breaker."), breakers);
-    families.add(
-        ("memring_peer_slow", Gauge, "1 if a peer answers much later than the others."),
-        each(|peer| integer(u64::from(peer.is_slow))),
-    );
-    families
-        .add(("memring_peer_replies_total", Counter, "Timed replies of a peer."), each(|peer| integer(peer.replies)));
-    families.add(
-        ("memring_peer_reply_seconds_total", Counter, "Total time of a peer's timed replies."),
-        each(|peer| seconds(peer.replies_took_us)),
-    );
-    families.add_one(
-        ("memring_peer_breaker_trips_total", Counter, "Times that this node began to avoid a peer."),
-        integer(scrape.stats.breaker_trips),
-    );
-    families.add_one(
-        ("memring_links_given_up_total", Counter, "Links to peers closed because too much data waited."),
-        integer(scrape.stats.process.links_given_up),
-    );
-}
+    /// Returns a metric's row. It keeps what the `old` cells add to the definition: the values of open-ended labels, and
+    /// sentences after the help text.
+    fn row(name: &str, (labels, help, condition): (String, &str, &str), old: [&str; 2]) -> String {
+        let old_labels: Vec<_> = old[0].split('`').skip(1).step_by(2).map(|label| format!("`{label}`")).collect();
+        let labels = if old_labels.join(", ") == labels { old[0] } else { &labels };
+        let is_current = old[1].starts_with(help) && old[1].ends_with(condition);
+        let meaning = if is_current { old[1].to_owned() } else { format!("{help}{condition}") };
+        format!("| `{name}` | {} | {labels} | {meaning} |\n", kind_of(name).in_text()).replace("|  |", "| |")
+    }
 
-fn collect_clients(scrape: &ScrapeValues, families: &mut Families) {
-    let process = &scrape.stats.process;
-    let protocols = [("ascii", scrape.protocols.0), ("binary", scrape.protocols.1)];
-    families.add(
-        ("memring_connections_opened_total", Counter, "Client connections that have sent something, by protocol."),
-        protocols.map(|(protocol, count)| (label("protocol", protocol), integer(count))),
-    );
-    let closed = [
-        ("idle", process.idle_kicks),
-        ("slow_sender", process.slow_senders_closed),
-        ("slow_reader", process.slow_readers_closed),
-    ];
-    families.add(
-        ("memring_connections_closed_total", Counter, "Client connections closed by the node."),
-        closed.map(|(reason, count)| (label("reason", reason), integer(count))),
-    );
-    let rejected = [
-        ("all", process.rejected_connections.saturating_sub(process.rejected_by_address)),
-        ("address", process.rejected_by_address),
-    ];
-    families.add(
-        ("memring_connections_rejected_total", Counter, "Client connections refused at a limit."),
-        rejected.map(|(limit, count)| (label("limit", limit), integer(count))),
-    );
-    let (tried, failed) = (process.auth_cmds, process.auth_errors);
-    let logins = [("ok", tried.saturating_sub(failed)), ("failed", failed)];
-    families.add(
-        ("memring_logins_total", Counter, "Client logins."),
-        logins.map(|(outcome, count)| (label("outcome", outcome), integer(count))),
-    );
-    families.add_one(
-        ("memring_logins_delayed_total", Counter, "Logins that waited, after many failed ones from the same address."),
-        integer(process.logins_delayed),
-    );
-    families.add_one(
-        ("memring_commands_denied_total", Counter, "Commands refused because of the user's role or key prefix."),
-        integer(process.commands_denied),
-    );
-    let limited = scrape.limited.iter().flat_map(|(limit, reads, writes)| {
-        [("read", reads), ("write", writes)].map(|(kind, count)| {
-            let mut labels = label("limit", limit.clone());
-            labels.extend(label("kind", kind));
-            (labels, integer(*count))
-        })
-    });
-    families.add(("memring_requests_limited_total", Counter, "Requests refused at a rate limit."), limited);
-    families.add_one(
-        (
-            "memring_large_reads_missed_total",
-            Counter,
-            "Large values reported as misses because the send limit was reached.",
-        ),
-        integer(process.large_reads_missed),
-    );
+    /// With `UPDATE_DOCS=1` this rewrites the page. New rows go behind `memring_hops_total`, and may be moved.
+    #[test]
+    fn the_reference_page_follows_the_definitions() {
+        let page = std::fs::read_to_string(format!("{DOCS}/metrics.md")).expect("the page");
+        let (mut defined, mut lines) = (definitions(), Vec::new());
+        for line in page.lines() {
+            match line.split('|').map(str::trim).collect::<Vec<_>>()[..] {
+                ["", name, _, labels, meaning, ""] if name.starts_with('`') && !name.starts_with("`memcached_") => {
+                    let name = name.trim_matches('`');
+                    lines.extend(defined.remove(name).map(|definition| row(name, definition, [labels, meaning])));
+                }
+                _ => lines.push(format!("{line}\n")),
+            }
+        }
+        let hops = lines.iter().position(|line| line.starts_with("| `memring_hops_total`")).expect("a row");
+        lines[hops].extend(defined.into_iter().map(|(name, definition)| row(name, definition, ["", ""])));
+        let expected = lines.concat();
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            return std::fs::write(format!("{DOCS}/metrics.md"), expected).expect("the page is written");
+        }
+        let differing = expected.lines().zip(page.lines()).find(|(expected, found)| expected != found);
+        assert!(expected == page, "{differing:#?}\nUPDATE_DOCS=1 cargo test -p memring-server --lib reference_page");
+    }
+
+    #[test]
+    fn every_statistic_has_a_row_in_the_manual_or_a_metric_of_its_name() {
+        let page = std::fs::read_to_string(format!("{DOCS}/statistics.md")).expect("the page");
+        for own in OWN_STATS {
+            let Some(stat) = own.stat else { continue };
+            let metric = own.metric.and_then(|name| name.trim_end_matches("_total").strip_prefix("memring_"));
+            assert!(metric == Some(stat) || page.contains(&format!("`{stat}`")), "docs/statistics.md lacks {stat}");
+        }
+    }
 }

@@ -13,7 +13,7 @@ mod tracer;
 mod traces;
 mod transport;
 
-pub(crate) use self::exemplars::{BucketKey, Exemplar, Exemplars};
+pub(crate) use self::exemplars::{Exemplar, Exemplars};
 pub(crate) use self::export::SpanCounts;
 pub(crate) use self::tracer::Tracer;
 pub(crate) use self::traces::Traces;
