@@ -347,8 +347,8 @@ mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped engine/src/cluste
 
 # A hint is no copy, and who has another ring config has no say.
 mutant hints_count_as_copies rules/a_hint engine/src/worker/write/replication.rs \
-  'ctx.shared.keep_hint(from, &write.request.key, version);' \
-  'ctx.shared.keep_hint(from, &write.request.key, version); replication.quorum.yes(from, true);'
+  'ctx.shared.repair.keep_hint(from, &write.request.key, version);' \
+  'ctx.shared.repair.keep_hint(from, &write.request.key, version); replication.quorum.yes(from, true);'
 
 mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
   'member.standing = MemberStatus::Changing(share.clone());' \

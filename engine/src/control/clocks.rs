@@ -181,9 +181,9 @@ impl TimeSync {
         let before = shared.wall_ahead().0;
         let agreed = self.clocks.wall_ahead(now.mono, base, own, members);
         let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
-        shared.wall_ahead_ms.store(ahead, Ordering::Relaxed);
+        shared.cluster.wall_ahead_ms.store(ahead, Ordering::Relaxed);
         let offset = (base as i64).saturating_add(ahead).saturating_sub(own as i64);
-        shared.clock_offset_ms.store(offset, Ordering::Relaxed);
+        shared.cluster.clock_offset_ms.store(offset, Ordering::Relaxed);
         let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
         if is_off && !self.has_warned {
             tracing::warn!(

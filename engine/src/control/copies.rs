@@ -70,7 +70,7 @@ impl LocalCopies {
         Self {
             recovery: Recovery::default(),
             fetcher: Fetcher::new(Arc::clone(&shared)),
-            saved: SavedCopyTracker::new(saved, shared.restored.load(Ordering::Relaxed)),
+            saved: SavedCopyTracker::new(saved, shared.lifecycle.restored.load(Ordering::Relaxed)),
             log: CopyLog::default(),
             pages: PendingPages::default(),
             owned: vec![false; usize::from(PARTITIONS)],
@@ -180,7 +180,7 @@ impl LocalCopies {
         let copied = owned.saturating_sub(self.recovery.len());
         self.shared.demand.set_counting(copied < owned);
         let permille = (copied * 1000).checked_div(owned).unwrap_or(1000);
-        self.shared.synced_permille.store(permille as u16, Ordering::Relaxed);
+        self.shared.cluster.synced_permille.store(permille as u16, Ordering::Relaxed);
     }
 
     /// Sends fetches for the incomplete copies.
@@ -208,7 +208,7 @@ impl LocalCopies {
         self.shared.merge_flushes_of(&page);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetcher.on_page(bytes);
-        self.shared.counters.control.recovery_bytes.add(bytes as u64);
+        self.shared.telemetry.counters.control.recovery_bytes.add(bytes as u64);
         self.log.on_page(page.entries.len(), bytes);
         self.refuse_restarted(&mut page, fetch);
         let mut tokens = self.tokens_shown(now, &mut page, &fetch.ranges);
@@ -338,7 +338,7 @@ impl LocalCopies {
             let has_dropped = fetched.state.as_ref().is_ok_and(|state| state.dropped > Stamp::ZERO);
             if has_dropped && self.recovery.must_empty(partition) {
                 self.start_empty(partition);
-                self.shared.counters.control.partitions_emptied.increment();
+                self.shared.telemetry.counters.control.partitions_emptied.increment();
             }
         }
     }
@@ -399,7 +399,7 @@ impl LocalCopies {
         self.shared.store.reset_settled(partition, latest);
         // In a new ring nobody has any data, so nothing is lost.
         let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
-        self.shared.counters.control.partitions_refounded.add(u64::from(lost));
+        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(lost));
     }
 
     /// Drops unverified values on disk that no replica will confirm any more. Runs at each tick.

@@ -107,7 +107,7 @@ impl Control {
     /// Creates the state of a starting node. Without `--join` it founds a ring at its first timer.
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
-        let saved = shared.saved.lock().take();
+        let saved = shared.lifecycle.saved.lock().take();
         let id = NodeId {
             name: settings.name.clone(),
             generation: settings.generation,
@@ -374,12 +374,12 @@ impl Control {
         self.availability.on_tick(now.mono, &self.shared, &self.membership);
         self.calls.expire(now.mono);
         // A wrong clock would expire saved items.
-        if self.time.is_synchronized() && self.shared.crawler_enabled.load(Ordering::Relaxed) {
+        if self.time.is_synchronized() && self.shared.crawler.is_enabled() {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
             self.shared.store.maintain(now.cluster, ticks * TIDY_BYTES);
         }
         let reclaims = self.prefix_sync.on_tick(now, &self.shared);
-        let repairs = self.shared.repairs_pending.load(Ordering::Relaxed);
+        let repairs = self.shared.repair.pending.load(Ordering::Relaxed);
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
         self.is_resting = !(has_work || is_pinging || is_read || reclaims);
     }
@@ -410,7 +410,7 @@ impl Control {
 
     /// Handles the result of an [`Effect::HintDisk`].
     pub fn on_hint_disk(&mut self, now: Now, result: HintDiskResult, effects: &mut Vec<Effect>) {
-        let damage = self.shared.hints.lock().on_disk(result);
+        let damage = self.shared.repair.hints.lock().on_disk(result);
         if let Some((segment, error)) = damage {
             tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
         }
@@ -442,19 +442,19 @@ impl Control {
         };
         let age_max = self.shared.settings().remove_after;
         let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, readable: &readable };
-        let mut hints = self.shared.hints.lock();
+        let mut hints = self.shared.repair.hints.lock();
         if self.saves_hints {
             hints.save();
         }
         let (calls, lost) = (hints.poll_disk(&ctx), hints.take_lost());
         drop(hints);
-        self.shared.hint_gaps.lock().extend(lost);
+        self.shared.repair.hint_gaps.lock().extend(lost);
         effects.extend(calls.into_iter().map(Effect::HintDisk));
     }
 
     /// Notifies the others that this process is exiting and will be back soon.
     pub fn stop(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.shared.stopping.store(true, Ordering::Relaxed);
+        self.shared.lifecycle.stopping.store(true, Ordering::Relaxed);
         self.with_membership(effects, |membership, out| membership.leave(now.mono, out));
     }
 

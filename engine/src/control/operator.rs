@@ -129,7 +129,7 @@ impl Control {
 
     /// Starts a drain that a client has requested, or takes the next step of a stop or drain.
     pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.shared.drain_requested.swap(false, Ordering::Relaxed) {
+        if self.shared.lifecycle.drain_requested.swap(false, Ordering::Relaxed) {
             tracing::info!("a client has asked this node to leave the ring");
             return self.drain(now, effects);
         }
@@ -154,7 +154,7 @@ impl Control {
         if self.departure.is_stopping() {
             return Err("the node is stopping: start it again, and it joins the ring");
         }
-        self.shared.drain_requested.store(false, Ordering::Relaxed);
+        self.shared.lifecycle.drain_requested.store(false, Ordering::Relaxed);
         if self.departure.is_active() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
             self.departure.cancel_drain(&self.shared);

@@ -109,7 +109,7 @@ impl PeerMonitor {
             name: self.shared.settings().name.clone(),
             generation: self.shared.settings().generation,
             epoch: self.shared.topology().epoch(),
-            synced_permille: self.shared.synced_permille.load(Ordering::Relaxed),
+            synced_permille: self.shared.cluster.synced_permille.load(Ordering::Relaxed),
             now: now.cluster,
             is_cluster_time: time.is_synchronized(),
             wall: time.own_wall(now),
@@ -180,7 +180,7 @@ impl PeerMonitor {
     }
 
     fn update_status_version(&mut self) {
-        let synced_permille = self.shared.synced_permille.load(Ordering::Relaxed);
+        let synced_permille = self.shared.cluster.synced_permille.load(Ordering::Relaxed);
         let current = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
         self.status_version += u64::from(self.advertised.replace(current) != Some(current));
     }
@@ -210,7 +210,7 @@ impl PeerMonitor {
 
     /// Records the status in a peer's ping or pong, and applies its flushes.
     pub(super) fn record_status(&self, status: &NodeStatus, time: &TimeSync) {
-        if let Some(mut report) = self.shared.ping_reports.get_mut(status.name.as_str()) {
+        if let Some(mut report) = self.shared.cluster.ping_reports.get_mut(status.name.as_str()) {
             (report.epoch, report.synced_permille) = (status.epoch, status.synced_permille);
         }
         // Without the cluster's time this node cannot schedule a flush.
@@ -320,7 +320,7 @@ impl PeerMonitor {
         let topology = self.shared.topology();
         let mut peers = Vec::new();
         for member in members {
-            if let Some(mut report) = self.shared.ping_reports.get_mut(member.id.name.as_str()) {
+            if let Some(mut report) = self.shared.cluster.ping_reports.get_mut(member.id.name.as_str()) {
                 report.client_port = member.id.client_port;
                 report.admin_port = member.id.admin_port;
                 if std::mem::replace(&mut report.generation, member.id.generation) != member.id.generation {
@@ -330,7 +330,7 @@ impl PeerMonitor {
             } else {
                 let NodeId { generation, client_port, admin_port, .. } = member.id;
                 let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
-                self.shared.ping_reports.insert(member.id.name.to_string(), report);
+                self.shared.cluster.ping_reports.insert(member.id.name.to_string(), report);
             }
             let Some(slot) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) else {
                 continue;
@@ -347,7 +347,7 @@ impl PeerMonitor {
         self.slow_peers.retain(|address| addresses.contains(address));
         self.shared.peers.retain(|address| addresses.contains(address));
         let names: BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
-        self.shared.ping_reports.retain(|name, _| names.contains(name.as_str()));
+        self.shared.cluster.ping_reports.retain(|name, _| names.contains(name.as_str()));
     }
 
     fn note_absent(&mut self, now: Now) {

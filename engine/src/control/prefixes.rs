@@ -70,7 +70,7 @@ impl PrefixSync {
     ) {
         let topology = shared.topology();
         let Some(layout) = topology.layout() else { return };
-        shared.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
+        shared.cluster.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
         let own = shared.store.prefixes();
         match status.prefix_digest {
             Some(digest) if digest == own.digest() => self.on_compared(shared, peer, sent),

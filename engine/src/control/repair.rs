@@ -69,13 +69,13 @@ impl AntiEntropy {
         for slot in usable {
             self.send_query(now, slot, calls, effects);
         }
-        self.shared.repairs_pending.store(self.scheduler.pending(), Ordering::Relaxed);
+        self.shared.repair.pending.store(self.scheduler.pending(), Ordering::Relaxed);
     }
 
     /// Sets the partitions that this node compares with each other replica.
     pub(super) fn set_layout(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
         let mut shared: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
-        let mut agreements = self.shared.agreements.lock();
+        let mut agreements = self.shared.repair.agreements.lock();
         for partition in Partition::all() {
             let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
@@ -97,7 +97,7 @@ impl AntiEntropy {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
         let shared = Arc::clone(&self.shared);
-        let is_ready = |partition| shared.roles.is_synced(partition) && !shared.has_queued_for(slot, partition);
+        let is_ready = |partition| shared.roles.is_synced(partition) && !shared.repair.has_queued_for(slot, partition);
         let Some(pair) = self.scheduler.pair(slot) else { return };
         let Some(query) = pair.next_query(now.mono, can_queue_repairs(&shared), is_ready) else { return };
         let (query, pending) = match query {
@@ -135,7 +135,7 @@ impl AntiEntropy {
         self.shared.clock.observe(latest);
         pair.on_reply(now.mono, latest);
         let store = &self.shared.store;
-        let counters = &self.shared.counters.control;
+        let counters = &self.shared.telemetry.counters.control;
         let agree = |pair: &ReplicaPair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
@@ -180,7 +180,7 @@ impl AntiEntropy {
 
     /// Marks suspected partitions for comparison, here or at the other replica if that one sends the pair's queries.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-        let gaps = std::mem::take(&mut *self.shared.hint_gaps.lock());
+        let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
         let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
         for (slot, partition) in gaps {
             match self.scheduler.pair(slot) {

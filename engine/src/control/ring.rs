@@ -62,7 +62,7 @@ impl Control {
                 MembershipEffect::NameContested(other) => self.doubt_copies(&other),
                 MembershipEffect::NameLost { to, had_name } => self.yield_name(&to, had_name, effects),
                 MembershipEffect::ForeignPacket { ring, from, is_first } => {
-                    self.shared.counters.control.foreign_packets.increment();
+                    self.shared.telemetry.counters.control.foreign_packets.increment();
                     if is_first {
                         tracing::warn!("ignoring gossip of another ring, {ring}, from {} at {}", from.name, from.peer);
                     }
@@ -187,7 +187,7 @@ impl Control {
     /// Makes this process exit, because another has its name. Until then it answers no client from its own copies.
     fn yield_name(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
         let (name, there, here) = (&to.name, to.peer, self.shared.settings().peer);
-        self.shared.stopping.store(true, Ordering::Relaxed);
+        self.shared.lifecycle.stopping.store(true, Ordering::Relaxed);
         self.shared.set_topology(Topology::default());
         effects.push(Effect::Exit(if had_name {
             format!(
@@ -217,7 +217,7 @@ impl Control {
         self.note_activity(now);
         self.keeper.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
         let rings = self.membership.other_rings();
-        let mut shown = self.shared.other_rings.lock();
+        let mut shown = self.shared.cluster.other_rings.lock();
         for ring in rings.iter().filter(|ring| shown.iter().all(|known| known.ring_id != ring.ring_id)) {
             tracing::warn!("--join leads to another ring, {}, through {} at {}", ring.ring_id, ring.node, ring.peer);
         }
@@ -229,11 +229,11 @@ impl Control {
         let has_ring = self.shared.topology().layout().is_some();
         if !has_ring {
             // A node without a ring refuses all writes.
-            self.rings.writes_before = self.shared.counters.write_commands();
+            self.rings.writes_before = self.shared.telemetry.counters.write_commands();
         }
         let has_writes = has_ring
             && (self.membership.ring_has_writes()
-                || self.shared.counters.write_commands() > self.rings.writes_before
+                || self.shared.telemetry.counters.write_commands() > self.rings.writes_before
                 || self.shared.store.stats().curr_items > 0);
         let time_ms = now.cluster.0.max(self.shared.clock.latest().unix_ms());
         self.membership.set_activity(now.mono, time_ms, has_writes);
@@ -269,16 +269,16 @@ impl Control {
         let shared = &self.shared;
         let config = shared.topology().layout().map(|layout| layout.config.clone());
         shared.set_topology(Topology::default());
-        shared.synced_permille.store(0, Ordering::Relaxed);
+        shared.cluster.synced_permille.store(0, Ordering::Relaxed);
         shared.flush_sync.forget();
         self.copies.clear();
         let slots: Vec<Slot> = config.iter().flat_map(|config| &config.members).map(|member| member.slot).collect();
-        for queue in [&shared.hints, &shared.repairs] {
+        for queue in [&shared.repair.hints, &shared.repair.queue] {
             let mut queue = queue.lock();
             slots.iter().for_each(|slot| queue.forget(*slot));
         }
-        shared.hint_gaps.lock().clear();
-        *shared.agreements.lock() = Agreements::default();
+        shared.repair.hint_gaps.lock().clear();
+        *shared.repair.agreements.lock() = Agreements::default();
         self.repair = AntiEntropy::new(Arc::clone(shared));
         self.calls.clear();
         self.peers.forget_absent();

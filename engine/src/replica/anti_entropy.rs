@@ -49,7 +49,7 @@ pub(crate) fn answer(
             lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
         ),
         AntiEntropyQuery::Start(partitions) => {
-            let mut suspects = shared.hint_gaps.lock();
+            let mut suspects = shared.repair.hint_gaps.lock();
             let shared_partitions =
                 partitions.into_iter().filter(|of| check_comparable(shared, topology, sender, *of).is_ok());
             suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
@@ -73,7 +73,7 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
     let partition = agreed.partition;
     check_comparable(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
-    if shared.has_queued_for(sender.slot, partition) {
+    if shared.repair.has_queued_for(sender.slot, partition) {
         // Entries on their way would look missing, and go out twice.
         return Err(Refusal::Busy);
     }
@@ -172,7 +172,7 @@ pub(crate) fn queue_repairs(
     let mut tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
     tokens.sort_unstable();
     let found = shared.store.keys_of(partition, &tokens);
-    let mut repairs = shared.repairs.lock();
+    let mut repairs = shared.repair.queue.lock();
     for (key, version) in found {
         let authors = [Some(version.stamp.slot()), version.ballot.holder()];
         let is_made_here = topology.me().is_some_and(|me| authors.contains(&Some(me)));
@@ -188,5 +188,5 @@ pub(crate) fn queue_repairs(
 
 /// Whether the repair queue has space for the entries that a list may find missing.
 pub(crate) fn can_queue_repairs(shared: &Shared) -> bool {
-    shared.repairs.lock().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
+    shared.repair.queue.lock().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
 }

@@ -33,7 +33,7 @@ fn start_of(shared: &Shared, topology: &Topology, member: &RingMember) -> u64 {
     if Some(member.slot) == topology.me() {
         return shared.settings().generation;
     }
-    shared.ping_reports.get(member.name.as_str()).map_or(0, |report| report.generation)
+    shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.generation)
 }
 
 /// `config get ring`: see [`ring_text`].
@@ -51,11 +51,12 @@ pub(crate) fn advertised_ring(shared: &Shared) -> Response {
 fn advertised_member(shared: &Shared, topology: &Topology, member: &RingMember) -> MemberHealth {
     let client = client_address(shared, topology, member);
     if Some(member.slot) == topology.me() {
-        let synced_permille = shared.synced_permille.load(Ordering::Relaxed);
+        let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
         return MemberHealth { client, state: MemberState::Alive, synced_permille };
     }
     let state = topology.peer(member.slot).map(|peer| peer.state).unwrap_or_default();
-    let synced_permille = shared.ping_reports.get(member.name.as_str()).map_or(0, |report| report.synced_permille);
+    let synced_permille =
+        shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.synced_permille);
     MemberHealth { client, state, synced_permille }
 }
 
@@ -65,7 +66,7 @@ fn client_address(shared: &Shared, topology: &Topology, member: &RingMember) -> 
     let (ip, port) = if Some(member.slot) == topology.me() {
         (shared.settings().peer.ip(), shared.settings().advertised_client_port)
     } else {
-        let port = shared.ping_reports.get(member.name.as_str())?.client_port;
+        let port = shared.cluster.ping_reports.get(member.name.as_str())?.client_port;
         (topology.peer(member.slot)?.address.ip(), port)
     };
     let is_reachable = port != 0 && !(ip.is_loopback() && shared.settings().serves_other_hosts);

@@ -97,26 +97,26 @@ pub fn hot_keys(shared: &Shared, keys_max: usize) -> Vec<HotKey> {
 
 /// Returns get hits, get misses and the store's statistics: a cheap subset of [`node_stats`].
 pub fn reads_and_store_stats(shared: &Shared) -> (u64, u64, StoreStats) {
-    let counters = shared.counters.sums();
+    let counters = shared.telemetry.counters.sums();
     (counters.get_hits.value(), counters.get_misses.value(), shared.store.stats())
 }
 
 /// Takes a snapshot of the node's statistics.
 pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let topology = shared.topology();
-    let counters = shared.counters.sums();
+    let counters = shared.telemetry.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
-    let other_rings = shared.other_rings.lock().len();
+    let other_rings = shared.cluster.other_rings.lock().len();
     let (partitions, partitions_led) = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
-    let repairs = shared.repairs.lock();
+    let repairs = shared.repair.queue.lock();
     let repairs = (repairs.len(), repairs.bytes(), REPAIR_QUEUE_BYTES_MAX);
     NodeStats {
         namespaces: shared.namespace_reports(total),
         counters,
         store: shared.store.stats(),
         disks: shared.store.disk_stats(),
-        process: **shared.process.load(),
+        process: **shared.telemetry.process.load(),
         hints: hint_stats(shared, now),
         repairs,
         epoch: topology.epoch().0,
@@ -134,7 +134,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
 }
 
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
-    let hints = shared.hints.lock();
+    let hints = shared.repair.hints.lock();
     let (memory, disk) = hints.limits();
     HintStats {
         count: (hints.len() as u64, hints.on_disk_len()),

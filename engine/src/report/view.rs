@@ -161,7 +161,7 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         node: shared.settings().name.to_string(),
         levels: shared.levels_view(&topology),
         waiting: shared.waiting().map(|waiting| waiting.to_string()),
-        other_rings: shared.other_rings.lock().clone(),
+        other_rings: shared.cluster.other_rings.lock().clone(),
         members: Vec::new(),
     };
     if let Some(layout) = topology.layout() {
@@ -181,7 +181,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
     let peer = topology.peer(member.slot);
     let state = if mine { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
     let report = if mine {
-        let synced_permille = shared.synced_permille.load(Ordering::Relaxed);
+        let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
         PingReport {
             generation: settings.generation,
             epoch: topology.epoch(),
@@ -192,7 +192,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
             admin_port: settings.advertised_admin_port,
         }
     } else {
-        shared.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
+        shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
     };
     let address = if mine { Some(settings.peer) } else { peer.map(|peer| peer.address) };
     let at = |port: Option<u16>| match (address, port) {

@@ -11,16 +11,16 @@ use crate::cluster::availability::Availability;
 impl Shared {
     /// What the ring can do with the members that are up.
     pub fn availability(&self) -> Arc<Availability> {
-        self.availability.load_full()
+        self.cluster.availability.load_full()
     }
 
     pub(crate) fn set_availability(&self, availability: Availability) {
-        self.availability.store(Arc::new(availability));
+        self.cluster.availability.store(Arc::new(availability));
     }
 
     /// Whether all copies of this node are complete.
     pub fn is_synced(&self) -> bool {
-        self.topology().me().is_some() && self.synced_permille.load(Ordering::Relaxed) == 1000
+        self.topology().me().is_some() && self.cluster.synced_permille.load(Ordering::Relaxed) == 1000
     }
 
     /// Whether this node is a full member of the ring with all its data: then it owns what it takes over.
@@ -33,7 +33,7 @@ impl Shared {
 
     /// Whether another member has reported complete copies for this ring config.
     pub(crate) fn has_synced(&self, member: &RingMember, layout: &Layout) -> bool {
-        let report = self.ping_reports.get(member.name.as_str());
+        let report = self.cluster.ping_reports.get(member.name.as_str());
         report.is_some_and(|report| report.synced_permille == 1000 && report.epoch == layout.config.epoch)
     }
 }

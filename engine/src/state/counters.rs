@@ -55,7 +55,7 @@ pub struct StatInputs<'a> {
 impl<'a> StatInputs<'a> {
     /// Sums the counters of all threads and the statistics of all shards.
     pub fn new(shared: &'a Shared, now: UnixMillis) -> Self {
-        Self { shared, now, counters: shared.counters.sums(), store: shared.store.stats() }
+        Self { shared, now, counters: shared.telemetry.counters.sums(), store: shared.store.stats() }
     }
 }
 
@@ -192,7 +192,7 @@ counters! {
     } own {
         /// Cluster time minus the node's own clock.
         ("clock_offset_ms", "memring_clock_offset_seconds")
-            = Millis(|node| node.shared.clock_offset_ms.load(Ordering::Relaxed));
+            = Millis(|node| node.shared.cluster.clock_offset_ms.load(Ordering::Relaxed));
         /// Ring config version. 0 means no ring.
         ("ring_epoch", "memring_ring_epoch") = PerNode(|node| node.shared.topology().epoch().0);
         /// Memory that the limit covers.
@@ -227,20 +227,20 @@ counters! {
         /// Partitions declared complete although too few complete copies were left.
         ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
         /// Hints in memory.
-        ("hints", _) = Summed(|node| node.shared.hints.lock().len() as u64);
+        ("hints", _) = Summed(|node| node.shared.repair.hints.lock().len() as u64);
         /// Bytes of hints in memory.
-        ("hint_bytes", _) = Summed(|node| node.shared.hints.lock().bytes() as u64);
+        ("hint_bytes", _) = Summed(|node| node.shared.repair.hints.lock().bytes() as u64);
         /// Hints lost because the limit was reached or the disk failed.
-        ("hints_dropped", "memring_hints_dropped_total") = Summed(|node| node.shared.hints.lock().dropped());
+        ("hints_dropped", "memring_hints_dropped_total") = Summed(|node| node.shared.repair.hints.lock().dropped());
         /// Hints delivered.
         ("hints_replayed", "memring_hints_replayed_total") counted in hints_replayed;
         /// Hints on disk, or about to be written.
-        ("hints_on_disk", _) = Summed(|node| node.shared.hints.lock().on_disk_len());
+        ("hints_on_disk", _) = Summed(|node| node.shared.repair.hints.lock().on_disk_len());
         /// Bytes of hints on disk.
-        ("hint_disk_bytes", _) = Summed(|node| node.shared.hints.lock().disk_bytes());
+        ("hint_disk_bytes", _) = Summed(|node| node.shared.repair.hints.lock().disk_bytes());
         /// Hint files with unexpected content.
         ("hint_segments_bad", "memring_hint_segments_bad_total")
-            = Summed(|node| node.shared.hints.lock().bad_segments());
+            = Summed(|node| node.shared.repair.hints.lock().bad_segments());
         /// Partitions compared with another replica.
         ("partitions_compared", "memring_partitions_compared_total") counted in partitions_compared;
         /// Compared partitions that differed.
@@ -248,10 +248,10 @@ counters! {
         /// Copies emptied on return, because others had forgotten deletions.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.
-        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repairs.lock().len() as u64);
+        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.queue.lock().len() as u64);
         /// Partitions that differ or may differ between replicas.
         ("repairs_pending", "memring_repairs_pending")
-            = Summed(|node| node.shared.repairs_pending.load(Ordering::Relaxed) as u64);
+            = Summed(|node| node.shared.repair.pending.load(Ordering::Relaxed) as u64);
         /// Entries sent to replicas that lacked them.
         ("repairs_sent", "memring_repairs_sent_total") counted in repairs_sent;
         /// Bytes of keys and values copied from other nodes.
@@ -259,13 +259,13 @@ counters! {
         /// Bytes of keys and values sent as repairs.
         ("repair_bytes", "memring_repair_sent_bytes_total") counted in repair_bytes;
         /// Bytes of large values that are being received.
-        ("large_bytes_in", _) = Summed(|node| node.shared.process.load().large_bytes_in);
+        ("large_bytes_in", _) = Summed(|node| node.shared.telemetry.process.load().large_bytes_in);
         /// Bytes of large values that are being sent.
-        ("large_bytes_out", _) = Summed(|node| node.shared.process.load().large_bytes_out);
+        ("large_bytes_out", _) = Summed(|node| node.shared.telemetry.process.load().large_bytes_out);
         /// Large values reported as misses because the send limit was reached.
         ("large_reads_missed", "memring_large_reads_missed_total") = SinceReset(|process| process.large_reads_missed);
         /// Links to peers closed because too much data waited.
-        ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.process.load().links_given_up);
+        ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.telemetry.process.load().links_given_up);
         /// Connections refused because there were too many from one address.
         ("rejected_by_address", _) = SinceReset(|process| process.rejected_by_address);
         /// Logins that waited, after many failed ones from the same address.
@@ -279,9 +279,9 @@ counters! {
         /// Clients closed because they did not read their replies.
         ("slow_readers_closed", _) = SinceReset(|process| process.slow_readers_closed);
         /// Bytes of replies that clients have not read yet.
-        ("unsent_reply_bytes", _) = Summed(|node| node.shared.process.load().unsent_reply_bytes);
+        ("unsent_reply_bytes", _) = Summed(|node| node.shared.telemetry.process.load().unsent_reply_bytes);
         /// Bytes of requests that have not arrived completely.
-        ("unfinished_request_bytes", _) = Summed(|node| node.shared.process.load().unfinished_request_bytes);
+        ("unfinished_request_bytes", _) = Summed(|node| node.shared.telemetry.process.load().unfinished_request_bytes);
         /// Partitions that the last paced flush has flushed.
         ("flush_over_partitions", _) = PerNode(|node| node.shared.flush().paced_partitions(node.now).into());
         /// Partitions that a paced flush still has to flush.

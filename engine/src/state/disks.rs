@@ -35,7 +35,7 @@ impl Shared {
 
     /// As [`Shared::restore`], for items whose values are on disk.
     pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
-        self.restored.store(true, Ordering::Relaxed);
+        self.lifecycle.restored.store(true, Ordering::Relaxed);
         for Stub { key, version, item, at } in stubs {
             self.clock.observe(version.stamp);
             if let (Ok(key), false) = (KeyRef::new(&key), item.expiry.is_past(now)) {

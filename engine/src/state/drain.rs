@@ -46,16 +46,16 @@ impl DrainView {
 impl Shared {
     /// Returns this node's progress in leaving the ring.
     pub fn drain_view(&self) -> DrainView {
-        self.departure.lock().0.clone()
+        self.lifecycle.departure.lock().0.clone()
     }
 
     /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
     pub fn may_stop(&self) -> bool {
-        self.departure.lock().1
+        self.lifecycle.departure.lock().1
     }
 
     pub(crate) fn note_departure(&self, state: DrainState, (left, total): (usize, usize), may_stop: bool) {
-        *self.departure.lock() = (DrainView::of(state, left, total), may_stop);
+        *self.lifecycle.departure.lock() = (DrainView::of(state, left, total), may_stop);
     }
 
     /// Why this node should not leave the ring now, unless that is forced; `None` if it may.

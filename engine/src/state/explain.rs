@@ -12,14 +12,14 @@ impl Shared {
     pub fn key_report(&self, topology: &Topology, now: UnixMillis, key: &Key) -> KeyReport {
         let report = self.store.explain(now, key);
         let removal = report.removal.map(|event| match event.kind {
-            KeyEventKind::Deleted if self.dropped_keys.contains(key, event.at_ms) => {
+            KeyEventKind::Deleted if self.telemetry.dropped_keys.contains(key, event.at_ms) => {
                 KeyEvent { kind: KeyEventKind::Dropped, ..event }
             }
             _ => event,
         });
         KeyReport {
             removal,
-            failed_write: self.failed_writes.latest(key),
+            failed_write: self.telemetry.failed_writes.latest(key),
             is_synced: self.counts_in_quorum(topology, key.partition()),
             ..report
         }

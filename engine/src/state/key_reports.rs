@@ -23,11 +23,13 @@ const DROPPED_SLOTS: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct DroppedKeys(Box<[AtomicU64]>);
 
-impl DroppedKeys {
-    pub(super) fn new() -> Self {
+impl Default for DroppedKeys {
+    fn default() -> Self {
         Self((0..DROPPED_SLOTS).map(|_| AtomicU64::new(0)).collect())
     }
+}
 
+impl DroppedKeys {
     #[cold]
     pub(crate) fn note(&self, key: &Key, tombstone: Stamp) {
         self.slot(key).store(key.digest().token().0 ^ tombstone.unix_ms(), Ordering::Relaxed);

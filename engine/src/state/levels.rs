@@ -49,7 +49,7 @@ impl Shared {
 
     /// Replaces the levels for the requests that start from now on.
     pub fn set_levels(&self, levels: Levels) {
-        self.allowed_single_copies.store(self.has_allowed_single_copies(), Ordering::Relaxed);
+        self.levels.allowed_single_copies.store(self.has_allowed_single_copies(), Ordering::Relaxed);
         self.levels.replace(levels);
     }
 
@@ -58,7 +58,7 @@ impl Shared {
         let (levels, topology) = (self.levels(), self.topology());
         let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
         let allows = levels.sloppy || prefixes.any(|prefix| self.write_level(&topology, prefix).is_one());
-        allows || self.allowed_single_copies.load(Ordering::Relaxed)
+        allows || self.levels.allowed_single_copies.load(Ordering::Relaxed)
     }
 
     /// The read level for a key.

@@ -54,6 +54,8 @@ pub(crate) struct LiveLevels {
     /// Loading the current namespaces costs an atomic exchange, which nodes that never change them need not pay.
     initial_namespaces: Vec<Namespace>,
     current: ArcSwap<Levels>,
+    /// Whether levels that were replaced let one replica acknowledge a write.
+    pub(super) allowed_single_copies: AtomicBool,
 }
 
 impl LiveLevels {
@@ -67,6 +69,7 @@ impl LiveLevels {
             are_namespaces_replaced: AtomicBool::default(),
             initial_namespaces: levels.namespaces.clone(),
             current: ArcSwap::from_pointee(levels.clone()),
+            allowed_single_copies: AtomicBool::default(),
         };
         live.replace(levels);
         live

@@ -5,6 +5,7 @@
 pub(crate) mod addresses;
 mod availability;
 pub(crate) mod counters;
+mod crawler;
 mod demand;
 pub(crate) mod details;
 mod disks;
@@ -22,6 +23,7 @@ mod portion;
 mod prefix_support;
 mod prefixes;
 mod process;
+mod repair;
 pub(crate) mod roles;
 pub mod saved;
 mod saved_copies;
@@ -30,23 +32,23 @@ pub mod snapshot;
 pub(crate) mod topology;
 mod wall_clock;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Cache, Guard};
 use dashmap::DashMap;
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::Partition;
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{Slot, Stamp};
 use parking_lot::Mutex;
 
 use self::addresses::ALWAYS;
 pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
 use self::counters::CounterSets;
 pub use self::counters::{Counter, Counters, OWN_STATS, OwnStat, StatInputs, StatSource};
+use self::crawler::CrawlerState;
 use self::demand::PartitionDemand;
 use self::details::DetailStats;
 pub use self::drain::{DrainState, DrainView};
@@ -63,6 +65,8 @@ use self::peers::PeerHealth;
 pub use self::portion::MemoryPortion;
 use self::prefix_support::PrefixSupport;
 pub use self::process::ProcessStats;
+pub(crate) use self::repair::REPAIR_QUEUE_BYTES_MAX;
+use self::repair::RepairState;
 use self::roles::PartitionRoles;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
@@ -70,17 +74,12 @@ use self::topology::TopologyCache;
 pub use self::topology::{Layout, Topology};
 use crate::clock::HybridClock;
 use crate::cluster::availability::Availability;
-use crate::cluster::hints::Hints;
 use crate::cluster::membership::OtherRing;
-use crate::cluster::repair::Agreements;
 use crate::cluster::ring::WaitReason;
 use crate::store::{Store, StoreConfig};
 
 /// A map between threads with the same order in every run.
 pub(crate) type SharedMap<K, V> = DashMap<K, V, std::hash::BuildHasherDefault<std::hash::DefaultHasher>>;
-
-/// The memory limit of the repair queue: some 100,000 short keys. Later comparisons find again what did not fit.
-pub(crate) const REPAIR_QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// What a node has reported about itself in its last ping.
 #[derive(Clone, Debug, Default)]
@@ -98,25 +97,11 @@ pub(crate) struct PingReport {
 pub struct Shared {
     settings: Settings,
     pub(crate) levels: LiveLevels,
-    allowed_single_copies: AtomicBool,
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) roles: PartitionRoles,
     pub(crate) flush_sync: FlushSync,
-    pub(crate) prefix_support: PrefixSupport,
     pub(crate) demand: PartitionDemand,
-    pub(crate) hints: Mutex<Hints>,
-    /// What other replicas were found to lack. These entries are kept and sent like hints, but at their own pace, and
-    /// an evicted entry is dropped.
-    pub(crate) repairs: Mutex<Hints>,
-    /// The replicas and partitions for which a hint was dropped, and which anti-entropy must therefore compare.
-    pub(crate) hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
-    /// Up to which stamp other replicas agree with this one.
-    pub(crate) agreements: Mutex<Agreements>,
-    /// Partitions that are due for a comparison because of a known risk, or that differ.
-    pub(crate) repairs_pending: AtomicUsize,
-    pub(crate) counters: CounterSets,
-    pub(crate) namespace_reads: NamespaceSets,
     topology: Arc<ArcSwap<Topology>>,
     /// The version of the current topology, which [`Shared::is_current`] compares with a thread's cached one.
     topology_version: AtomicU64,
@@ -127,44 +112,61 @@ pub struct Shared {
     pub(crate) running_until: AtomicU64,
     /// The health of peers, as seen in this node's own traffic.
     pub(crate) peers: PeerHealth,
+    pub(crate) repair: RepairState,
+    pub(crate) cluster: ClusterState,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) crawler: CrawlerState,
+    pub(crate) telemetry: Telemetry,
+}
+
+/// What this node knows about the cluster besides the topology. The control thread writes nearly all of it.
+#[derive(Default)]
+pub(crate) struct ClusterState {
     /// The last ping report of each node, by name.
     pub(crate) ping_reports: SharedMap<String, PingReport>,
+    pub(crate) synced_permille: AtomicU16,
     /// The version of the last node list that clients were given.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
+    pub(crate) prefix_support: PrefixSupport,
+    availability: ArcSwap<Availability>,
+    /// What this node waits for while it has no ring and wants one.
+    pub(crate) waiting: ArcSwapOption<WaitReason>,
+    /// The other rings that `--join` leads to.
+    pub(crate) other_rings: Mutex<Vec<OtherRing>>,
+    /// How far the clients' wall clock is ahead of cluster time: see `wall_clock`.
+    pub(crate) wall_ahead_ms: AtomicI64,
+    /// How far that clock is ahead of this node's own.
+    pub(crate) clock_offset_ms: AtomicI64,
+}
+
+/// The state of this process's start and stop.
+#[derive(Default)]
+pub(crate) struct Lifecycle {
+    /// Whether the store has items of the process's last run.
+    pub(crate) restored: AtomicBool,
+    /// What the last run knew of the copies that it saved, until the control thread starts.
+    pub(crate) saved: Mutex<Option<SavedCopies>>,
+    /// A client has requested a drain, and the control thread has not started it yet.
+    pub(crate) drain_requested: AtomicBool,
+    departure: Mutex<(DrainView, bool)>,
+    pub(crate) stopping: AtomicBool,
+}
+
+/// What is recorded for `stats`, metrics, `explain` and `watch`.
+#[derive(Default)]
+pub(crate) struct Telemetry {
+    pub(crate) counters: CounterSets,
+    pub(crate) namespace_reads: NamespaceSets,
     pub(crate) process: ArcSwap<ProcessStats>,
     /// The process's statistics at the last `stats reset`, which later values are relative to.
     pub(crate) process_at_reset: ArcSwap<ProcessStats>,
     pub(crate) details: DetailStats,
     pub(crate) failed_writes: FailedWrites,
     pub(crate) dropped_keys: DroppedKeys,
-    /// Whether the store looks for expired items.
-    pub(crate) crawler_enabled: AtomicBool,
-    /// Whether a client's crawl is running.
-    pub(crate) crawling: AtomicBool,
-    /// The number of crawls that clients have started.
-    pub(crate) crawls: AtomicU64,
-    pub(crate) stopping: AtomicBool,
-    departure: Mutex<(DrainView, bool)>,
-    availability: ArcSwap<Availability>,
-    /// A client has requested a drain, and the control thread has not started it yet.
-    pub(crate) drain_requested: AtomicBool,
-    /// How far the clients' wall clock is ahead of cluster time: see `wall`.
-    pub(crate) wall_ahead_ms: AtomicI64,
-    /// How far that clock is ahead of this node's own.
-    pub(crate) clock_offset_ms: AtomicI64,
-    pub(crate) synced_permille: AtomicU16,
-    /// What this node waits for while it has no ring and wants one.
-    pub(crate) waiting: ArcSwapOption<WaitReason>,
-    /// The other rings that `--join` leads to.
-    pub(crate) other_rings: Mutex<Vec<OtherRing>>,
     /// Bits of the kinds of events that somebody watches.
     watched: AtomicU8,
     /// Whether the warning about values that are too large has been logged.
     logged_too_large: AtomicBool,
-    /// Whether the store has items of the process's last run.
-    pub(crate) restored: AtomicBool,
-    /// What the last run knew of the copies that it saved, until the control thread starts.
-    pub(crate) saved: Mutex<Option<SavedCopies>>,
 }
 
 impl Shared {
@@ -182,50 +184,23 @@ impl Shared {
             store: Store::with_namespaces(config, &prefixes),
             shares: Mutex::default(),
             levels: LiveLevels::new(settings.levels()),
-            allowed_single_copies: AtomicBool::new(false),
             clock: HybridClock::default(),
             roles: PartitionRoles::new(),
             flush_sync: FlushSync::new(),
-            prefix_support: PrefixSupport::default(),
             demand: PartitionDemand::new(),
-            hints: Mutex::new(match settings.hint_disk_bytes {
-                0 => Hints::new(settings.hint_memory_bytes),
-                disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
-            }),
-            repairs: Mutex::new(Hints::new(REPAIR_QUEUE_BYTES_MAX)),
-            hint_gaps: Mutex::default(),
-            agreements: Mutex::default(),
-            repairs_pending: AtomicUsize::new(0),
-            counters: CounterSets::default(),
-            namespace_reads: NamespaceSets::new(settings.namespaces.len()),
+            repair: RepairState::new(&settings),
+            cluster: ClusterState::default(),
+            lifecycle: Lifecycle::default(),
+            crawler: CrawlerState::default(),
+            telemetry: Telemetry {
+                namespace_reads: NamespaceSets::new(settings.namespaces.len()),
+                ..Telemetry::default()
+            },
             topology: Arc::default(),
             topology_version: AtomicU64::new(0),
             addresses: Arc::default(),
             running_until: AtomicU64::new(ALWAYS),
             peers: PeerHealth::default(),
-            ping_reports: SharedMap::default(),
-            advertised_list: Mutex::default(),
-            process: ArcSwap::default(),
-            process_at_reset: ArcSwap::default(),
-            details: DetailStats::default(),
-            failed_writes: FailedWrites::default(),
-            dropped_keys: DroppedKeys::new(),
-            crawler_enabled: AtomicBool::new(true),
-            crawling: AtomicBool::new(false),
-            crawls: AtomicU64::new(0),
-            stopping: AtomicBool::new(false),
-            departure: Mutex::default(),
-            availability: ArcSwap::default(),
-            drain_requested: AtomicBool::new(false),
-            wall_ahead_ms: AtomicI64::new(0),
-            clock_offset_ms: AtomicI64::new(0),
-            synced_permille: AtomicU16::new(0),
-            waiting: ArcSwapOption::empty(),
-            other_rings: Mutex::default(),
-            watched: AtomicU8::new(WatchKinds::NONE.bits()),
-            logged_too_large: AtomicBool::new(false),
-            restored: AtomicBool::new(false),
-            saved: Mutex::default(),
             settings,
         };
         shared.reload_shares(&shared.settings.namespaces);
@@ -280,12 +255,12 @@ impl Shared {
 
     /// Publishes the server's statistics of the process, for `stats`.
     pub fn set_process_stats(&self, stats: ProcessStats) {
-        self.process.store(Arc::new(stats));
+        self.telemetry.process.store(Arc::new(stats));
     }
 
     /// Logs the first value that is too large, because memcached's limit is higher.
     pub(crate) fn log_too_large(&self) {
-        if !self.logged_too_large.swap(true, Ordering::Relaxed) {
+        if !self.telemetry.logged_too_large.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 "a value was refused as too large: a key and its value may have {} bytes together (-I, --max-item-size); \
                  stats counts further refusals as store_too_large",
@@ -296,53 +271,38 @@ impl Shared {
 
     /// Whether `lru_crawler` has not been switched off.
     pub fn is_crawler_enabled(&self) -> bool {
-        self.crawler_enabled.load(Ordering::Relaxed)
+        self.crawler.is_enabled()
     }
 
     /// Makes nodes give events of these kinds, and of no others.
     pub fn set_watched(&self, kinds: WatchKinds) {
-        self.watched.store(kinds.bits(), Ordering::Relaxed);
+        self.telemetry.watched.store(kinds.bits(), Ordering::Relaxed);
         self.store.watch_evictions(kinds.has(WatchKinds::EVICTIONS));
     }
 
     /// Which kinds of events are wanted.
     pub fn watched(&self) -> WatchKinds {
-        WatchKinds::from_bits(self.watched.load(Ordering::Relaxed))
+        WatchKinds::from_bits(self.telemetry.watched.load(Ordering::Relaxed))
     }
 
     /// Whether clients may use this node: it has a topology and is not leaving.
     pub fn is_ready(&self) -> bool {
-        self.topology().me().is_some() && !self.stopping.load(Ordering::Relaxed)
-    }
-
-    /// Records that a replica has missed a write: with a hint or, if the hints are full, by marking the partition for
-    /// comparison.
-    pub(crate) fn keep_hint(&self, target: Slot, key: &Key, version: Version) {
-        let kept = self.hints.lock().keep(target, key, version);
-        if !kept {
-            self.hint_gaps.lock().insert((target, key.partition()));
-        }
+        self.topology().me().is_some() && !self.lifecycle.stopping.load(Ordering::Relaxed)
     }
 
     /// Whether some hints are only in memory although the disk has space: see
     /// [`Control::save_hints`](crate::control::Control::save_hints).
     pub fn has_unsaved_hints(&self) -> bool {
-        self.hints.lock().is_unsaved()
+        self.repair.hints.lock().is_unsaved()
     }
 
     /// Records that another replica has all of this node's entries of a partition, up to a stamp.
     pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
         // Held until the store has the result: two threads must not report in the wrong order.
-        let mut agreements = self.agreements.lock();
+        let mut agreements = self.repair.agreements.lock();
         if let Some(settled) = agreements.set_agreed(partition, other, upto) {
             self.store.set_settled(partition, settled);
         }
-    }
-
-    /// Whether any hint or repair of a partition is queued for `target`.
-    pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
-        let repairs = self.repairs.lock().has_any(target, partition);
-        repairs || self.hints.lock().has_any(target, partition)
     }
 
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
@@ -355,12 +315,12 @@ impl Shared {
 
     /// What this node waits for while it has no ring and wants one.
     pub fn waiting(&self) -> Option<Arc<WaitReason>> {
-        self.waiting.load_full()
+        self.cluster.waiting.load_full()
     }
 
     pub(crate) fn set_waiting(&self, waiting: Option<WaitReason>) {
-        if self.waiting.load().as_deref() != waiting.as_ref() {
-            self.waiting.store(waiting.map(Arc::new));
+        if self.cluster.waiting.load().as_deref() != waiting.as_ref() {
+            self.cluster.waiting.store(waiting.map(Arc::new));
         }
     }
 

@@ -51,7 +51,7 @@ impl NamespaceReads {
 }
 
 /// The reads of all workers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct NamespaceSets {
     namespaces: usize,
     workers: Mutex<BTreeMap<u16, Arc<NamespaceReads>>>,
@@ -128,7 +128,8 @@ impl Shared {
         let namespaces = &self.settings().namespaces;
         let (held, shares) = (self.store.namespace_stats(), self.shares());
         let of = |number: usize| {
-            let (hits, misses) = if namespaces.is_empty() { total } else { self.namespace_reads.sums(number) };
+            let (hits, misses) =
+                if namespaces.is_empty() { total } else { self.telemetry.namespace_reads.sums(number) };
             let prefix = number.checked_sub(1).map(|index| namespaces[index].prefix.clone());
             let share = number.checked_sub(1).map_or(MemoryShare::NONE, |index| shares[index]);
             NamespaceReport { prefix, hits, misses, held: held[number], share }

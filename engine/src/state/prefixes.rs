@@ -34,7 +34,7 @@ impl Shared {
         self.merge_prefixes(&request.table);
         let own = self.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
-        let support = self.topology().layout().map(|layout| self.prefix_support.of_members(&layout.config));
+        let support = self.topology().layout().map(|layout| self.cluster.prefix_support.of_members(&layout.config));
         // The flush state is read after the table, so that it covers what the table has dropped for it.
         let (flush, latest) = (self.store.flush(), self.clock.latest());
         Box::new(PrefixReply { table, flush, latest, support: support.unwrap_or_default() })

@@ -266,7 +266,7 @@ impl<'a> SectionLoader<'a> {
         };
         if outcome.is_ok() {
             shared.clock.observe(saved.latest);
-            *shared.saved.lock() = Some(saved);
+            *shared.lifecycle.saved.lock() = Some(saved);
         } else {
             Partition::all().for_each(|partition| shared.store.clear_partition(partition));
         }

@@ -118,7 +118,7 @@ impl Shared {
     /// later are evicted later.
     pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
         debug_assert!(self.topology().layout().is_none(), "a ring has been found already");
-        self.restored.store(true, Ordering::Relaxed);
+        self.lifecycle.restored.store(true, Ordering::Relaxed);
         let mut restored = RestoreStats::default();
         while !page.is_empty() {
             let (key, entry, reads) = take(&mut page, value).ok_or(BadPage)?;
@@ -142,7 +142,7 @@ impl Shared {
     /// At its first ring config a node without other members keeps the restored items. Otherwise it drops them, because
     /// the others have answered meanwhile.
     pub(crate) fn keep_or_drop_restored(&self, is_alone: bool) {
-        if self.restored.swap(false, Ordering::Relaxed) && !is_alone {
+        if self.lifecycle.restored.swap(false, Ordering::Relaxed) && !is_alone {
             tracing::warn!("dropping the items kept from the last run: the ring has other members with newer data");
             Partition::all().for_each(|partition| self.store.clear_partition(partition));
         }

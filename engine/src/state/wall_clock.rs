@@ -13,7 +13,7 @@ use super::Shared;
 impl Shared {
     /// How far the wall clock is ahead of cluster time.
     pub fn wall_ahead(&self) -> WallOffset {
-        WallOffset(self.wall_ahead_ms.load(Ordering::Relaxed))
+        WallOffset(self.cluster.wall_ahead_ms.load(Ordering::Relaxed))
     }
 
     /// Returns a function that converts the exptimes that clients send at `now`.

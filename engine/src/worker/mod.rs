@@ -80,8 +80,8 @@ impl Worker {
             timers.insert(Mono(0), Timer::Replay);
         }
         Self {
-            counters: shared.counters.of_worker(number),
-            namespace_reads: shared.namespace_reads.of_worker(number),
+            counters: shared.telemetry.counters.of_worker(number),
+            namespace_reads: shared.telemetry.namespace_reads.of_worker(number),
             topology: None,
             calls: Calls::new(number, shared.peers.replies_of(number)),
             shared,
@@ -265,7 +265,7 @@ impl Worker {
     #[inline(always)]
     fn fast_path(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
         // A trace must show each request.
-        if self.shared.watched() != WatchKinds::NONE || self.shared.details.is_on() || trace::is_on() {
+        if self.shared.watched() != WatchKinds::NONE || self.shared.telemetry.details.is_on() || trace::is_on() {
             return None;
         }
         if !self.shared.has_run_recently(now.mono) {

@@ -68,7 +68,7 @@ pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
 
 pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
-    let (stats, counters) = (shared.store.class_stats(now), shared.counters.sums());
+    let (stats, counters) = (shared.store.class_stats(now), shared.telemetry.counters.sums());
     for (number, class) in numbered(&stats).filter(|(_, class)| class.used > 0) {
         let counters = counters.class(number);
         let mut put = |name: &str, value: u64| lines.push((Cow::Owned(format!("{number}:{name}")), value.to_string()));

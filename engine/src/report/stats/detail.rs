@@ -9,8 +9,8 @@ use crate::state::details::PrefixCounts;
 /// `stats detail on|off|dump`.
 pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
     match word {
-        Some(b"on") => shared.details.set_on(true),
-        Some(b"off") => shared.details.set_on(false),
+        Some(b"on") => shared.telemetry.details.set_on(true),
+        Some(b"off") => shared.telemetry.details.set_on(false),
         Some(b"dump") => return dump(shared),
         _ => return Response::Failed(ErrorReply::StatsDetailUsage),
     }
@@ -19,7 +19,7 @@ pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
 
 fn dump(shared: &Shared) -> Response {
     let mut out = BytesMut::new();
-    shared.details.each(|prefix, PrefixCounts { gets, hits, sets, deletes }| {
+    shared.telemetry.details.each(|prefix, PrefixCounts { gets, hits, sets, deletes }| {
         out.put_slice(b"PREFIX ");
         out.put_slice(prefix);
         out.put_slice(format!(" get {gets} hit {hits} set {sets} del {deletes}\r\n").as_bytes());

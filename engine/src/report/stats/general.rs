@@ -97,7 +97,7 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
 }
 
 fn process_lines(shared: &Shared, lines: &mut ReportLines) {
-    let (process, before) = (shared.process.load(), shared.process_at_reset.load());
+    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
     let cpu = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
     put(lines, "pid", process.pid);
     put(lines, "uptime", process.uptime_s);
@@ -154,7 +154,7 @@ fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLin
 }
 
 fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
-    let (process, before) = (shared.process.load(), shared.process_at_reset.load());
+    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
     put(lines, "auth_cmds", process.auth_cmds.saturating_sub(before.auth_cmds));
     put(lines, "auth_errors", process.auth_errors.saturating_sub(before.auth_errors));
     if shared.settings().idle_timeout_s > 0 {
@@ -182,8 +182,8 @@ fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "slab_reassign_last_busy_status", "none");
     put(lines, "slab_reassign_running", 0);
     put(lines, "slabs_moved", 0);
-    put(lines, "lru_crawler_running", u8::from(shared.crawling.load(Ordering::Relaxed)));
-    put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawls.load(Ordering::Relaxed));
+    put(lines, "lru_crawler_running", u8::from(shared.crawler.is_crawling()));
+    put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawler.crawls.load(Ordering::Relaxed));
     for &name in THREADS {
         put(lines, name, 0);
     }
@@ -192,7 +192,7 @@ fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
 /// As in memcached, only with TLS.
 fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     if shared.settings().tls.cert.is_some() {
-        let process = shared.process.load();
+        let process = shared.telemetry.process.load();
         put(lines, "ssl_handshake_errors", process.tls_handshake_errors);
         put(lines, "ssl_proto_errors", process.tls_protocol_errors);
         put(lines, "time_since_server_cert_refresh", process.certificate_age_s);
@@ -226,7 +226,7 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
 
 /// Appends the statistics that only memring has.
 fn own_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
-    let (process, before) = (shared.process.load(), shared.process_at_reset.load());
+    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
     for own in OWN_STATS {
         let Some(name) = own.stat else { continue };
         match own.source {

@@ -76,7 +76,7 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 /// Returns the statistics that this node sends to a peer, for `stats cluster` or for the version of the node list.
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
-    let ListVersion { version, digest } = shared.advertised_list.lock().list;
+    let ListVersion { version, digest } = shared.cluster.advertised_list.lock().list;
     // Earlier releases read only the first 127 counts, so those of namespaces come last.
     counts.extend([(list_version::VERSION.to_owned(), version.into()), (list_version::DIGEST.to_owned(), digest)]);
     counts.extend(namespaces::counts(shared));
@@ -85,9 +85,9 @@ pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 
 /// Resets the counters to zero. Gauges and the statistics of the cluster stay.
 fn reset(shared: &Shared) {
-    shared.counters.reset();
+    shared.telemetry.counters.reset();
     shared.store.reset_stats();
-    shared.details.clear();
-    shared.crawls.store(0, std::sync::atomic::Ordering::Relaxed);
-    shared.process_at_reset.store(shared.process.load_full());
+    shared.telemetry.details.clear();
+    shared.crawler.crawls.store(0, std::sync::atomic::Ordering::Relaxed);
+    shared.telemetry.process_at_reset.store(shared.telemetry.process.load_full());
 }

@@ -27,7 +27,7 @@ pub struct NamespaceRow {
 }
 
 fn namespace_stats(shared: &Shared) -> Vec<NamespaceReport> {
-    let sums = shared.counters.sums();
+    let sums = shared.telemetry.counters.sums();
     shared.namespace_reports((sums.get_hits.value(), sums.get_misses.value()))
 }
 

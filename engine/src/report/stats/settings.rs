@@ -3,8 +3,6 @@
 //! Every line must have a value, because a scrape fails without one. A feature that memring lacks looks as in memcached
 //! when it is switched off.
 
-use std::sync::atomic::Ordering;
-
 use super::{ReportLines, put, yes_no};
 use crate::state::Shared;
 use crate::store::class_bytes;
@@ -29,7 +27,7 @@ fn word(text: &str) -> String {
 }
 
 fn front_lines(shared: &Shared, lines: &mut ReportLines) {
-    let (settings, process) = (shared.settings(), shared.process.load());
+    let (settings, process) = (shared.settings(), shared.telemetry.process.load());
     put(lines, "maxbytes", shared.store.limit_bytes());
     put(lines, "maxconns", process.max_connections);
     put(lines, "tcpport", settings.client_port);
@@ -46,7 +44,7 @@ fn front_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "num_threads", settings.workers);
     put(lines, "num_threads_per_udp", 0);
     put(lines, "stat_key_prefix", ":");
-    put(lines, "detail_enabled", yes_no(shared.details.is_on()));
+    put(lines, "detail_enabled", yes_no(shared.telemetry.details.is_on()));
     put(lines, "reqs_per_event", 0);
     put(lines, "cas_enabled", yes_no(settings.compat.cas_enabled));
     put(lines, "tcp_backlog", settings.compat.backlog);
@@ -64,7 +62,7 @@ fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "slab_automove_ratio", "0.00");
     put(lines, "slab_automove_window", 0);
     put(lines, "slab_chunk_max", 0);
-    put(lines, "lru_crawler", yes_no(shared.crawler_enabled.load(Ordering::Relaxed)));
+    put(lines, "lru_crawler", yes_no(shared.crawler.is_enabled()));
     put(lines, "lru_crawler_sleep", 0);
     put(lines, "lru_crawler_tocrawl", 0);
     put(lines, "tail_repair_time", 0);

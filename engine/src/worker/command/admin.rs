@@ -49,16 +49,15 @@ impl Commands {
     }
 
     pub(super) fn answer_crawler(&mut self, ctx: &mut Context<'_>, ticket: Ticket, what: Crawler) {
-        let enabled = &ctx.shared.crawler_enabled;
+        let crawler = &ctx.shared.crawler;
         let response = match what {
-            Crawler::Enable if enabled.swap(true, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerRuns),
-            Crawler::Disable if !enabled.swap(false, Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerStopped),
+            Crawler::Enable if !crawler.set_enabled(true) => Response::Failed(ErrorReply::CrawlerRuns),
+            Crawler::Disable if !crawler.set_enabled(false) => Response::Failed(ErrorReply::CrawlerStopped),
             Crawler::Enable | Crawler::Disable => Response::Ok,
-            Crawler::Crawl if !enabled.load(Ordering::Relaxed) => Response::Failed(ErrorReply::CrawlerDisabled),
+            Crawler::Crawl if !crawler.is_enabled() => Response::Failed(ErrorReply::CrawlerDisabled),
             Crawler::Crawl => {
                 // A crawl that already runs does the same.
-                if !ctx.shared.crawling.swap(true, Ordering::Relaxed) {
-                    ctx.shared.crawls.fetch_add(1, Ordering::Relaxed);
+                if crawler.start_crawl() {
                     let slots = ctx.shared.store.sweep_len();
                     self.start_task(ctx, StoreTask::Crawl(slots));
                 }
@@ -83,9 +82,9 @@ impl Commands {
                 let step = CRAWL_STEP.min(*left);
                 store.sweep(now, step);
                 *left -= step;
-                let done = *left == 0 || !ctx.shared.crawler_enabled.load(Ordering::Relaxed);
+                let done = *left == 0 || !ctx.shared.crawler.is_enabled();
                 if done {
-                    ctx.shared.crawling.store(false, Ordering::Relaxed);
+                    ctx.shared.crawler.end_crawl();
                 }
                 done
             }
@@ -110,7 +109,7 @@ pub(super) fn request_drain(ctx: &Context<'_>) -> Response {
     }
     // The control thread begins at its next tick.
     if ctx.shared.drain_view().state == DrainState::None {
-        ctx.shared.drain_requested.store(true, Ordering::Relaxed);
+        ctx.shared.lifecycle.drain_requested.store(true, Ordering::Relaxed);
     }
     Response::Ok
 }

@@ -84,7 +84,7 @@ impl Commands {
         let acked = Slots::from_slice(&[me]);
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
-            support.on_report(&ctx.shared.prefix_support.of_members(&layout.config));
+            support.on_report(&ctx.shared.cluster.prefix_support.of_members(&layout.config));
             ctx.shared.prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)

@@ -127,7 +127,7 @@ impl Commands {
         } else if let (Requester::Client(_) | Requester::Meta(_), Mutation::Store(_)) =
             (&write.parent.requester, &write.mutation)
         {
-            ctx.shared.failed_writes.note_unmet(&write.key, ctx.cluster_time());
+            ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
         }
         emit_write(ctx, &write, &end);
         let WriteOp { key, mutation, parent, .. } = write;
@@ -165,7 +165,7 @@ impl Commands {
             }
             Command::Store { verb, key, flags, exptime, value, .. } => {
                 ctx.tally.count_store(key.len(), value.len());
-                ctx.shared.details.note_store(key);
+                ctx.shared.telemetry.details.note_store(key);
                 let expiry = expiry(*exptime);
                 let (key, value) = ctx.owned_with_key(key, value);
                 let store = store_of(*verb, *flags, expiry, value);
@@ -181,7 +181,7 @@ impl Commands {
                 self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
             Command::Delete { key, .. } => {
-                ctx.shared.details.note_delete(key);
+                ctx.shared.telemetry.details.note_delete(key);
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
             }
@@ -275,12 +275,12 @@ impl Commands {
             RejectReason::TooLarge => {
                 ctx.counters.store_too_large.increment();
                 ctx.shared.log_too_large();
-                ctx.shared.failed_writes.note_too_large(&key.to_key(), ctx.cluster_time());
+                ctx.shared.telemetry.failed_writes.note_too_large(&key.to_key(), ctx.cluster_time());
             }
             RejectReason::NoMemory => ctx.counters.store_no_memory.increment(),
         }
         let key = key.to_key();
-        ctx.shared.details.note_store(key.as_bytes());
+        ctx.shared.telemetry.details.note_store(key.as_bytes());
         if removes {
             let mutation = Mutation::Remove(RemoveMutation::default());
             self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Refused(ticket, reason), None);

@@ -47,7 +47,7 @@ impl Commands {
             ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
             return;
         };
-        let AdvertisedList { list: advertised, queried_at } = *ctx.shared.advertised_list.lock();
+        let AdvertisedList { list: advertised, queried_at } = *ctx.shared.cluster.advertised_list.lock();
         if advertised.version > 0
             && advertised.digest == digest_of(&list)
             && ctx.mono().since(queried_at) < QUERY_INTERVAL
@@ -90,7 +90,7 @@ impl Commands {
     /// Answers with the versions that have arrived.
     pub(crate) fn finish_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(NodeListOp { ticket, list, min_version, others, waiting }) = self.lists.close(id, ctx) else { return };
-        let mut last = ctx.shared.advertised_list.lock();
+        let mut last = ctx.shared.cluster.advertised_list.lock();
         let advertised = next_version(digest_of(&list), min_version, last.list, &others);
         // If a reply is missing, query again next time.
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };

@@ -70,7 +70,7 @@ impl<M> Reads<M> {
         with_cas: bool,
     ) -> bool {
         let count = keys.count();
-        if count < 2 || ctx.shared.watched() != WatchKinds::NONE || ctx.shared.details.is_on() {
+        if count < 2 || ctx.shared.watched() != WatchKinds::NONE || ctx.shared.telemetry.details.is_on() {
             return false;
         }
         let mut bytes = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());

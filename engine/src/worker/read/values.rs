@@ -9,7 +9,7 @@ use super::gather::{KeyRead, KeyReadState, KeyReads};
 use crate::worker::runtime::context::Context;
 
 pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
-    ctx.shared.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
+    ctx.shared.telemetry.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
     for KeyRead { key, state, .. } in reads {

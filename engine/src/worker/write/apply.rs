@@ -130,7 +130,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
             // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
             KeyUpdate::New(outcome, change, entry) => {
                 if is_dropped {
-                    shared.dropped_keys.note(&request.key, entry.version.stamp);
+                    shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
                 (change, ApplyResult::Changed(outcome, entry))
             }
@@ -215,7 +215,7 @@ pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot
     };
     let version =
         Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster_time(), me, Stamp::ZERO) };
-    lookup.look.unanswered().for_each(|slot| ctx.shared.keep_hint(slot, &write.request.key, version));
+    lookup.look.unanswered().for_each(|slot| ctx.shared.repair.keep_hint(slot, &write.request.key, version));
 }
 
 /// Applies a set or delete at level one. This replica makes the stamp, and versions alone decide between writes.

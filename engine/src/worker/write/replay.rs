@@ -52,8 +52,8 @@ const REPAIR_BYTES_PER_SECOND: u64 = 16 << 20;
 
 fn queue(kind: ReplayKind, shared: &Shared) -> &Mutex<Hints> {
     match kind {
-        ReplayKind::Hint => &shared.hints,
-        ReplayKind::Repair => &shared.repairs,
+        ReplayKind::Hint => &shared.repair.hints,
+        ReplayKind::Repair => &shared.repair.queue,
     }
 }
 

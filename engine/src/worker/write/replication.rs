@@ -272,7 +272,7 @@ impl Leader {
         }
         replication.quorum.no(from);
         if let Some(version) = replication.version() {
-            ctx.shared.keep_hint(from, &write.request.key, version);
+            ctx.shared.repair.keep_hint(from, &write.request.key, version);
         }
         self.check_quorum(ctx, id);
     }
@@ -335,7 +335,7 @@ impl Leader {
             // Lost replicas have a hint already. A second one would take disk space.
             let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
             for slot in quorum.replicas().into_iter().filter(has_none) {
-                ctx.shared.keep_hint(slot, &write.request.key, version);
+                ctx.shared.repair.keep_hint(slot, &write.request.key, version);
             }
         }
         if replication.answered {
