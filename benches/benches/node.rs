@@ -13,6 +13,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
+use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
@@ -120,7 +121,7 @@ impl Alone {
 
 fn settings() -> Settings {
     Settings {
-        memory_limit_bytes: 64 << 20,
+        store: StoreConfig::new(64 << 20, 1 << 20),
         listen: "127.0.0.1".to_owned(),
         generation: NOW.0,
         ..Settings::single_node(NodeName::new("n1").expect("a legal name"))

@@ -168,14 +168,14 @@ async fn run(
     if !process.restore_items(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
-    let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.compat.backlog)?;
+    let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.engine.compat.backlog)?;
     banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces = Traces::start(config, &process.context, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data directory: {error}"))?.unzip();
     let (exit, must_exit) = oneshot::channel();
-    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.cluster_name);
+    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
     let control =
         control_loop(&process, ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
@@ -236,15 +236,19 @@ impl Process {
         let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
         let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
-        let link_budget = Arc::new(LinkBudget::new(config.item_bytes_max, config.memory_limit_bytes));
+        let link_budget =
+            Arc::new(LinkBudget::new(config.engine.store.item_bytes_max, config.engine.store.memory_limit_bytes));
         let resources = Resources {
             clock,
             link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
             traffic: traffic.clone(),
-            large: LargeValueBudget::new(shared.settings().item_bytes_max, shared.settings().memory_limit_bytes),
-            backlog: Backlog::new(shared.settings().memory_limit_bytes),
-            partial_requests: Backlog::new(shared.settings().memory_limit_bytes),
+            large: LargeValueBudget::new(
+                shared.settings().store.item_bytes_max,
+                shared.settings().store.memory_limit_bytes,
+            ),
+            backlog: Backlog::new(shared.settings().store.memory_limit_bytes),
+            partial_requests: Backlog::new(shared.settings().store.memory_limit_bytes),
             rates: RateLimits::new(&config.limits),
             conn_limit: connections_max(config.conn_limit),
             security: Arc::clone(&security),

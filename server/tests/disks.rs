@@ -3,9 +3,10 @@
 use std::net::TcpStream;
 use std::process::ExitCode;
 
+use memring_engine::store::StoreConfig;
 use memring_server::config::{Config, DiskSpec};
 
-use crate::node::{Client, OneNode, free_port};
+use crate::node::{Client, OneNode, config_with, free_port};
 
 const MEMORY_BYTES: usize = 16 << 20;
 const VALUES: usize = 1500;
@@ -33,11 +34,9 @@ fn values_on_disk_are_read_and_changed_like_those_in_memory() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = |name: &str| DiskSpec { path: folder.path().join(name), bytes: 128 << 20 };
     let node = OneNode::start(Config {
-        memory_limit_bytes: MEMORY_BYTES,
-        item_bytes_max: 1 << 20,
         disks: vec![file("one"), file("two")],
         threads: Some(2),
-        ..Config::default()
+        ..config_with(|engine| engine.store = StoreConfig::new(MEMORY_BYTES, 1 << 20))
     });
     let (mut client, mut other) = (node.connect(), node.connect());
     fill(&mut client);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use memring_server::config::Config;
 
-use crate::node::{OneNode, pause};
+use crate::node::{OneNode, config_with, pause};
 
 /// Sends this and returns all lines up to the one that is `end`.
 fn dump(node: &OneNode, request: &str, end: &str) -> Vec<String> {
@@ -92,7 +92,7 @@ fn what_is_no_dump_is_refused_as_memcached_refuses_it() {
     client.check("lru_crawler disable\r\n", "OK\r\n");
     client.check("lru_crawler mgdump x\r\n", "CLIENT_ERROR lru crawler disabled\r\n");
     client.check("lru_crawler enable\r\n", "OK\r\n");
-    let off = OneNode::start(Config { disable_dumping: true, ..Config::default() });
+    let off = OneNode::start(config_with(|engine| engine.dump_enabled = false));
     let mut client = off.connect();
     client.check("lru_crawler metadump all\r\n", "ERROR metadump not allowed\r\n");
     client.check("lru_crawler mgdump all\r\n", "ERROR key dump not allowed\r\n");

@@ -8,10 +8,10 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use memring_server::config::Config;
+use memring_engine::store::StoreConfig;
 use socket2::{Domain, Socket, Type};
 
-use crate::node::{Client, OneNode, until};
+use crate::node::{Client, OneNode, config_with, until};
 
 /// To a data block of one byte too many, and to the line end that is left of it.
 const BAD_CHUNK: &str = "CLIENT_ERROR bad data chunk\r\nCLIENT_ERROR bad command line format\r\n";
@@ -22,7 +22,7 @@ const MIB: usize = 1024 * 1024;
 const LONG_TIMEOUT: Duration = Duration::from_secs(40);
 
 fn node(item_bytes_max: usize, memory_limit_bytes: usize) -> OneNode {
-    OneNode::start(Config { item_bytes_max, memory_limit_bytes, ..Config::default() })
+    OneNode::start(config_with(|engine| engine.store = StoreConfig::new(memory_limit_bytes, item_bytes_max)))
 }
 
 /// Bytes of which no two parts are alike.

@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use memring_server::config::{Accounts, AuthFile, Config, LimitScope, RateLimit};
 use socket2::{Domain, Socket, Type};
 
-use crate::node::{Client, OneNode, pause, until};
+use crate::node::{Client, OneNode, config_with, pause, until};
 
 const LIMITED: &str = "SERVER_ERROR rate limit exceeded";
 
@@ -137,7 +137,10 @@ fn requests_above_a_rate_are_refused_and_the_connection_stays() {
 
 #[test]
 fn bytes_are_counted_both_ways() {
-    let config = Config { item_bytes_max: 1 << 20, limits: vec![limit("", None, Some(10_000))], ..Config::default() };
+    let config = Config {
+        limits: vec![limit("", None, Some(10_000))],
+        ..config_with(|engine| engine.store.item_bytes_max = 1 << 20)
+    };
     let node = OneNode::start(config);
     let mut client = node.connect();
     let value = "x".repeat(9000);

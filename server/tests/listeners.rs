@@ -11,7 +11,7 @@ use std::process::Command;
 
 use memring_server::config::{Accounts, AuthFile, Config, ListenAddress, ListenTls};
 
-use crate::node::{Client, OneNode, free_port, pause, until};
+use crate::node::{Client, OneNode, config_with, free_port, pause, until};
 
 fn listen_address(host: &str, port: Option<u16>) -> ListenAddress {
     ListenAddress { host: host.to_owned(), port, tls: ListenTls::Inherit, protocol: None, prefix: String::new() }
@@ -38,7 +38,11 @@ fn clients_come_through_a_unix_socket() {
     let (_folder, path) = path("m.sock");
     // A file that a killed process has left behind.
     drop(UnixListener::bind(&path).expect("bound"));
-    let config = Config { socket: Some(path.clone()), socket_mode: 0o600, enable_shutdown: true, ..Config::default() };
+    let config = config_with(|engine| {
+        engine.socket = Some(path.clone());
+        engine.socket_mode = 0o600;
+        engine.shutdown_enabled = true;
+    });
     let node = OneNode::start(config);
     let mode = fs::metadata(&path).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -52,7 +56,7 @@ fn clients_come_through_a_unix_socket() {
 #[test]
 fn there_may_be_no_tcp_for_clients() {
     let (_folder, path) = path("m.sock");
-    let config = Config { socket: Some(path.clone()), tcp_for_clients: false, ..Config::default() };
+    let config = Config { tcp_for_clients: false, ..config_with(|engine| engine.socket = Some(path.clone())) };
     let node = OneNode::start(config);
     assert!(TcpStream::connect(("127.0.0.1", node.config.port)).is_err());
     Client(UnixStream::connect(&path).expect("a connection")).check("bogus\r\n", "ERROR\r\n");
@@ -151,7 +155,7 @@ fn statistics_are_current() {
 
 #[test]
 fn an_idle_client_is_closed_without_a_word() {
-    let node = OneNode::start(Config { idle_timeout_s: 1, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.idle_timeout_s = 1));
     let mut active = node.connect();
     let mut idle = node.connect();
     let mut stalled = node.connect();
@@ -293,7 +297,10 @@ fn shutdown_needs_leave() {
 fn a_client_may_stop_a_node_that_lets_it() {
     for mode in ["shutdown\r\n", "shutdown graceful\r\n"] {
         let (_folder, path) = path("m.sock");
-        let config = Config { socket: Some(path.clone()), enable_shutdown: true, ..Config::default() };
+        let config = config_with(|engine| {
+            engine.socket = Some(path.clone());
+            engine.shutdown_enabled = true;
+        });
         let node = OneNode::start(config);
         let mut client = node.connect();
         client.check("shutdown now\r\n", "CLIENT_ERROR invalid shutdown mode\r\n");

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use memring_engine::state::{MemoryPortion, Namespace};
 use memring_server::config::{Config, DiskSpec, JoinTarget, LimitScope, RateLimit};
 
-use crate::node::{OneNode, free_port};
+use crate::node::{OneNode, config_with, free_port};
 
 /// The commands, levels and outcomes that a histogram may have, and the series of each: its buckets, sum and count.
 const HISTOGRAMS_MAX: usize = 17 * 5 * 5 * 20;
@@ -176,7 +176,7 @@ fn without_timing_everything_else_is_exported() {
 fn what_clients_send_makes_no_series() {
     let namespace = |prefix: &[u8]| Namespace { prefix: prefix.to_vec(), ..Namespace::default() };
     let namespaces = vec![namespace(b"a:"), namespace(b"\xff\"\\"), namespace(b"default")];
-    let node = OneNode::start(Config { namespaces, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.namespaces = namespaces));
     let mut client = node.connect();
     let everything = |round: usize| {
         let mut sent = String::new();
@@ -214,7 +214,8 @@ fn the_documents_describe_every_metric() {
         Namespace { prefix: b"a:".to_vec(), memory_min: Some(MemoryPortion::Percent(1)), ..Namespace::default() };
     let folder = tempfile::tempdir().expect("a folder");
     let disks = vec![DiskSpec { path: folder.path().join("values"), bytes: 64 << 20 }];
-    let node = OneNode::start(Config { limits: vec![limit], namespaces: vec![share], disks, ..Config::default() });
+    let node =
+        OneNode::start(Config { limits: vec![limit], disks, ..config_with(|engine| engine.namespaces = vec![share]) });
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
     let scrape = Scrape::text(&node);
     let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md")).expect("the page");
@@ -239,7 +240,7 @@ fn the_documents_describe_every_metric() {
 #[test]
 fn a_node_without_a_ring_reports_that_too() {
     let nobody = JoinTarget { host: "127.0.0.1".to_owned(), port: Some(free_port()) };
-    let node = OneNode::start_unready(Config { join: vec![nobody], expect: Some(2), ..Config::default() });
+    let node = OneNode::start_unready(Config { join: vec![nobody], ..config_with(|engine| engine.expect = Some(2)) });
     let scrape = Scrape::text(&node);
     assert_eq!((scrape.value("memring_ready"), scrape.value("memring_replicas")), (0.0, 0.0));
     assert_eq!(scrape.value(r#"memring_members{state="alive"}"#), 0.0);

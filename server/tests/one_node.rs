@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use memring_server::config::{Config, IoBackend, MemcachedCompatSettings};
 
-use crate::node::{OneNode, pause};
+use crate::node::{OneNode, config_with, pause};
 
 #[test]
 fn commands_are_answered_in_order_however_they_arrive() {
@@ -129,7 +129,7 @@ fn a_connection_ends_after_what_it_is_owed() {
 #[test]
 fn a_client_of_another_protocol_is_closed_at_once() {
     let repeated = MemcachedCompatSettings { protocol: "ascii", ..MemcachedCompatSettings::default() };
-    let node = OneNode::start(Config { compat: repeated, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.compat = repeated));
     let mut get = b"\x80\x00\x00\x03\0\0\0\0\0\0\0\x03".to_vec();
     get.extend([0; 12]);
     get.extend(b"key");

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use memring_server::config::{Config, JoinTarget, SecurityOptions};
 use memring_tls::{Authority, Validity};
 
-use crate::node::{Client, OneNode, free_port, until};
+use crate::node::{Client, OneNode, config_with, free_port, until};
 
 /// The status code for a request of these lines.
 fn status(node: &OneNode, head: &str) -> String {
@@ -50,7 +50,7 @@ fn open_probes_answer_default_checks_and_nothing_else() {
 #[test]
 fn a_node_that_finds_no_ring_is_live_and_not_ready() {
     let nobody = JoinTarget { host: "127.0.0.1".to_owned(), port: Some(free_port()) };
-    let node = OneNode::start_unready(Config { join: vec![nobody], expect: Some(1), ..Config::default() });
+    let node = OneNode::start_unready(Config { join: vec![nobody], ..config_with(|engine| engine.expect = Some(1)) });
     let probe = |path| {
         let answer = node.http("GET", path);
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");

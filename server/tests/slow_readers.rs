@@ -3,9 +3,7 @@
 use std::io::{ErrorKind, Write};
 use std::time::Duration;
 
-use memring_server::config::Config;
-
-use crate::node::{OneNode, until};
+use crate::node::{OneNode, config_with, until};
 
 /// More than wait for clients before that is too much, with what the system keeps for each connection.
 const SLOW_CLIENTS: usize = 320;
@@ -18,7 +16,7 @@ const UNSENT_MAX: u64 = (64 << 20) + (SLOW_CLIENTS as u64 + 1) * (80 << 10);
 
 #[test]
 fn clients_that_do_not_read_are_bounded_together_and_closed() {
-    let node = OneNode::start(Config { memory_limit_bytes: 64 << 20, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.store.memory_limit_bytes = 64 << 20));
     let mut client = node.connect();
     client.check(format!("set k 0 0 10000\r\n{}\r\n", "v".repeat(10_000)), "STORED\r\n");
     let statistic = |name: &str| {

@@ -3,11 +3,12 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use memring_engine::state::Settings;
+use memring_engine::store::StoreConfig;
 use memring_server::config::{Config, JoinTarget};
 
-use crate::node::{Client, OneNode, pause, until};
+use crate::node::{Client, OneNode, config_with, pause, until};
 
 /// In as many partitions, about.
 const ITEMS: usize = 3000;
@@ -16,7 +17,11 @@ const ITEMS: usize = 3000;
 const WRITTEN_AT: std::ops::Range<usize> = 28..36;
 
 fn start(dir: &Path, config: Config) -> OneNode {
-    OneNode::start(Config { data_dir: Some(dir.to_owned()), enable_shutdown: true, ..config })
+    OneNode::start(Config {
+        data_dir: Some(dir.to_owned()),
+        engine: Settings { shutdown_enabled: true, ..config.engine },
+        ..config
+    })
 }
 
 fn stop(node: OneNode) {
@@ -162,7 +167,7 @@ const VERSION_1: &[u8] = include_bytes!("snapshots/version-1.snapshot");
 fn a_snapshot_of_version_1_opens_whole() {
     let dir = tempfile::tempdir().expect("a folder");
     std::fs::write(snapshot(dir.path()), VERSION_1).expect("written");
-    let node = start(dir.path(), Config { remove_after: Duration::ZERO, ..Config::default() });
+    let node = start(dir.path(), config_with(|engine| engine.remove_after = None));
     let mut client = node.connect();
     for number in 0..20 {
         let (words, value) = exchange(&mut client, &format!("get k{number}")).expect("a hit");
@@ -179,8 +184,10 @@ fn a_snapshot_of_version_1_opens_whole() {
         bytes
     };
     assert_eq!(back(dir.path(), VERSION_1, Config::default()), 0, "older than a node is expected back");
-    let of_another_cluster =
-        Config { cluster_name: "another".to_owned(), remove_after: Duration::ZERO, ..Config::default() };
+    let of_another_cluster = config_with(|engine| {
+        engine.cluster = "another".to_owned();
+        engine.remove_after = None;
+    });
     assert_eq!(back(dir.path(), VERSION_1, of_another_cluster), 0);
     assert_eq!(back(dir.path(), &written_at(u64::MAX / 2), Config::default()), 0, "from the far future");
 }
@@ -189,7 +196,7 @@ fn a_snapshot_of_version_1_opens_whole() {
 fn a_node_that_joins_has_its_items_back_only_where_it_is_alone() {
     let dir = tempfile::tempdir().expect("a folder");
     let join = |port| vec![JoinTarget { host: "127.0.0.1".to_owned(), port: Some(port) }];
-    let alone = || Config { join: join(1), expect: Some(1), ..Config::default() };
+    let alone = || Config { join: join(1), ..config_with(|engine| engine.expect = Some(1)) };
     let node = start(dir.path(), alone());
     fill(&mut node.connect());
     stop(node);
@@ -211,7 +218,7 @@ fn a_node_that_joins_has_its_items_back_only_where_it_is_alone() {
 #[test]
 fn values_of_every_size_are_kept() {
     let dir = tempfile::tempdir().expect("a folder");
-    let config = || Config { item_bytes_max: 6 << 20, memory_limit_bytes: 256 << 20, ..Config::default() };
+    let config = || config_with(|engine| engine.store = StoreConfig::new(256 << 20, 6 << 20));
     let node = start(dir.path(), config());
     let mut client = node.connect();
     let sizes = [0, 1, 20_000, 300_000, (1 << 20) - 50, 1 << 20, 5_000_000, 6_000_000];

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use memring_server::config::{Accounts, AuthFile, Config};
 
-use crate::node::{Client, OneNode};
+use crate::node::{Client, OneNode, config_with};
 
 const USERS: &str = "old:pass:word\nreader:r:role=read-only\nwriter:w:role=read-write\nadmin:a:role=admin\n\
                      tenant:t:role=read-write:prefix=t:\nguest:g:role=read-only:prefix=t:\nkeeper:k:role=admin:prefix=t:\n";
@@ -115,7 +115,7 @@ fn a_reader_changes_nothing_by_any_command() {
 
 #[test]
 fn what_concerns_the_whole_node_is_for_admins() {
-    let node = node(Config { enable_shutdown: true, ..Config::default() });
+    let node = node(config_with(|engine| engine.shutdown_enabled = true));
     let commands = [
         "flush_prefix t:a\r\n",
         "flush_prefix a\r\n",
@@ -177,7 +177,7 @@ fn the_flush_all_of_a_user_with_a_prefix_removes_only_its_keys() {
 
 #[test]
 fn a_user_with_a_prefix_has_no_other_keys() {
-    let node = node(Config { item_bytes_max: 1 << 20, ..Config::default() });
+    let node = node(config_with(|engine| engine.store.item_bytes_max = 1 << 20));
     let mut owner = enter(&node, "old", "pass:word");
     owner.check("set a 0 0 1\r\nx\r\nset t:a 0 0 1\r\ny\r\n", "STORED\r\nSTORED\r\n");
     let many = |last: &str| format!("get{} {last}\r\n", " t:none".repeat(3000));

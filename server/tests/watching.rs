@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use memring_server::config::Config;
 
-use crate::node::{Client, OneNode, until};
+use crate::node::{Client, OneNode, config_with, until};
 
 /// A connection that watches.
 struct Watcher(BufReader<TcpStream>);
@@ -374,7 +374,7 @@ fn connections_are_reported_as_they_open_and_close() {
 
 #[test]
 fn an_idle_timeout_is_reported_as_such() {
-    let node = OneNode::start(Config { idle_timeout_s: 1, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.idle_timeout_s = 1));
     let mut watcher = Watcher::start(&node, "watch connevents");
     let client = node.connect();
     assert_eq!(client.until_closed(""), "");
@@ -384,7 +384,7 @@ fn an_idle_timeout_is_reported_as_such() {
 
 #[test]
 fn evictions_are_reported() {
-    let node = OneNode::start(Config { memory_limit_bytes: 2 << 20, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.store.memory_limit_bytes = 2 << 20));
     let mut watcher = Watcher::start(&node, "watch evictions");
     let mut client = node.connect();
     let value = "x".repeat(5000);
@@ -418,7 +418,7 @@ fn a_watch_does_not_follow_what_was_not_waited_for() {
     ] {
         node.connect().check(request, reply);
     }
-    let off = OneNode::start(Config { disable_watch: true, ..Config::default() });
+    let off = OneNode::start(config_with(|engine| engine.watch_enabled = false));
     off.connect().check("watch\r\nget a\r\n", "CLIENT_ERROR watch commands not allowed\r\nEND\r\n");
 }
 
@@ -500,7 +500,7 @@ fn a_slow_watcher_learns_how_much_it_missed() {
 
 #[test]
 fn a_watcher_ends_with_the_node() {
-    let node = OneNode::start(Config { enable_shutdown: true, ..Config::default() });
+    let node = OneNode::start(config_with(|engine| engine.shutdown_enabled = true));
     let watcher = Watcher::start(&node, "watch connevents");
     let mut rest = String::new();
     assert_eq!(Client(node.connect().0).until_closed("shutdown graceful\r\n"), "");

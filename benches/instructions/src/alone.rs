@@ -9,6 +9,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
+use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
@@ -74,7 +75,8 @@ struct LoneNode {
 impl LoneNode {
     fn founded() -> Self {
         let name = NodeName::new("n1").expect("a legal name");
-        let settings = Settings { replicas: 1, memory_limit_bytes: 64 << 20, ..Settings::single_node(name) };
+        let settings =
+            Settings { replicas: 1, store: StoreConfig::new(64 << 20, 1 << 20), ..Settings::single_node(name) };
         let shared = Shared::new(settings);
         let mut control = Control::new(Arc::clone(&shared));
         let mut now = moment(0);

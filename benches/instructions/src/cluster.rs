@@ -13,6 +13,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
+use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, BorrowedMessage, decode_borrowed};
@@ -296,7 +297,7 @@ fn machines(node: usize) -> Machines {
     let shared = Shared::new(Settings {
         replicas: NODES as u8,
         vnodes: 64,
-        memory_limit_bytes: 64 << 20,
+        store: StoreConfig::new(64 << 20, 1 << 20),
         joining: true,
         expect: Some(NODES),
         peer: address(node),

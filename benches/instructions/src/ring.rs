@@ -12,6 +12,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
+use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
@@ -76,7 +77,7 @@ fn settings(node: usize) -> Settings {
     Settings {
         replicas: NODES as u8,
         vnodes: 64,
-        memory_limit_bytes: 64 << 20,
+        store: StoreConfig::new(64 << 20, 1 << 20),
         joining: true,
         expect: Some(NODES),
         listen: "127.0.0.1".to_owned(),

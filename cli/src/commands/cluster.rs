@@ -130,7 +130,7 @@ impl LocalCluster {
         if let Some(file) = config::config_file_argument(matches) {
             flags.extend(["--config".to_owned(), file.to_owned()]);
         }
-        let (socket, data_dir, security) = (config.socket, config.data_dir, config.security);
+        let (socket, data_dir, security) = (config.engine.socket, config.data_dir, config.security);
         let certificate = security.tls_cert.map(|cert| NodeFiles { cert, key: None, ca: security.tls_ca });
         Ok(Self { nodes, base_port, listen, host, peer_listen, peer_host, socket, data_dir, certificate, flags })
     }

@@ -35,7 +35,7 @@ impl StartupPlan {
 }
 
 /// Waits until the node may start, and returns its configuration. `None` if SIGTERM came meanwhile.
-pub(crate) fn prepare(config: Config) -> Option<Config> {
+pub(crate) fn prepare(mut config: Config) -> Option<Config> {
     let Some(pod) = own_pod().filter(|pod| joins_own_pods(&config, pod)) else { return Some(config) };
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Some(config) };
     let start = runtime.block_on(async {
@@ -47,8 +47,8 @@ pub(crate) fn prepare(config: Config) -> Option<Config> {
         }
     });
     runtime.shutdown_background();
-    let nodes_total = start?.nodes_total.filter(|_| config.expect.is_none());
-    Some(Config { nodes_total, ..config })
+    config.engine.nodes_total = start?.nodes_total.filter(|_| config.engine.expect.is_none());
+    Some(config)
 }
 
 async fn wait(pod: &Pod) -> StartupPlan {

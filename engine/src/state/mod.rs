@@ -172,13 +172,7 @@ pub(crate) struct Telemetry {
 impl Shared {
     /// Makes everything that a process needs before its threads start.
     pub fn new(settings: Settings) -> Arc<Self> {
-        let config = StoreConfig {
-            memory_limit_bytes: settings.memory_limit_bytes,
-            item_bytes_max: settings.item_bytes_max,
-            threads: settings.workers,
-            evict: settings.evict,
-            hash_seed: settings.seed,
-        };
+        let config = StoreConfig { threads: settings.workers, hash_seed: settings.seed, ..settings.store };
         let prefixes: Vec<_> = settings.namespaces.iter().map(|namespace| namespace.prefix.clone()).collect();
         let shared = Self {
             store: Store::with_namespaces(config, &prefixes),
@@ -264,7 +258,7 @@ impl Shared {
             tracing::warn!(
                 "a value was refused as too large: a key and its value may have {} bytes together (-I, --max-item-size); \
                  stats counts further refusals as store_too_large",
-                self.settings.item_bytes_max
+                self.settings.store.item_bytes_max
             );
         }
     }

@@ -9,6 +9,7 @@ use memring_protocol::ring::NodeName;
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;
+use crate::store::StoreConfig;
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +69,7 @@ pub struct TlsSettings {
     pub requires_v1_3: bool,
 }
 
-/// The settings of a node's engine.
+/// The settings of a node's engine. The server parses its options directly into these fields.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Settings {
     /// Its name on the ring.
@@ -97,12 +98,8 @@ pub struct Settings {
     pub unmet: UnmetPolicy,
     /// Whether hints count as copies where a set or delete finds too few replicas.
     pub sloppy: bool,
-    /// `-m`, in bytes.
-    pub memory_limit_bytes: usize,
-    /// `-I`, in bytes of key and value.
-    pub item_bytes_max: usize,
-    /// Whether a full store evicts; with `-M` it answers an error.
-    pub evict: bool,
+    /// The store's options. Its threads and its hash seed are taken from `workers` and `seed`.
+    pub store: StoreConfig,
     /// Whether `--join` was given.
     pub joining: bool,
     /// `--expect`.
@@ -123,7 +120,7 @@ pub struct Settings {
     pub hint_disk_bytes: u64,
     /// How many bytes of missed values each replica gets in a second.
     pub hint_rate_bytes: u64,
-    /// The smallest value that goes to a disk, for `stats settings`.
+    /// The smallest value that goes to a disk.
     pub disk_value_bytes_min: usize,
     /// Whether flush_all is allowed (not `-F`).
     pub flush_enabled: bool,
@@ -172,7 +169,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub(super) fn levels(&self) -> Levels {
+    /// Returns the consistency options, which a running node can replace.
+    pub fn levels(&self) -> Levels {
         let Self { read, write, unmet, sloppy, .. } = *self;
         Levels { read, write, unmet, sloppy, namespaces: self.namespaces.clone() }
     }
@@ -181,12 +179,20 @@ impl Settings {
     /// down. Tests and benchmarks start from it: 16 MiB of memory, items up to 1 MiB, ports of 127.0.0.1, one worker,
     /// always the same generation and seed.
     pub fn single_node(name: NodeName) -> Self {
+        let store = StoreConfig::new(16 << 20, 1 << 20);
+        Self { name, replicas: 1, store, hint_memory_bytes: 1 << 20, hint_disk_bytes: 0, ..Self::default() }
+    }
+}
+
+impl Default for Settings {
+    /// Returns the defaults of all options, with placeholders for the name, the addresses and the seed.
+    fn default() -> Self {
         Self {
-            name,
+            name: NodeName::new("memring").expect("a valid name"),
             cluster: "memring".to_owned(),
             zone: String::new(),
             weight: 100,
-            replicas: 1,
+            replicas: 3,
             is_replicas_given: false,
             keeps_items: false,
             vnodes: 256,
@@ -195,9 +201,7 @@ impl Settings {
             namespaces: Vec::new(),
             unmet: UnmetPolicy::Miss,
             sloppy: false,
-            memory_limit_bytes: 16 << 20,
-            item_bytes_max: 1 << 20,
-            evict: true,
+            store: StoreConfig::new(64 << 20, 10 << 10),
             joining: false,
             expect: None,
             nodes_total: None,
@@ -205,8 +209,8 @@ impl Settings {
             refound_after: Duration::from_secs(30),
             prefix_retention: PREFIX_RETENTION,
             remove_after: Some(Duration::from_secs(15 * 60)),
-            hint_memory_bytes: 1 << 20,
-            hint_disk_bytes: 0,
+            hint_memory_bytes: 64 << 20,
+            hint_disk_bytes: 1 << 30,
             hint_rate_bytes: 64 << 20,
             disk_value_bytes_min: 512,
             flush_enabled: true,

@@ -4,7 +4,7 @@
 pub const MEMORY_LIMIT_MIN_BYTES: usize = 1 << 20;
 
 /// The parameters of a new store.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StoreConfig {
     /// The limit (`-m`) in bytes of everything in the store: items, index, queues, ghost queues and tombstones, with
     /// the allocator's overhead. It is raised to [`MEMORY_LIMIT_MIN_BYTES`] if lower.
@@ -17,4 +17,11 @@ pub struct StoreConfig {
     pub evict: bool,
     /// The secret seed of the hash tables, which keeps clients from choosing keys that collide.
     pub hash_seed: u64,
+}
+
+impl StoreConfig {
+    /// Returns a configuration with these limits, and the defaults for all else: eviction, one thread, a fixed seed.
+    pub fn new(memory_limit_bytes: usize, item_bytes_max: usize) -> Self {
+        Self { memory_limit_bytes, item_bytes_max, threads: 1, evict: true, hash_seed: 0x5eed }
+    }
 }

@@ -136,7 +136,7 @@ impl Shard {
     pub(super) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
-        let quota = if self.evicts { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
+        let quota = if self.config.evict { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
         let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
         let outside_log = need.extra + need.large;
         let items = self.table.keys() + 1;
@@ -149,17 +149,17 @@ impl Shard {
             return None;
         }
         // With eviction off, keep a segment for the first tombstone, so that a full store can still delete.
-        let for_first_tombstone = !self.evicts && !for_tombstone && self.log(Queue::TOMBSTONES).segments() == 0;
+        let for_first_tombstone = !self.config.evict && !for_tombstone && self.log(Queue::TOMBSTONES).segments() == 0;
         // A touch is not refused for the few bytes that it adds: the garbage that it leaves makes up for them.
-        let is_touch = need.amends && !self.evicts;
+        let is_touch = need.amends && !self.config.evict;
         let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.table.segments().size());
         let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
         work.is_ahead = true;
-        while self.evicts && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
+        while self.config.evict && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
         // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
         (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
-        if !self.table.has_one_pool() && self.evicts && !for_tombstone && need.queue != Queue::STUBS {
+        if !self.table.has_one_pool() && self.config.evict && !for_tombstone && need.queue != Queue::STUBS {
             self.enforce_pool_maximum(ctx, &mut work, need);
         }
         loop {
@@ -219,7 +219,7 @@ impl Shard {
 
     /// Returns whether [`Shard::shrink_towards`] can reach this share with some headroom, not counting large values.
     pub(super) fn can_fit(&self, share: usize) -> bool {
-        if self.evicts {
+        if self.config.evict {
             self.fixed_bytes < share - share / 8
         } else {
             self.min_bytes() - self.table.larges().weights() <= share
@@ -228,7 +228,7 @@ impl Shard {
 
     /// Returns the bytes that remain in use after dropping everything that may be dropped.
     pub(super) fn min_bytes(&self) -> usize {
-        if self.evicts {
+        if self.config.evict {
             return self.fixed_bytes;
         }
         let live: usize = self.table.logs().all().map(|log| log.live()).sum();
@@ -294,14 +294,14 @@ impl Shard {
     /// Does one step towards freeing memory: items first, then stubs, then tombstones. Returns false if nothing may be
     /// dropped.
     fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if !self.evicts && self.compact_step(ctx, work) {
+        if !self.config.evict && self.compact_step(ctx, work) {
             return true;
         }
         if self.table.has_disks() && self.has_too_many_stubs() {
             work.changed = true;
             return self.evict_oldest_stub(ctx);
         }
-        if self.evicts {
+        if self.config.evict {
             let step = if self.table.has_one_pool() {
                 self.evict_next(ctx, work, 0)
             } else {
@@ -316,7 +316,7 @@ impl Shard {
         if self.evict_oldest_stub(ctx) {
             return true;
         }
-        !work.is_ahead && (self.evicts || work.for_tombstone) && self.evict_oldest_tombstone()
+        !work.is_ahead && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
     }
 
     /// Does one step of eviction in one of several pools.
@@ -447,7 +447,7 @@ impl Shard {
     /// eviction there always is, because the next eviction pays for it.
     fn can_track_expiry_in(&self, addr: u32, to: Queue) -> bool {
         let record = self.record(addr);
-        if self.evicts || record.expiry() == Expiry::NEVER {
+        if self.config.evict || record.expiry() == Expiry::NEVER {
             return true;
         }
         let (log, len) = (self.log(to), record.len());
@@ -591,7 +591,7 @@ impl Shard {
         let needed = needed + STEP_SEGMENTS * self.table.segments().size();
         let limit_here = needed.min(self.budget.share() + self.table.larges().weights() + need.large);
         self.budget.grow_to(limit_here);
-        if !self.evicts || self.budget.bytes() >= limit_here {
+        if !self.config.evict || self.budget.bytes() >= limit_here {
             return;
         }
         let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();

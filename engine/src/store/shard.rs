@@ -71,9 +71,8 @@ pub(super) struct Shard {
     pub(super) sweep_from: SweepCursor,
     /// The segment at which the next maintenance resumes.
     pub(super) maintain_from: u32,
-    /// Whether live items are evicted when memory is full.
-    pub(super) evicts: bool,
-    pub(super) item_bytes_max: usize,
+    /// The options that the store was created with. The memory limit may have changed since.
+    pub(super) config: StoreConfig,
     /// The bytes in use that do not depend on the contents.
     pub(super) fixed_bytes: usize,
     /// The largest value that is stored in the log.
@@ -102,8 +101,7 @@ impl Shard {
             evictions: Evictions::default(),
             sweep_from: SweepCursor::default(),
             maintain_from: 0,
-            evicts: config.evict,
-            item_bytes_max: config.item_bytes_max,
+            config: *config,
             fixed_bytes,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
             largest: 0,

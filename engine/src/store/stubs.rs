@@ -102,7 +102,7 @@ impl Shard {
         at: Extent,
     ) -> bool {
         self.table.disks().tier_at(at).lock().space.retain(at);
-        let is_stored = key.len() + at.value_len as usize <= self.item_bytes_max
+        let is_stored = key.len() + at.value_len as usize <= self.config.item_bytes_max
             && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
         if !is_stored {
             self.table.disks().tier_at(at).lock().space.release(at);
@@ -151,7 +151,8 @@ impl Shard {
     /// if no disk admits it, or if the entry is superseded.
     pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        let tier = (self.evicts && self.table.has_disks()).then(|| self.table.disks().tier_for(key.partition()))?;
+        let tier =
+            (self.config.evict && self.table.has_disks()).then(|| self.table.disks().tier_for(key.partition()))?;
         let now_s = second_of(ctx.now);
         let (value_len, stream) =
             (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });

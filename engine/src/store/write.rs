@@ -100,7 +100,7 @@ impl Shard {
     ) -> Result<u32, WriteError> {
         debug_assert!(current.is_none_or(|(_, version)| version < entry.version), "the version of a key only rises");
         let is_item = matches!(entry.body, BodyRef::Item(_));
-        if is_item && key.len() + entry.value_len() > self.item_bytes_max {
+        if is_item && key.len() + entry.value_len() > self.config.item_bytes_max {
             self.counters.count_too_large();
             return Err(WriteError::TooLarge);
         }

@@ -20,6 +20,7 @@ use crate::effect::{Effect, Ticket};
 use crate::event::Event;
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
+use crate::store::StoreConfig;
 use crate::worker::Worker;
 
 const START: UnixMillis = UnixMillis(1_800_000_000_000);
@@ -86,8 +87,7 @@ fn found_on(shared: Arc<Shared>, cluster: UnixMillis) -> (Arc<Shared>, Control, 
 
 fn settings() -> Settings {
     Settings {
-        memory_limit_bytes: 1 << 20,
-        item_bytes_max: 10 << 10,
+        store: StoreConfig::new(1 << 20, 10 << 10),
         listen: "127.0.0.1".to_owned(),
         generation: START.0,
         ..Settings::single_node(NodeName::new("n1").expect("a legal name"))

@@ -240,7 +240,7 @@ impl Dispatcher {
             }
             // Peers of an earlier release know neither this message nor items of such a size.
             Some((WriteOrigin::Remote(link, request), true))
-                if ctx.shared.settings().item_bytes_max > FRAME_BYTES_MAX =>
+                if ctx.shared.settings().store.item_bytes_max > FRAME_BYTES_MAX =>
             {
                 let working = Message::Reply(request, Reply::Control(ControlReply::Working));
                 ctx.effects.push(Effect::Answer(link, working));

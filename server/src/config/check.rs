@@ -18,7 +18,8 @@ pub(super) fn check_values(config: &Config, provided: &ProvidedValues) -> Result
     check_prefixes(config)?;
     check_limits(config)?;
     check_levels(config, provided)?;
-    namespaces::check(&config.namespaces, config.memory_limit_bytes, !config.disable_evictions).map_err(ConfigError)
+    namespaces::check(&config.engine.namespaces, config.engine.store.memory_limit_bytes, config.engine.store.evict)
+        .map_err(ConfigError)
 }
 
 fn check_security(config: &Config) -> Result<(), ConfigError> {
@@ -40,15 +41,15 @@ fn check_security(config: &Config) -> Result<(), ConfigError> {
     if let Some((option, _)) = tls_options.iter().find(|(_, is_given)| *is_given && security.tls_cert.is_none()) {
         return Err(ConfigError(format!("--{option} needs --tls-cert")));
     }
-    security.check(&config.cluster_name).map_err(ConfigError)
+    security.check(&config.engine.cluster).map_err(ConfigError)
 }
 
 fn check_item_size(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
-    if config.item_bytes_max <= config.memory_limit_bytes / 2 {
+    if config.engine.store.item_bytes_max <= config.engine.store.memory_limit_bytes / 2 {
         return Ok(());
     }
-    let limit = describe(provided, "memory-limit", config.memory_limit_bytes / (1024 * 1024), "m");
-    let item = describe(provided, "max-item-size", config.item_bytes_max, "");
+    let limit = describe(provided, "memory-limit", config.engine.store.memory_limit_bytes / (1024 * 1024), "m");
+    let item = describe(provided, "max-item-size", config.engine.store.item_bytes_max, "");
     let (limit, item) = (with_unit(limit, "megabytes"), with_unit(item, "bytes"));
     Err(ConfigError(format!("{item}: more than half of {limit}")))
 }
@@ -92,17 +93,17 @@ fn check_limits(config: &Config) -> Result<(), ConfigError> {
 }
 
 fn check_levels(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
-    let replicas = || describe(provided, "replicas", config.replicas, "");
+    let replicas = || describe(provided, "replicas", config.engine.replicas, "");
     let too_many = |level: Option<Level>| match level {
-        Some(Level::Count(count)) => count.get() > config.replicas,
+        Some(Level::Count(count)) => count.get() > config.engine.replicas,
         _ => false,
     };
-    for (name, level) in [("read", config.read), ("write", config.write)] {
+    for (name, level) in [("read", config.engine.read), ("write", config.engine.write)] {
         if let Some(level) = level.filter(|&level| too_many(Some(level))) {
             return Err(ConfigError(format!("{}: more than {}", describe(provided, name, level, ""), replicas())));
         }
     }
-    for namespace in &config.namespaces {
+    for namespace in &config.engine.namespaces {
         for (name, level) in [("read", namespace.read), ("write", namespace.write)] {
             if let Some(level) = level.filter(|&level| too_many(Some(level))) {
                 let prefix = namespace.prefix.escape_ascii();

@@ -63,7 +63,7 @@ pub struct EffectiveOption {
 /// Reads the flags, the environment and the file as a starting node would, without side effects.
 pub fn effective(matches: &ArgMatches) -> Result<EffectiveConfig, ConfigError> {
     let (config, provided) = load(matches)?;
-    Ok(EffectiveConfig { options: options(&provided), namespaces: config.namespaces, limits: config.limits })
+    Ok(EffectiveConfig { options: options(&provided), namespaces: config.engine.namespaces, limits: config.limits })
 }
 
 fn options(provided: &ProvidedValues) -> Vec<EffectiveOption> {

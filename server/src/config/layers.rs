@@ -201,7 +201,7 @@ pub(super) fn merge(
     }
     // As in memcached, a Unix socket replaces TCP unless a port or address is also given.
     let is_tcp_requested = config.port != 0 && (provided.contains_key("port") || provided.contains_key("listen"));
-    config.tcp_for_clients = config.socket.is_none() || is_tcp_requested;
+    config.tcp_for_clients = config.engine.socket.is_none() || is_tcp_requested;
     config.otlp = Otlp::read(config.traces_to.as_ref(), environment);
     check::check(&config, &provided)?;
     let defaults = defaults.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -212,7 +212,8 @@ pub(super) fn merge(
 /// Moves the `[[namespace]]` and `[[limit]]` tables of a file into the configuration.
 pub(super) fn take_tables(config: &mut Config, file: &ConfigFile, table: &mut toml::Table) -> Result<(), ConfigError> {
     let in_file = |why: String| ConfigError(format!("{}: {why}", file.path));
-    config.namespaces = table.remove("namespace").map_or(Ok(Vec::new()), namespaces::namespaces).map_err(in_file)?;
+    config.engine.namespaces =
+        table.remove("namespace").map_or(Ok(Vec::new()), namespaces::namespaces).map_err(in_file)?;
     config.limits = table.remove("limit").map_or(Ok(Vec::new()), limits::limits).map_err(in_file)?;
     Ok(())
 }

@@ -50,9 +50,10 @@ pub fn from_memcached(
     compat: MemcachedCompatSettings,
 ) -> Result<Config, ConfigError> {
     let file = ConfigFile::open(None)?;
-    let config = merge_with_defaults(translated, all_addresses, user, &process_environment, file.as_ref())?;
+    let mut config = merge_with_defaults(translated, all_addresses, user, &process_environment, file.as_ref())?;
+    config.engine.compat = compat;
     // Earlier releases accepted a disk file's name without creating it, so an unusable one must not prevent the start.
-    Ok(Config { pid_file, compat, disks_may_fail: true, ..config })
+    Ok(Config { pid_file, disks_may_fail: true, ..config })
 }
 
 fn merge_with_defaults(
@@ -128,8 +129,11 @@ mod tests {
     #[test]
     fn alone_it_has_memcacheds_defaults_and_one_copy() {
         let config = check(&[], &[], "").expect("legal");
-        assert_eq!((config.port, config.memory_limit_bytes, config.item_bytes_max), (11_211, 64 << 20, 1 << 20));
-        assert_eq!((config.conn_limit, config.threads, config.replicas), (1024, Some(4), 1));
+        assert_eq!(
+            (config.port, config.engine.store.memory_limit_bytes, config.engine.store.item_bytes_max),
+            (11_211, 64 << 20, 1 << 20)
+        );
+        assert_eq!((config.conn_limit, config.threads, config.engine.replicas), (1024, Some(4), 1));
         assert_eq!((config.peer_port, config.admin_port, config.peer_host()), (0, 0, "127.0.0.1"));
         let listen: Vec<String> = config.listen.iter().map(ToString::to_string).collect();
         assert_eq!(listen, ["0.0.0.0", "::"]);
@@ -157,7 +161,7 @@ mod tests {
         ] {
             let config = check(&[], variables, file).expect("legal");
             let expected = if alone { (0, 0, 1) } else { (11_212, 11_213, 3) };
-            assert_eq!((config.peer_port, config.admin_port, config.replicas), expected, "{variables:?} {file}");
+            assert_eq!((config.peer_port, config.admin_port, config.engine.replicas), expected, "{variables:?} {file}");
             assert_eq!(config.peer_host(), if alone { "127.0.0.1" } else { "::" }, "{variables:?} {file}");
             assert_eq!(config.conn_limit, 1024, "the rest stays memcached's");
         }
@@ -175,7 +179,7 @@ mod tests {
             (&[][..], &[][..], "", 64),
         ] {
             let config = check(translated, variables, &[small, file].concat()).expect("legal");
-            assert_eq!(config.memory_limit_bytes, megabytes << 20, "{translated:?} {variables:?} {file}");
+            assert_eq!(config.engine.store.memory_limit_bytes, megabytes << 20, "{translated:?} {variables:?} {file}");
         }
         let joined = check(&[], &[("MEMRING_JOIN", "a"), ("MEMRING_PEER_PORT", "7"), ("MEMRING_NAME", "n")], "");
         let joined = joined.expect("legal");

@@ -29,8 +29,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use memring_engine::state::MemcachedCompatSettings;
-use memring_engine::state::{Namespace, UnmetPolicy};
-use memring_protocol::level::Level;
+use memring_engine::state::Settings;
 use memring_protocol::ring::NodeName;
 use memring_tls::Verify;
 
@@ -58,52 +57,29 @@ pub use self::variables::unknown_variables;
 /// The validated configuration of `memring serve`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Config {
+    /// The options that the engine and its store read. The node's name, its addresses and whatever follows from the
+    /// other fields are placeholders here: [`Self::settings`] fills them in.
+    pub engine: Settings,
     /// The client port for addresses in [`Self::listen`] that have none; 0 picks a free one.
     pub port: u16,
     /// The addresses to listen on for clients. Never empty.
     pub listen: Vec<ListenAddress>,
     /// Whether clients may connect by TCP.
     pub tcp_for_clients: bool,
-    /// The path of a Unix socket for clients.
-    pub socket: Option<String>,
-    /// The permissions of the Unix socket.
-    pub socket_mode: u32,
-    /// Memory for items.
-    pub memory_limit_bytes: usize,
-    /// The largest key and value together.
-    pub item_bytes_max: usize,
-    /// Whether a full store refuses instead of evicting.
-    pub disable_evictions: bool,
     /// The maximum number of client connections.
     pub conn_limit: usize,
     /// The maximum number of client connections from one address; 0 for no limit.
     pub conn_limit_per_address: u32,
     /// Seconds that a client may take to send a request; 0 for no limit.
     pub request_timeout_s: u32,
-    /// Seconds without a command after which a client is closed; 0 for never.
-    pub idle_timeout_s: u32,
     /// Who may log in; everyone may do everything if `None`.
     pub auth_file: Option<AuthFile>,
     /// Certificates, keys and tokens.
     pub security: SecurityOptions,
-    /// Whether clients may stop the node.
-    pub enable_shutdown: bool,
-    /// Whether flush_all is refused.
-    pub disable_flush_all: bool,
-    /// Whether drain is refused to clients.
-    pub disable_drain: bool,
-    /// Whether lists of keys are refused.
-    pub disable_dumping: bool,
-    /// Whether watch is refused.
-    pub disable_watch: bool,
     /// The number of worker threads; one per core if `None`.
     pub threads: Option<u16>,
     /// The node's name; the host's if `None`.
     pub name: Option<NodeName>,
-    /// The node's failure domain.
-    pub zone: String,
-    /// The node's relative share of the ring, in hundredths.
-    pub weight: u32,
     /// What the peer and admin ports listen on; the first of [`Self::listen`] if `None`.
     pub peer_listen: Option<String>,
     /// The TCP and UDP port for other nodes.
@@ -114,54 +90,20 @@ pub struct Config {
     pub advertise: AdvertisedAddresses,
     /// The hosts at which to look for other nodes.
     pub join: Vec<JoinTarget>,
-    /// How many joiners must see each other before one founds a ring.
-    pub expect: Option<usize>,
-    /// How many nodes exist, if that is known from outside. When all are here, they found a ring at once. Not an option.
-    pub nodes_total: Option<usize>,
-    /// The number of replicas, if this node founds a ring.
-    pub replicas: u8,
-    /// The number of virtual nodes for weight 1, if this node founds a ring.
-    pub vnodes: u16,
-    /// The read level.
-    pub read: Option<Level>,
-    /// The write level.
-    pub write: Option<Level>,
-    /// The reply to a read that does not reach its level.
-    pub unmet: UnmetPolicy,
-    /// Whether hints count as copies.
-    pub sloppy: bool,
-    /// How long to wait for a failed replica before the remaining copies count as complete.
-    pub refound_after: Duration,
-    /// How long a member must have failed before it is removed; zero for never.
-    pub remove_after: Duration,
     /// How long a planned stop waits at most.
     pub stop_wait: Duration,
-    /// Memory for hints.
-    pub hint_memory_bytes: usize,
     /// The directory for data that outlives the process.
     pub data_dir: Option<PathBuf>,
-    /// Disk space in that directory for hints that do not fit in memory.
-    pub hint_disk_bytes: u64,
-    /// Bytes per second at which hints are replayed to each replica.
-    pub hint_rate_bytes: u64,
     /// Files for values that do not fit in memory.
     pub disks: Vec<DiskSpec>,
     /// Whether to start even if one of those files is unusable.
     pub disks_may_fail: bool,
-    /// The smallest value that is written to disk.
-    pub disk_value_bytes_min: usize,
     /// The number of reader threads for each disk file.
     pub disk_threads: u16,
-    /// Whether a node that is alone drops its items and joins another ring when it finds one.
-    pub rejoin_empty: bool,
-    /// The cluster's name.
-    pub cluster_name: String,
     /// The path of the config file, if there is one.
     pub file: Option<String>,
     /// Where each value came from, for a reload.
     pub sources: ConfigSources,
-    /// Levels and shares of the memory by key prefix.
-    pub namespaces: Vec<Namespace>,
     /// Rate limits.
     pub limits: Vec<RateLimit>,
     /// Whether to measure request latency.
@@ -184,8 +126,6 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Whether to stop when stdin is closed, so that the nodes of `memring cluster` never outlive it.
     pub until_stdin_closes: bool,
-    /// The memcached arguments that `stats settings` echoes. The listen backlog among them takes effect.
-    pub compat: MemcachedCompatSettings,
     /// Where the process id is kept while the node serves.
     pub pid_file: Option<PathBuf>,
     /// The user that the process switches to once it has read its certificates.
@@ -234,58 +174,29 @@ fn loopback() -> ListenAddress {
 impl Default for Config {
     fn default() -> Self {
         Self {
+            engine: Settings::default(),
             port: 11_211,
             listen: vec![loopback()],
             tcp_for_clients: true,
-            socket: None,
-            socket_mode: 0o700,
-            memory_limit_bytes: 64 * 1024 * 1024,
-            item_bytes_max: 10 * 1024,
-            disable_evictions: false,
             conn_limit: 16_384,
             conn_limit_per_address: 0,
             request_timeout_s: 300,
-            idle_timeout_s: 0,
             auth_file: None,
             security: SecurityOptions::default(),
-            enable_shutdown: false,
-            disable_flush_all: false,
-            disable_drain: false,
-            disable_dumping: false,
-            disable_watch: false,
             threads: None,
             name: None,
-            zone: String::new(),
-            weight: 100,
             peer_listen: None,
             peer_port: DEFAULT_PEER_PORT,
             admin_port: 11_213,
             advertise: AdvertisedAddresses::default(),
             join: Vec::new(),
-            expect: None,
-            nodes_total: None,
-            replicas: 3,
-            vnodes: 256,
-            read: None,
-            write: None,
-            unmet: UnmetPolicy::Miss,
-            sloppy: false,
-            refound_after: Duration::from_secs(30),
-            remove_after: Duration::from_secs(15 * 60),
             stop_wait: Duration::from_secs(60),
-            hint_memory_bytes: 64 * 1024 * 1024,
             data_dir: None,
-            hint_disk_bytes: 1024 * 1024 * 1024,
-            hint_rate_bytes: 64 * 1024 * 1024,
             disks: Vec::new(),
             disks_may_fail: false,
-            disk_value_bytes_min: 512,
             disk_threads: 4,
-            rejoin_empty: false,
-            cluster_name: "memring".to_owned(),
             file: None,
             sources: ConfigSources::default(),
-            namespaces: Vec::new(),
             limits: Vec::new(),
             metrics: true,
             traces_to: None,
@@ -297,7 +208,6 @@ impl Default for Config {
             io: IoBackend::Auto,
             log_format: LogFormat::Text,
             until_stdin_closes: false,
-            compat: MemcachedCompatSettings::default(),
             pid_file: None,
             user: None,
         }

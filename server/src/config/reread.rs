@@ -54,7 +54,8 @@ pub(crate) fn reread(started: &Config, path: &str) -> Result<Reread, ConfigError
 fn compare(started: &Config, file: &ConfigFile) -> Result<Reread, ConfigError> {
     let sources = &started.sources;
     let mut table = parse_file(file)?;
-    let mut config = Config { read: None, write: None, ..started.clone() };
+    let mut config = started.clone();
+    (config.engine.read, config.engine.write) = (None, None);
     take_tables(&mut config, file, &mut table)?;
     let (mut provided, mut ignored) = (ProvidedValues::new(), Vec::new());
     for spec in OPTIONS {
@@ -161,14 +162,17 @@ mod tests {
             ignored(&variables, "read = 'one'", "read = 2"),
             ["read one 2: MEMRING_READ=all overrides the file"]
         );
-        assert_eq!(edit(&variables, "", "read = 2").expect("valid").config.read, "all".parse().ok());
+        assert_eq!(edit(&variables, "", "read = 2").expect("valid").config.engine.read, "all".parse().ok());
     }
 
     #[test]
     fn what_the_file_no_longer_sets_returns_to_its_default() {
         let old = "write = 'one'\nsloppy = true\nmemory-limit = 128\n[[limit]]\nbytes = 1\n[[namespace]]\nprefix = 'a'";
         let Reread { config, is_memory_limit_default, .. } = edit(&[], old, "").expect("valid");
-        assert_eq!((config.write, config.sloppy, config.memory_limit_bytes), (None, false, 64 << 20));
-        assert!(is_memory_limit_default && config.limits.is_empty() && config.namespaces.is_empty());
+        assert_eq!(
+            (config.engine.write, config.engine.sloppy, config.engine.store.memory_limit_bytes),
+            (None, false, 64 << 20)
+        );
+        assert!(is_memory_limit_default && config.limits.is_empty() && config.engine.namespaces.is_empty());
     }
 }

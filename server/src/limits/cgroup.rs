@@ -30,29 +30,33 @@ const UNLIMITED_ABOVE: u64 = 1 << 60;
 pub(crate) fn fit(config: &Config) -> Option<Config> {
     let limit = limit_bytes()?;
     let available = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
-    let (memory, hints) = fitting(config.memory_limit_bytes as u64, config.hint_memory_bytes as u64, available)?;
+    let (memory, hints) =
+        fitting(config.engine.store.memory_limit_bytes as u64, config.engine.hint_memory_bytes as u64, available)?;
     tracing::warn!(
         "--memory-limit {} MB and --hint-memory {} MB do not fit into the control group's {} MB; using {} MB and {} MB",
-        config.memory_limit_bytes as u64 / MIB,
-        config.hint_memory_bytes as u64 / MIB,
+        config.engine.store.memory_limit_bytes as u64 / MIB,
+        config.engine.hint_memory_bytes as u64 / MIB,
         limit / MIB,
         memory / MIB,
         hints / MIB,
     );
     let (memory, hints) = (memory as usize, hints as usize);
-    let item_bytes_max = config.item_bytes_max.min(memory / 2);
-    if item_bytes_max < config.item_bytes_max {
+    let item_bytes_max = config.engine.store.item_bytes_max.min(memory / 2);
+    if item_bytes_max < config.engine.store.item_bytes_max {
         tracing::warn!(
             "--max-item-size {} is more than half of the memory limit; using {item_bytes_max}",
-            config.item_bytes_max
+            config.engine.store.item_bytes_max
         );
     }
-    Some(Config { memory_limit_bytes: memory, hint_memory_bytes: hints, item_bytes_max, ..config.clone() })
+    let mut fitted = config.clone();
+    fitted.engine.hint_memory_bytes = hints;
+    (fitted.engine.store.memory_limit_bytes, fitted.engine.store.item_bytes_max) = (memory, item_bytes_max);
+    Some(fitted)
 }
 
 /// The highest memory limit that fits into the control group's now, beside the hints and disks of a running node.
 pub(crate) fn memory_limit_max(config: &Config) -> Option<usize> {
-    let others = (config.hint_memory_bytes as u64).saturating_add(config.disks.len() as u64 * DISK_BYTES);
+    let others = (config.engine.hint_memory_bytes as u64).saturating_add(config.disks.len() as u64 * DISK_BYTES);
     let (memory, _) = fitting(u64::MAX, 0, limit_bytes()?.saturating_sub(others))?;
     usize::try_from(memory).ok()
 }

@@ -192,8 +192,8 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
         admin_port,
     };
     // Last, so that a start that fails leaves no file behind.
-    if let Some(path) = &config.socket {
-        let socket = bind_path(path, config.socket_mode);
+    if let Some(path) = &config.engine.socket {
+        let socket = bind_path(path, config.engine.socket_mode);
         clients.push(socket.map_err(|why| format!("cannot listen on --socket {path}: {why}"))?);
     }
     Ok(Sockets { clients, peers, gossip, admin, local_addresses, advertised })

@@ -54,7 +54,8 @@ impl ServerContext {
         disks: Option<ValueDisks>,
     ) -> Self {
         let timeout = |seconds: u32| (seconds > 0).then(|| Duration::from_secs(seconds.into()));
-        let (request_timeout, idle_timeout) = (timeout(config.request_timeout_s), timeout(config.idle_timeout_s));
+        let (request_timeout, idle_timeout) =
+            (timeout(config.request_timeout_s), timeout(config.engine.idle_timeout_s));
         let watchers = Arc::new(Watchers::new(Arc::clone(&shared), resources.clock));
         let auth = config.auth_file.as_ref().map(Auth::new);
         let login_throttle = LoginThrottle::new();

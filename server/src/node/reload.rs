@@ -34,8 +34,8 @@ impl Reloader {
         Self {
             started: config.clone(),
             context,
-            memory_limit_bytes: config.memory_limit_bytes,
-            shares: config.namespaces.clone(),
+            memory_limit_bytes: config.engine.store.memory_limit_bytes,
+            shares: config.engine.namespaces.clone(),
             limits: config.limits.clone(),
         }
     }
@@ -52,9 +52,9 @@ impl Reloader {
             }
         };
         let mut report = ReloadReport::default();
-        self.apply_memory_limit(config.memory_limit_bytes, is_memory_limit_default, &mut report);
-        self.apply_levels(config.levels(), &mut report);
-        self.apply_shares(&config.namespaces, &mut report);
+        self.apply_memory_limit(config.engine.store.memory_limit_bytes, is_memory_limit_default, &mut report);
+        self.apply_levels(config.engine.levels(), &mut report);
+        self.apply_shares(&config.engine.namespaces, &mut report);
         self.apply_limits(config.limits, &mut report);
         for (change, reason) in ignored {
             report.refused(&[change], &reason);
@@ -75,11 +75,14 @@ impl Reloader {
         let refusal = if is_default && requested < current {
             // A file that an editor has only half written must not empty the cache.
             Some("the file no longer sets it; set it to evict items".to_owned())
-        } else if requested / 2 < self.started.item_bytes_max {
-            Some(format!("it is less than twice the max-item-size in force, {}", size(self.started.item_bytes_max)))
+        } else if requested / 2 < self.started.engine.store.item_bytes_max {
+            Some(format!(
+                "it is less than twice the max-item-size in force, {}",
+                size(self.started.engine.store.item_bytes_max)
+            ))
         } else if self.context.shared.set_memory_limit(allowed) {
             None
-        } else if self.started.disable_evictions {
+        } else if !self.started.engine.store.evict {
             Some("the items do not fit, and evictions are disabled".to_owned())
         } else {
             Some("the store cannot shrink so far without a restart".to_owned())
@@ -107,7 +110,7 @@ impl Reloader {
         let shared = &self.context.shared;
         let current = shared.levels();
         let changes = level_changes(&current, &requested);
-        let replicas = shared.topology().layout().map_or(self.started.replicas, |layout| layout.config.replicas);
+        let replicas = shared.topology().layout().map_or(self.started.engine.replicas, |layout| layout.config.replicas);
         let already_above = current.above(replicas);
         match requested.above(replicas).into_iter().find(|level| !already_above.contains(level)) {
             Some(level) => {
@@ -121,11 +124,12 @@ impl Reloader {
     }
 
     fn apply_shares(&mut self, requested: &[Namespace], report: &mut ReloadReport) {
-        let is_known = |namespace: &Namespace| self.started.namespaces.iter().any(|own| own.prefix == namespace.prefix);
+        let is_known =
+            |namespace: &Namespace| self.started.engine.namespaces.iter().any(|own| own.prefix == namespace.prefix);
         let (known, new): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(is_known);
         report.refused(&share_changes(&[], &new), "the share of a new prefix needs a restart");
         let (shared, changes) = (&self.context.shared, share_changes(&self.shares, &known));
-        match config::check_shares(&known, shared.memory_limit_bytes(), !self.started.disable_evictions) {
+        match config::check_shares(&known, shared.memory_limit_bytes(), self.started.engine.store.evict) {
             Ok(()) => {
                 shared.reload_shares(&known);
                 self.shares = known;

@@ -29,12 +29,12 @@ pub(crate) fn log_banner(
     for unknown in unknown_variables() {
         tracing::warn!("{unknown}");
     }
-    if config.replicas == 2 && config.read.is_none() && config.write.is_none() {
+    if config.engine.replicas == 2 && config.engine.read.is_none() && config.engine.write.is_none() {
         tracing::info!(
             "--replicas 2: the default level is one, because quorum would need both copies and fail when one node fails"
         );
     }
-    if config.expect.is_some() && config.join.is_empty() {
+    if config.engine.expect.is_some() && config.join.is_empty() {
         tracing::warn!("--expect has no effect without --join: this node creates a ring alone");
     }
 }

@@ -21,7 +21,7 @@ use crate::runtime::threads;
 /// Fails with one line if the start would. Otherwise returns the addresses that must be free by then.
 pub fn check_start(config: &Config) -> Result<Vec<SocketAddr>, String> {
     let identity = Identity::read(config)?;
-    if let Some(path) = &config.socket {
+    if let Some(path) = &config.engine.socket {
         check_socket(Path::new(path), config).map_err(|error| format!("--socket {path}: {error}"))?;
     }
     let mut files = Vec::new();

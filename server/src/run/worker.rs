@@ -71,7 +71,8 @@ impl WorkerThread {
     pub(crate) fn run(mut self, parts: LoopParts) -> io::Result<()> {
         let stopwatch = LatencyRecorder::new(self.latencies.take());
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
-        let clients = Clients::new(self.shared.settings().item_bytes_max, traffic, stopwatch, context, self.number);
+        let clients =
+            Clients::new(self.shared.settings().store.item_bytes_max, traffic, stopwatch, context, self.number);
         let mut worker = Worker::new(Arc::clone(&self.shared), self.number);
         worker.set_status_formatter(Arc::clone(&self.status_text));
         let thread = EventLoop::new(worker, clients, parts);

@@ -77,7 +77,7 @@ pub(crate) struct LoadedCredentials {
 
 impl Security {
     pub(crate) fn new(config: &Config, node: &NodeName, clock: Clock) -> Result<Self, String> {
-        let (options, cluster, node) = (config.security.clone(), config.cluster_name.clone(), node.to_string());
+        let (options, cluster, node) = (config.security.clone(), config.engine.cluster.clone(), node.to_string());
         let current = LoadedCredentials::read(&options, &cluster, &node, clock.mono())?;
         // There is nothing better to fall back on, and memcached starts with such files too.
         current.warn(&options);

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use memring_engine::state::Settings;
 use memring_server::config::{Config, IoBackend};
 
 /// Longer than any answer takes on a busy machine.
@@ -27,6 +28,13 @@ const PORTS_APART: u32 = 67;
 pub(crate) struct OneNode {
     pub(crate) config: Config,
     thread: JoinHandle<ExitCode>,
+}
+
+/// Returns the default configuration with a change to the engine's settings.
+pub(crate) fn config_with(change: impl FnOnce(&mut Settings)) -> Config {
+    let mut config = Config::default();
+    change(&mut config.engine);
+    config
 }
 
 /// How all nodes wait in this run of the tests, if `MEMRING_IO` says so.

@@ -13,7 +13,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
-use memring_engine::store::{DiskRead, LoadOutcome};
+use memring_engine::store::{DiskRead, LoadOutcome, StoreConfig};
 use memring_engine::worker::Worker;
 use memring_protocol::entry::{Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{self, AckBatch, BorrowedMessage, ExpiryFormat, LinkRing};
@@ -390,8 +390,7 @@ impl Cluster {
                 })
                 .into(),
             unmet: UnmetPolicy::Error,
-            memory_limit_bytes: self.memory_bytes[node],
-            item_bytes_max: 10 * 1024,
+            store: StoreConfig::new(self.memory_bytes[node], 10 * 1024),
             joining: true,
             expect: self.options.expect,
             hint_memory_bytes: self.options.hint_memory_bytes,

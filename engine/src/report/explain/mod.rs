@@ -85,7 +85,7 @@ pub fn explain(
         replicas: &replicas,
         answers: &answers,
         needed: shared.read_level(topology, key.as_bytes()).needed(replicas.len()),
-        item_bytes_max: shared.settings().item_bytes_max,
+        item_bytes_max: shared.settings().store.item_bytes_max,
         now,
     };
     let (reason, summary) = evidence.verdict();

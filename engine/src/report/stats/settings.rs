@@ -35,7 +35,7 @@ fn front_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "inter", word(&settings.listen));
     put(lines, "verbosity", 0);
     put(lines, "oldest", 0);
-    put(lines, "evictions", if settings.evict { "on" } else { "off" });
+    put(lines, "evictions", if settings.store.evict { "on" } else { "off" });
     put(lines, "domain_socket", settings.socket.as_deref().map_or("NULL".to_owned(), word));
     put(lines, "umask", format!("{:o}", settings.socket_mode));
     put(lines, "shutdown_command", yes_no(settings.shutdown_enabled));
@@ -51,7 +51,7 @@ fn front_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "binding_protocol", settings.compat.protocol);
     put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.compat.protocol != "ascii"));
     put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), word));
-    put(lines, "item_size_max", settings.item_bytes_max);
+    put(lines, "item_size_max", settings.store.item_bytes_max);
     put(lines, "maxconns_fast", "yes");
 }
 

@@ -17,6 +17,7 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Now;
 use crate::state::topology::TopologyPeer;
 use crate::state::{ProcessStats, Settings, Shared, Topology};
+use crate::store::StoreConfig;
 use crate::worker::{RejectReason, Worker};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
@@ -43,7 +44,7 @@ impl Alone {
 
     fn with(change: impl FnOnce(&mut Settings)) -> Self {
         let name = NodeName::new("n1").expect("a legal name");
-        let mut settings = Settings { memory_limit_bytes: 64 << 20, ..Settings::single_node(name) };
+        let mut settings = Settings { store: StoreConfig::new(64 << 20, 1 << 20), ..Settings::single_node(name) };
         change(&mut settings);
         let (shared, control, now) = found(settings, UnixMillis(STAMP_EPOCH_UNIX_MS + 1_000_000_000));
         Self { node: Worker::new(Arc::clone(&shared), 0), shared, now, sequence: 0, _control: control }

@@ -92,7 +92,7 @@ fn an_empty_node_reports_no_class() {
 
 #[test]
 fn settings_report_the_configuration() {
-    let mut alone = Alone::with(|settings| (settings.evict, settings.idle_timeout_s) = (false, 30));
+    let mut alone = Alone::with(|settings| (settings.store.evict, settings.idle_timeout_s) = (false, 30));
     let settings: BTreeMap<_, _> = alone.lines("stats settings").into_iter().collect();
     for (name, value) in [
         ("maxbytes", "67108864"),

@@ -258,7 +258,7 @@ impl FastPath<'_> {
         let is_ours = is_only_replica(layout, me, partition)
             && level.needed(1) == 1
             && self.shared.counts_in_quorum(topology, partition);
-        if !is_ours || key.len() + new.value.len() > self.shared.settings().item_bytes_max {
+        if !is_ours || key.len() + new.value.len() > self.shared.settings().store.item_bytes_max {
             return Err(SetError::Declined);
         }
         let (updated, token) = self.shared.store.update(now, key, |held| {

@@ -256,7 +256,7 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
         if version <= before {
             return (store::EntryChange::Keep, ());
         }
-        let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().item_bytes_max);
+        let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().store.item_bytes_max);
         match build_update(mutation, outcome, change, || version) {
             KeyUpdate::New(_, change, _) => (change, ()),
             KeyUpdate::Same(_) => (store::EntryChange::Keep, ()),
@@ -275,7 +275,7 @@ fn is_moving(ctx: &Context<'_>, request: &WriteRequest) -> bool {
 }
 
 fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
-    ctx.shared.settings().item_bytes_max.saturating_sub(request.key.len())
+    ctx.shared.settings().store.item_bytes_max.saturating_sub(request.key.len())
 }
 
 fn own_slot(ctx: &Context<'_>) -> Slot {

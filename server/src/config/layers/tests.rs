@@ -42,10 +42,11 @@ fn a_file_says_what_flags_say() {
          [[namespace]]\nprefix = 'lock:'\nread = 'all'\nwrite = 2\n",
     )
     .expect("legal");
-    assert_eq!((config.memory_limit_bytes, config.item_bytes_max), (128 << 20, 1 << 20));
+    assert_eq!((config.engine.store.memory_limit_bytes, config.engine.store.item_bytes_max), (128 << 20, 1 << 20));
     assert_eq!(config.join.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a", "b:7"]);
-    assert_eq!((config.weight, config.refound_after.as_secs(), config.rejoin_empty), (50, 5, true));
-    let namespace = &config.namespaces[0];
+    let engine = &config.engine;
+    assert_eq!((engine.weight, engine.refound_after.as_secs(), engine.rejoin_empty), (50, 5, true));
+    let namespace = &config.engine.namespaces[0];
     assert_eq!((namespace.prefix.as_slice(), namespace.read), (&b"lock:"[..], Some(Level::All)));
     assert_eq!(namespace.write.map(|level| level.to_string()), Some("2".to_owned()));
 }
@@ -116,9 +117,10 @@ fn client_options_are_applied() {
     )
     .expect("legal");
     assert_eq!(config.listen.iter().map(ToString::to_string).collect::<Vec<_>>(), ["0.0.0.0", "[::1]:7"]);
-    assert_eq!((config.socket.as_deref(), config.socket_mode), (Some("/run/m.sock"), 0o770));
-    assert_eq!((config.peer_host(), config.idle_timeout_s, config.item_bytes_max), ("::1", 60, 7 << 20));
-    assert!(config.enable_shutdown && config.disable_flush_all && config.disable_dumping && config.disable_watch);
+    assert_eq!((config.engine.socket.as_deref(), config.engine.socket_mode), (Some("/run/m.sock"), 0o770));
+    let engine = &config.engine;
+    assert_eq!((config.peer_host(), engine.idle_timeout_s, engine.store.item_bytes_max), ("::1", 60, 7 << 20));
+    assert!(engine.shutdown_enabled && !engine.flush_enabled && !engine.dump_enabled && !engine.watch_enabled);
     assert_eq!(check(&[("listen", "a:1,b")], &[], "").expect("legal").peer_host(), "a");
     let listed = check(&[], &[], "listen = ['a', 'b:1']").expect("legal").listen;
     assert_eq!(listed.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a", "b:1"]);

@@ -180,9 +180,9 @@ impl<'a> SnapshotReader<'a> {
             if !settings.joining {
                 shared.restore_flush(head.flush);
             }
-            (None, index.fitting(settings.memory_limit_bytes))
+            (None, index.fitting(settings.store.memory_limit_bytes))
         };
-        if settings.evict {
+        if settings.store.evict {
             order.reverse();
         }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
@@ -227,7 +227,7 @@ impl<'a> SnapshotReader<'a> {
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
         let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
-        if page.length as usize > self.shared.settings().item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
+        if page.length as usize > self.shared.settings().store.item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
             return match self.loading {
                 // Its eviction mark would not cover the item.
                 Some(_) => Err("an item is larger than --max-item-size".to_owned()),

@@ -71,7 +71,7 @@ impl ValueDisks {
         }
         memring_engine::buffer_pool::share_among_threads();
         let configs: Vec<_> =
-            config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.disk_value_bytes_min)).collect();
+            config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.engine.disk_value_bytes_min)).collect();
         // The last one is the control thread's.
         let inboxes = (0..=shared.settings().workers).map(|_| ReadInbox::default()).collect();
         let mut all = Self { disks: Vec::new(), inboxes, clock };
