@@ -7,13 +7,17 @@
 //!
 //! ```text
 //! run         starts and stops a node: acceptors, worker threads, shutdown
-//! admin       the HTTP port: probes, metrics, API      connection  one client
+//! admin       the HTTP port: probes, metrics, API
+//! connection  one client
 //! node        what all threads share; the control thread, joining, reloading
-//! peer        links, and the event loop that uses them storage     snapshots, value disks, hint files
+//! peer        links, and the event loop that uses them
+//! storage     snapshots, value disks, hint files
 //! telemetry   logs, latencies, traces, usage, `watch`, profiles
-//! security    certificates, handshakes, sealed gossip  limits      connections, memory, rates, logins
+//! security    certificates, handshakes, sealed gossip
+//! limits      connections, memory, rates, logins
 //! net         the reactor, listeners, addresses
-//! config      options, checked once                    doctor      the rules of `memring doctor`
+//! config      options, checked once
+//! doctor      the rules of `memring doctor`
 //! runtime     clocks, threads, signals, the process's files
 //! ```
 

@@ -46,7 +46,7 @@ use crate::node::join::{JoinProblems, Joiner};
 use crate::node::reload::Reloader;
 use crate::node::resources::Resources;
 use crate::peer::link::LinkBudget;
-use crate::run::acceptor::{ClientAcceptor, Dispatcher, PeerAcceptor, TlsAcceptor};
+use crate::run::acceptor::{ClientAcceptor, Dispatcher, PeerAcceptor};
 use crate::run::worker::Phase;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::DataDir;
@@ -55,7 +55,8 @@ use crate::runtime::process;
 use crate::runtime::signals::{Hangups, Signals, StopReason};
 use crate::runtime::threads;
 use crate::security::gossip::SecureGossipSocket;
-use crate::storage::hint_disk::{self, HintDisk};
+use crate::security::handshakes::TlsAcceptor;
+use crate::storage::hint_disk::HintDisk;
 use crate::storage::job::RestoreProgress;
 use crate::storage::value_disks::ValueDisks;
 use crate::telemetry::latency::Latencies;
@@ -170,7 +171,8 @@ async fn run(
     }
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.engine.compat.backlog)?;
     banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
-    let traces = Traces::start(config, &process.context, clock);
+    let traces =
+        Traces::start(config, process.shared.settings(), &process.context.spans, &process.context.exemplars, clock);
     let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data directory: {error}"))?.unzip();
@@ -180,7 +182,7 @@ async fn run(
     let control =
         control_loop(&process, ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
     if let Some(hint_answers) = hint_answers {
-        tokio::task::spawn_local(hint_disk::receive_answers(Rc::clone(&control), hint_answers));
+        tokio::task::spawn_local(control::receive_hint_results(Rc::clone(&control), hint_answers));
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
     let dispatcher = Rc::new(Dispatcher::new(workers));
@@ -212,7 +214,7 @@ async fn run(
     };
     let is_quiet = process.join_workers(handles).await;
     if let Some(until) = save_deadline {
-        hint_disk::save(&control, &process.shared).await;
+        control::save_hints(&control, &process.shared).await;
         // A worker that still runs could acknowledge a write that the saved copies lack.
         let control = is_quiet.then_some(&control);
         tokio::join!(process.save_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));

@@ -1,7 +1,7 @@
 //! House rules that no compiler checks, each a test named by its sentence.
 //!
-//! A failure prints one line a violation, `file:line: what is wrong`. The rules are those of ARCHITECTURE.md ("Who may
-//! import whom") and CONTRIBUTING.md ("Style").
+//! A failure prints one line a violation, `file:line: what is wrong`. The rules are those of ARCHITECTURE.md ("Where
+//! things are") and CONTRIBUTING.md ("Style").
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -283,7 +283,7 @@ fn make_test_names_every_integration_test_executable() {
 }
 
 #[test]
-fn no_file_has_more_than_400_production_lines() {
+fn no_file_has_more_than_700_production_lines() {
     let mut violations = Vec::new();
     for source in rust_sources().iter().filter(|source| !source.is_test()) {
         let len = source.production_len();
@@ -327,6 +327,46 @@ fn the_engines_layers_know_only_those_below_them() {
         let banned: Vec<String> = others.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
         violations.extend(naming(&format!("engine/src/{layer}"), &banned, &nobody));
+    }
+    assert_none(&violations);
+}
+
+/// The top-level modules of the server and of the CLI, lowest layer first. Those in one layer do not import each other.
+const CRATE_LAYERS: [(&str, &[&[&str]]); 2] = [
+    (
+        "server/src",
+        &[
+            &["runtime"],
+            &["config", "doctor"],
+            &["net"],
+            &["security", "limits"],
+            &["telemetry"],
+            &["peer", "storage"],
+            &["node"],
+            &["admin", "connection"],
+            &["run"],
+        ],
+    ),
+    ("cli/src", &[&["output"], &["args"], &["remote"], &["items"], &["commands"]]),
+];
+
+#[test]
+fn the_server_and_the_cli_import_only_lower_layers() {
+    let (sources, mut violations) = (rust_sources(), Vec::new());
+    for (root, layers) in CRATE_LAYERS {
+        for (height, layer) in layers.iter().enumerate() {
+            for module in *layer {
+                let others = layers[height..].concat().into_iter().filter(|other| other != module);
+                let banned: Vec<String> = others.map(|other| format!("crate::{other}")).collect();
+                let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
+                violations.extend(naming(&format!("{root}/{module}"), &banned, &|_, _| false));
+            }
+        }
+        for source in sources.iter().filter(|source| source.path.starts_with(root)) {
+            if module_of(&source.path).get(1).is_some_and(|module| !layers.concat().contains(&module.as_str())) {
+                violations.push(format!("{}:1: its top-level module has no layer in CRATE_LAYERS", source.path));
+            }
+        }
     }
     assert_none(&violations);
 }

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Sleep;
 
-use crate::run::acceptor::{TlsAcceptor, has_hung_up};
+use crate::security::handshakes::{TlsAcceptor, has_hung_up};
 
 /// The most HTTP connections at once. Probes and scrapers need a few, and further ones wait.
 const CONNECTIONS_MAX: usize = 128;

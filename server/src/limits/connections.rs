@@ -15,27 +15,7 @@ use parking_lot::Mutex;
 
 use crate::limits::registry::{ConnectionEntry, Registry};
 use crate::net::listener::{Endpoint, KeyPrefix};
-
-/// A counter of rare events that any thread may increment.
-#[derive(Debug, Default)]
-pub(crate) struct SharedCounter(AtomicU64);
-
-impl SharedCounter {
-    /// Adds one.
-    pub(crate) fn increment(&self) {
-        self.add(1);
-    }
-
-    /// Adds `count`.
-    pub(crate) fn add(&self, count: u64) {
-        self.0.fetch_add(count, Ordering::Relaxed);
-    }
-
-    /// Returns the count.
-    pub(crate) fn value(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
+use crate::runtime::counter::SharedCounter;
 
 /// Client connections of the process.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::connections::SharedCounter;
+use crate::runtime::counter::SharedCounter;
 
 /// A larger value is received into an allocation of its own, and sent without being copied.
 pub(crate) const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX;

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use crate::config::{LimitScope, RateLimit};
 use crate::limits::bounded_map::{BoundedMap, Forgettable};
-use crate::limits::connections::SharedCounter;
 use crate::limits::token_bucket::{Priority, Rate, RateLimiter};
+use crate::runtime::counter::SharedCounter;
 
 /// The period of all rates.
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,9 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::control::Control;
 use memring_engine::effect::Effect;
 use memring_engine::now::Now;
+use memring_engine::state::Shared;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::node::context::ServerContext;
@@ -27,6 +29,12 @@ const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a call of the admin port waits for the control loop: less than the command line waits for the admin port.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long a planned stop waits at most for the disk to write the hints that are in memory.
+const SAVE_WAIT: Duration = Duration::from_secs(10);
+
+/// How often the stop checks whether the hints are saved.
+const SAVE_POLL: Duration = Duration::from_millis(5);
 
 /// Performs the effects that only the control thread has.
 pub(crate) struct ControlEffects {
@@ -167,6 +175,29 @@ pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerC
         }
     };
     tokio::join!(receive, disks.expire_reads());
+}
+
+/// Passes the results of the hint thread to the engine for ever.
+pub(crate) async fn receive_hint_results(
+    thread: Rc<ControlLoop>,
+    mut responses: mpsc::UnboundedReceiver<HintDiskResult>,
+) {
+    while let Some(answer) = responses.recv().await {
+        thread.call(|control, now, fx| control.on_hint_disk(now, answer, fx));
+    }
+}
+
+/// Makes the engine write all hints to disk before the process exits.
+pub(crate) async fn save_hints(thread: &Rc<ControlLoop>, shared: &Shared) {
+    thread.call(Control::save_hints);
+    let saved = async {
+        while shared.has_unsaved_hints() {
+            tokio::time::sleep(SAVE_POLL).await;
+        }
+    };
+    if tokio::time::timeout(SAVE_WAIT, saved).await.is_err() {
+        tracing::warn!("could not write all hints to disk within {SAVE_WAIT:?}");
+    }
 }
 
 /// Runs the calls of the admin port for ever.

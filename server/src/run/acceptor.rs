@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use memring_engine::state::{Admission, PeerAddresses, Shared};
 use memring_protocol::frame::Preamble;
-use memring_tls::{SecureStream, Session, TLS_HANDSHAKE, TlsError};
+use memring_tls::{SecureStream, TLS_HANDSHAKE};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
@@ -24,8 +24,7 @@ use crate::peer::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusa
 use crate::peer::link::{self, CONTROL_LINK, Caller};
 use crate::run::worker::{Handoff, Phase};
 use crate::runtime::clock::Clock;
-use crate::security::Security;
-use crate::security::handshakes::{HandshakeThread, Secured};
+use crate::security::handshakes::{TlsAcceptor, has_hung_up};
 
 /// How long to wait when the system has no file descriptor or memory for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -72,33 +71,6 @@ pub(crate) struct ClientAcceptor {
     pub(crate) tls: Rc<TlsAcceptor>,
     /// The listener needs client certificates, and there is no CA to verify them.
     pub(crate) refuses_all: bool,
-}
-
-/// Performs the TLS handshakes of incoming connections.
-pub(crate) struct TlsAcceptor {
-    pub(crate) security: Arc<Security>,
-    /// `None` if no port uses TLS.
-    pub(crate) handshakes: Option<HandshakeThread>,
-}
-
-impl TlsAcceptor {
-    pub(crate) fn new(security: &Arc<Security>) -> io::Result<Self> {
-        let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
-        Ok(Self { security: Arc::clone(security), handshakes })
-    }
-
-    /// Performs a handshake and counts its result. The caller logs the error.
-    pub(crate) async fn handshake(
-        &self,
-        stream: std::net::TcpStream,
-        session: Result<Session, TlsError>,
-    ) -> io::Result<Secured> {
-        let Some(handshakes) = &self.handshakes else { return Err(io::ErrorKind::Unsupported.into()) };
-        let result = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
-        let count = if result.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
-        count.increment();
-        result
-    }
 }
 
 impl ClientAcceptor {
@@ -303,10 +275,4 @@ fn is_connection_error(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionRefused
             | io::ErrorKind::Interrupted
     )
-}
-
-/// Whether the other side has simply disconnected. The TCP check of a load balancer does so every few seconds, which is
-/// not worth logging.
-pub(crate) fn has_hung_up(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }

@@ -1,6 +1,7 @@
-//! Threads, clocks, signals and other services of the operating system.
+//! What every other module runs on: threads, clocks, signals, files of the process, counters and random numbers.
 
 pub(crate) mod clock;
+pub(crate) mod counter;
 pub(crate) mod data_dir;
 pub(crate) mod machine;
 pub(crate) mod pid_file;

@@ -9,13 +9,15 @@ use std::future::Future;
 use std::io;
 use std::net;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use memring_tls::{SecureStream, Session};
+use memring_tls::{SecureStream, Session, TlsError};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use super::Security;
 use crate::runtime::threads;
 
 /// The maximum number of concurrent handshakes.
@@ -33,6 +35,39 @@ const NICE: i32 = 5;
 /// A connection that has completed its handshake, in a form that can move between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
+/// Performs the TLS handshakes of incoming connections.
+pub(crate) struct TlsAcceptor {
+    pub(crate) security: Arc<Security>,
+    /// `None` if no port uses TLS.
+    handshakes: Option<HandshakeThread>,
+}
+
+impl TlsAcceptor {
+    pub(crate) fn new(security: &Arc<Security>) -> io::Result<Self> {
+        let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
+        Ok(Self { security: Arc::clone(security), handshakes })
+    }
+
+    /// Performs a handshake and counts its result. The caller logs the error.
+    pub(crate) async fn handshake(
+        &self,
+        stream: net::TcpStream,
+        session: Result<Session, TlsError>,
+    ) -> io::Result<Secured> {
+        let Some(handshakes) = &self.handshakes else { return Err(io::ErrorKind::Unsupported.into()) };
+        let result = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
+        let count = if result.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
+        count.increment();
+        result
+    }
+}
+
+/// Whether the other side has simply disconnected. The TCP check of a load balancer does so every few seconds, which is
+/// not worth logging.
+pub(crate) fn has_hung_up(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}
+
 struct HandshakeJob {
     stream: net::TcpStream,
     session: Session,
@@ -40,13 +75,13 @@ struct HandshakeJob {
 }
 
 /// A handle to the thread that performs TLS handshakes. Dropping it stops the thread.
-pub(crate) struct HandshakeThread {
+struct HandshakeThread {
     jobs: Option<mpsc::Sender<HandshakeJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl HandshakeThread {
-    pub(crate) fn start() -> io::Result<Self> {
+    fn start() -> io::Result<Self> {
         let (jobs, waiting) = mpsc::channel(QUEUE_MAX);
         let runtime = threads::runtime;
         let thread = threads::spawn("handshakes".to_owned(), move || match runtime() {
@@ -57,7 +92,7 @@ impl HandshakeThread {
     }
 
     /// Performs the handshake of a connection on the thread.
-    pub(crate) async fn handshake(&self, stream: net::TcpStream, session: Session) -> io::Result<Secured> {
+    async fn handshake(&self, stream: net::TcpStream, session: Session) -> io::Result<Secured> {
         let (done, result) = oneshot::channel();
         let Some(jobs) = &self.jobs else { return Err(io::ErrorKind::BrokenPipe.into()) };
         jobs.send(HandshakeJob { stream, session, done })

@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 
 use self::plain_peers::PlainPeers;
 use crate::config::{Config, ListenTls, SecurityOptions};
-use crate::limits::connections::SharedCounter;
 use crate::runtime::clock::Clock;
+use crate::runtime::counter::SharedCounter;
 
 /// How often the files are checked for changes. They are reloaded only after being unchanged for one interval, because
 /// a certificate and its key are separate files.

@@ -6,28 +6,17 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::mpsc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
-use memring_engine::control::Control;
-use memring_engine::state::Shared;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::node::control::ControlLoop;
 use crate::runtime::data_dir::DataDir;
 use crate::runtime::threads;
 
 /// The name of the subdirectory for segments.
 const DIRECTORY: &str = "hints";
-
-/// The most that a planned stop waits for the disk to take the hints that are in memory.
-const SAVE_WAIT: Duration = Duration::from_secs(10);
-
-/// How often the stop checks whether the hints are saved.
-const SAVE_POLL: Duration = Duration::from_millis(5);
 
 /// The control thread's handle of the hint thread.
 pub(crate) struct HintDisk {
@@ -57,26 +46,6 @@ fn serve(mut files: SegmentFiles, requests: &mpsc::Receiver<HintDiskCall>, answe
         if answers.send(files.perform(call)).is_err() {
             return;
         }
-    }
-}
-
-/// Hands answers to the engine for ever.
-pub(crate) async fn receive_answers(thread: Rc<ControlLoop>, mut responses: UnboundedReceiver<HintDiskResult>) {
-    while let Some(answer) = responses.recv().await {
-        thread.call(|control, now, fx| control.on_hint_disk(now, answer, fx));
-    }
-}
-
-/// Makes the engine write all hints to disk before the process exits.
-pub(crate) async fn save(thread: &Rc<ControlLoop>, shared: &Shared) {
-    thread.call(Control::save_hints);
-    let saved = async {
-        while shared.has_unsaved_hints() {
-            tokio::time::sleep(SAVE_POLL).await;
-        }
-    };
-    if tokio::time::timeout(SAVE_WAIT, saved).await.is_err() {
-        tracing::warn!("could not write all hints to disk within {SAVE_WAIT:?}");
     }
 }
 

@@ -12,7 +12,7 @@ use memring_protocol::limits::{ITEM_BYTES_MAX, MESSAGE_BYTES_MAX};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::connections::SharedCounter;
+use crate::runtime::counter::SharedCounter;
 
 /// The size of a message beyond its largest item: that item's fields, and a page of smaller items.
 const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;

@@ -17,8 +17,8 @@ use super::outcome::ExportOutcome;
 use super::span::Span;
 use super::transport::OtlpTransport;
 use crate::config::TraceExport;
-use crate::limits::connections::SharedCounter;
 use crate::runtime::clock::Clock;
+use crate::runtime::counter::SharedCounter;
 use crate::runtime::rng::Rng;
 use crate::telemetry::gzip::gzip;
 

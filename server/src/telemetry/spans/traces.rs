@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_engine::state::Settings;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::export::{SpanExporter, SpanSink};
+use super::Exemplars;
+use super::export::{SpanCounts, SpanExporter, SpanSink};
 use super::messages::ServiceIdentity;
 use super::sampler::TraceSampler;
 use super::tracer::Tracer;
 use crate::config::Config;
-use crate::node::context::ServerContext;
 use crate::runtime::clock::Clock;
 
 /// How long a stop waits for the receiver.
@@ -21,7 +22,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Traces {
     ratio: f64,
     sink: SpanSink,
-    context: Arc<ServerContext>,
+    exemplars: Arc<Exemplars>,
     clock: Clock,
     stopping: watch::Sender<bool>,
     exporter: JoinHandle<()>,
@@ -29,17 +30,22 @@ pub(crate) struct Traces {
 
 impl Traces {
     /// Starts the exporter on this thread. Returns `None` if tracing is off.
-    pub(crate) fn start(config: &Config, context: &Arc<ServerContext>, clock: Clock) -> Option<Self> {
+    pub(crate) fn start(
+        config: &Config,
+        settings: &Settings,
+        counts: &Arc<SpanCounts>,
+        exemplars: &Arc<Exemplars>,
+        clock: Clock,
+    ) -> Option<Self> {
         config.otlp.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let export = config.otlp.export.clone()?;
         tracing::info!("sending traces to {}", export.to);
-        let (sink, queue) = SpanSink::new(&context.spans);
-        let settings = context.shared.settings();
+        let (sink, queue) = SpanSink::new(counts);
         let service = ServiceIdentity { node: settings.name.to_string(), cluster: settings.cluster.clone() };
         let (stopping, stopped) = watch::channel(false);
-        let exporter = SpanExporter::new(export, service, Arc::clone(&context.spans), clock, stopped);
+        let exporter = SpanExporter::new(export, service, Arc::clone(counts), clock, stopped);
         let exporter = tokio::task::spawn_local(exporter.run(queue));
-        Some(Self { ratio: config.traces_ratio, sink, context: Arc::clone(context), clock, stopping, exporter })
+        Some(Self { ratio: config.traces_ratio, sink, exemplars: Arc::clone(exemplars), clock, stopping, exporter })
     }
 
     /// Sends the queued spans, if tracing is on. Call it after the workers have stopped.
@@ -54,6 +60,6 @@ impl Traces {
     /// Creates the tracer of one thread. Each needs its own seed, or their trace ids would collide.
     pub(crate) fn tracer(&self, seed: u64) -> Box<Tracer> {
         let sampler = TraceSampler::new(self.ratio, seed);
-        Box::new(Tracer::new(sampler, self.sink.clone(), Arc::clone(&self.context.exemplars), self.clock))
+        Box::new(Tracer::new(sampler, self.sink.clone(), Arc::clone(&self.exemplars), self.clock))
     }
 }
