@@ -9,7 +9,8 @@ use super::demand::RequiredAccess;
 use super::input::Input;
 use super::large_block::needs_large_block;
 use super::pending::ReplyPart;
-use super::{Connection, Mode, Stall, WorkerRequest};
+use super::submit::WorkerRequest;
+use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 
 impl Connection {
@@ -23,7 +24,7 @@ impl Connection {
         if bytes.len() < self.needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
-        if self.thread.handler.context.auth.is_some() && is_login(bytes) {
+        if self.context().auth.is_some() && is_login(bytes) {
             let is_idle = self.mailbox.replies.borrow().is_idle();
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
@@ -43,16 +44,16 @@ impl Connection {
                 self.start_checked(now, step).map(|()| (consumed, swallow))
             }
             BinaryStep::Refused { consumed, swallow, error, closes } => {
-                if !closes {
+                if closes {
+                    self.closing.begin();
+                } else {
                     self.log_unsupported(bytes);
                 }
                 self.mailbox.replies.borrow_mut().reject(error);
-                self.closing |= closes;
                 Ok((consumed, swallow))
             }
             BinaryStep::Close => {
-                self.closing = true;
-                self.close_reason = CloseReason::Error;
+                self.closing.begin_for(CloseReason::Error);
                 Err(Stall::Input)
             }
         };
@@ -98,7 +99,7 @@ impl Connection {
                 self.start(
                     now,
                     ReplyPart::Whole,
-                    &WorkerRequest::Unkept { why: RejectReason::TooLarge, key: &key, removes },
+                    &WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes },
                 )
             }
             ParseStep::Reject { error, .. } => {
@@ -111,7 +112,7 @@ impl Connection {
 
     fn start_allowed(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         if *command == Command::Quit {
-            self.closing = true;
+            self.closing.begin();
             self.mailbox.replies.borrow_mut().push_ready(Response::Ok);
             return Ok(());
         }

@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use memring_engine::now::Now;
-use memring_tls::TlsError;
+use memring_engine::now::Mono;
 
-use super::Connection;
-use crate::net::reactor::Schedule;
+use crate::net::reactor::{Schedule, Socket};
+use crate::node::context::ServerContext;
+use crate::runtime::signals::StopReason;
 use crate::telemetry::watch::CloseReason;
 
 /// Bytes that are read and discarded before a close. Unread input makes the kernel send a reset, which would discard
@@ -17,37 +17,70 @@ const DRAIN_BYTES_MAX: usize = 64 * 1024;
 /// How long a closing connection waits for the kernel to accept its last replies.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Connection {
-    #[cold]
-    pub(super) fn abort(&mut self, error: &io::Error) -> Schedule {
-        if self.close_reason == CloseReason::Normal {
-            self.close_reason = CloseReason::Error;
-        }
-        if TlsError::of(error).is_some() {
-            self.thread.handler.context.security.protocol_errors.increment();
-        }
-        let from = self.entry().from();
-        tracing::debug!(connection = self.id, %from, %error, "connection broken");
-        Schedule::Done
+/// Whether and why a connection closes. A closing connection starts no more commands, but sends its pending replies.
+pub(super) struct Closing {
+    has_begun: bool,
+    /// The reason that watchers are given.
+    reason: CloseReason,
+    /// The stop request that is sent to the process once the connection is closed.
+    stop: Option<StopReason>,
+    /// The deadline for sending the last bytes.
+    deadline: Option<Mono>,
+}
+
+impl Closing {
+    pub(super) fn new() -> Self {
+        Self { has_begun: false, reason: CloseReason::Normal, stop: None, deadline: None }
     }
 
-    pub(super) fn close(&mut self, now: Now) -> io::Result<Schedule> {
-        let deadline = match self.close_deadline {
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    pub(super) fn begin(&mut self) {
+        self.has_begun = true;
+    }
+
+    pub(super) fn begin_for(&mut self, reason: CloseReason) {
+        (self.has_begun, self.reason) = (true, reason);
+    }
+
+    /// Begins to close, and stops the process afterwards.
+    pub(super) fn begin_shutdown(&mut self, stop: StopReason) {
+        (self.has_begun, self.stop) = (true, Some(stop));
+    }
+
+    /// Records an I/O error as the reason, unless there is one already.
+    pub(super) fn record_error(&mut self) {
+        if self.reason == CloseReason::Normal {
+            self.reason = CloseReason::Error;
+        }
+    }
+
+    /// Returns why the connection is closed. `is_stopping` says whether the node stops.
+    pub(super) fn reason(&self, is_stopping: bool) -> CloseReason {
+        let stops = is_stopping || self.stop.is_some();
+        if stops && self.reason == CloseReason::Normal { CloseReason::Shutdown } else { self.reason }
+    }
+
+    /// Closes the socket once the kernel has the last bytes. Call it when no reply is pending, until it returns `Done`.
+    pub(super) fn finish(&mut self, now: Mono, socket: &mut Socket, context: &ServerContext) -> io::Result<Schedule> {
+        let deadline = match self.deadline {
             Some(deadline) => deadline,
             None => {
-                self.socket.close_tls()?;
-                *self.close_deadline.insert(now.mono.after(CLOSE_TIMEOUT))
+                socket.close_tls()?;
+                *self.deadline.insert(now.after(CLOSE_TIMEOUT))
             }
         };
-        if !self.socket.is_flushed() && now.mono < deadline {
+        if !socket.is_flushed() && now < deadline {
             return Ok(Schedule::Wait(Some(deadline)));
         }
-        if let Some(stop) = self.shutdown {
+        if let Some(stop) = self.stop {
             // If the queue is full, the process is stopping already.
-            let _ = self.thread.handler.context.stops.try_send(stop);
+            let _ = context.stops.try_send(stop);
         }
-        self.socket.shutdown_write()?;
-        self.socket.drain(DRAIN_BYTES_MAX);
+        socket.shutdown_write()?;
+        socket.drain(DRAIN_BYTES_MAX);
         Ok(Schedule::Done)
     }
 }

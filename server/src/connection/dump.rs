@@ -7,12 +7,10 @@ use std::io::Write;
 
 use memring_engine::now::Now;
 use memring_engine::report::{self, DumpCursor};
+use memring_engine::state::Shared;
 use memring_engine::store::ItemMetadata;
 use memring_protocol::entry::{ItemMarks, WallOffset};
-use memring_protocol::text::{ErrorReply, Response, SlabClasses, put_key_as_sent, put_uri_encoded};
-
-use super::pending::ReplyPart;
-use super::{Connection, Mode, Stall};
+use memring_protocol::text::{ErrorReply, SlabClasses, put_key_as_sent, put_uri_encoded};
 
 /// No page is produced while this many bytes are unsent.
 pub(super) const DUMP_AHEAD_BYTES: usize = 64 * 1024;
@@ -38,54 +36,24 @@ pub(super) struct Dump {
     cursor: DumpCursor,
 }
 
-impl Connection {
-    /// Starts a dump. It is refused if it was pipelined behind other commands.
-    pub(super) fn start_dump(&mut self, format: DumpFormat, classes: Option<SlabClasses>) -> Result<(), Stall> {
-        let shared = &self.thread.handler.context.shared;
-        let refusal = match classes {
-            _ if !shared.is_crawler_enabled() => ErrorReply::CrawlerDisabled,
-            _ if !shared.settings().dump_enabled => format.disabled_error(),
-            _ if self.pipelined => format.pipelined_error(),
-            _ if !self.mailbox.replies.borrow().is_idle() => return Err(Stall::InFlight),
-            None => ErrorReply::BadClass,
-            Some(classes) => {
-                self.mode = Mode::Dumping(Dump { format, classes, cursor: DumpCursor::default() });
-                self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &Response::Ok);
-                return Ok(());
-            }
-        };
-        self.mailbox.replies.borrow_mut().reject(refusal);
-        Ok(())
+impl Dump {
+    pub(super) fn new(format: DumpFormat, classes: SlabClasses) -> Self {
+        Self { format, classes, cursor: DumpCursor::default() }
     }
 
-    /// Sends the next page if the client has read enough. Nothing else is in flight meanwhile.
-    pub(super) fn advance_dump(&mut self, now: Now) -> Stall {
-        let Mode::Dumping(dump) = &mut self.mode else { return Stall::Yield };
-        if self.mailbox.is_stopping() {
-            self.closing = true;
-            self.mode = Mode::Commands;
-            return Stall::Input;
-        }
-        let mut replies = self.mailbox.replies.borrow_mut();
-        if replies.unsent() >= DUMP_AHEAD_BYTES {
-            return Stall::Yield;
-        }
-        let shared = &self.thread.handler.context.shared;
+    /// Returns the lines of the next page, and whether it is the last one.
+    pub(super) fn next_page(&mut self, now: Now, shared: &Shared) -> (Vec<u8>, bool) {
         let (mut page, ahead) = (Vec::new(), shared.wall_ahead());
-        let (listings, next) = report::dump(shared, now, dump.cursor, DUMP_PAGE_ITEMS);
-        for listing in listings.iter().filter(|listing| dump.classes.has(listing.class())) {
-            dump.format.put(listing, ahead, &mut page);
+        let (listings, next) = report::dump(shared, now, self.cursor, DUMP_PAGE_ITEMS);
+        for listing in listings.iter().filter(|listing| self.classes.has(listing.class())) {
+            self.format.put(listing, ahead, &mut page);
         }
         let ended = next.is_none();
         if ended {
-            page.extend_from_slice(dump.format.terminator());
+            page.extend_from_slice(self.format.terminator());
         }
-        dump.cursor = next.unwrap_or_default();
-        replies.push_immediate(ReplyPart::Whole, &Response::Text(page.into()));
-        if ended {
-            self.mode = Mode::Commands;
-        }
-        Stall::Yield
+        self.cursor = next.unwrap_or_default();
+        (page, ended)
     }
 }
 
@@ -124,14 +92,14 @@ impl DumpFormat {
         }
     }
 
-    fn disabled_error(self) -> ErrorReply {
+    pub(super) fn disabled_error(self) -> ErrorReply {
         match self {
             Self::Metadump => ErrorReply::MetadumpDisabled,
             Self::Mgdump => ErrorReply::MgdumpDisabled,
         }
     }
 
-    fn pipelined_error(self) -> ErrorReply {
+    pub(super) fn pipelined_error(self) -> ErrorReply {
         match self {
             Self::Metadump => ErrorReply::PipelinedMetadump,
             Self::Mgdump => ErrorReply::PipelinedMgdump,

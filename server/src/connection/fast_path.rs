@@ -15,7 +15,6 @@ use memring_protocol::text::{Command, ParseStep, parse, peek_key};
 use super::input::Input;
 use super::prefetch::PrefetchIndex;
 use super::replies::OUTPUT_BYTES_MAX;
-use super::timeouts::Timeout;
 use super::{Connection, Mode, Stall};
 use crate::net::reactor::Schedule;
 
@@ -25,7 +24,7 @@ impl Connection {
         stall == Stall::Input
             && unsent == 0
             && input.is_empty()
-            && self.logged_in
+            && self.login.is_complete()
             && self.guard.is_none()
             && matches!(self.mode, Mode::Commands | Mode::Binary)
             && self.mailbox.replies.borrow().is_idle()
@@ -117,8 +116,7 @@ impl Connection {
             // More input has arrived, or the client has closed its side.
             return Ok(Some(Schedule::Yield));
         }
-        self.timeout = clients.context.idle_timeout.map(|timeout| (now.mono.after(timeout), Timeout::Idle));
-        Ok(Some(Schedule::Wait(self.timeout.map(|(at, _)| at))))
+        Ok(Some(Schedule::Wait(self.timeouts.arm_idle(now.mono, &clients.context))))
     }
 
     fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {

@@ -11,7 +11,7 @@ use memring_protocol::text::{Access, AwaitedBlock, Command, ErrorReply, MetaKey,
 
 use super::Connection;
 use super::demand::RequiredAccess;
-use super::meter::Payers;
+use super::reply_filter::Payers;
 use crate::config::{Rights, Role};
 use crate::limits::rates::AppliedLimit;
 use crate::limits::token_bucket::Priority;
@@ -104,13 +104,12 @@ impl Connection {
     /// Looks up the client's rate limits again. Its rights stay the same.
     #[cold]
     pub(super) fn renew_limits(&mut self) {
-        if !self.logged_in {
+        if !self.login.is_complete() {
             return;
         }
         let (rights, admitted) =
             self.guard.take().map(|guard| (guard.rights, guard.admitted.get())).unwrap_or_default();
-        let user = self.user.take();
-        self.set_rights(user.as_deref(), rights);
+        self.set_rights(rights);
         if let Some(guard) = &self.guard {
             guard.admitted.set(admitted);
         }
@@ -197,7 +196,7 @@ impl Connection {
             Some(denial) => {
                 // Clients probe for a node list, so that refusal is not counted.
                 if demand.access != Access::ListNodes {
-                    self.thread.handler.context.resources.connections.denied.increment();
+                    self.context().resources.connections.denied.increment();
                 }
                 (Some(denial), Payers::new())
             }

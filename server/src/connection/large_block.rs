@@ -3,23 +3,75 @@
 //! So a large value is contiguous from the client's socket to the store and back to any number of readers. A chain of
 //! chunks would need a list, locks for readers and a second kind of eviction. The memory is allocated once, when the
 //! command line gives the length, and is touched only as bytes arrive.
+//!
+//! The client is not read while its block waits for the large value budget. A waiting connection holds no budget, and one
+//! that has its permit needs no more to finish, so there is no deadlock.
 
-use memring_engine::now::Now;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use memring_engine::now::{Mono, Now};
 use memring_engine::worker::RejectReason;
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
-use memring_protocol::text::{ErrorReply, ParseStep, awaited_block, parse};
+use memring_protocol::text::{ParseStep, awaited_block, parse};
 
-use super::block_wait::{BlockWait, Reservation};
+use super::clients::Mailbox;
 use super::input::Input;
 use super::pending::ReplyPart;
-use super::server_commands::reply_part;
-use super::{Connection, Stall, WorkerRequest};
-use crate::limits::large_values::LARGE_VALUE_BYTES;
+use super::submit::WorkerRequest;
+use super::{Connection, Stall};
+use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit};
 
 /// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block. Only a get line
 /// can be as long, and that never announces its length.
 pub(super) fn needs_large_block(needed: usize, received: usize) -> bool {
     needed > LARGE_VALUE_BYTES && needed > received + 1
+}
+
+/// How long a large value waits for the budget before it is refused. It is longer than a stalled client can hold a
+/// permit.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A position in the queue for the large value budget. Dropping it leaves the queue.
+pub(super) struct BlockWait {
+    deadline: Mono,
+    permit: Pin<Box<dyn Future<Output = Option<ReceivePermit>>>>,
+    /// Wakes the connection when the permit is granted.
+    waker: Waker,
+}
+
+/// The result of polling a [`BlockWait`].
+enum Reservation {
+    /// The budget is reserved.
+    Granted(ReceivePermit),
+    /// Other connections are ahead in the queue.
+    Pending,
+    /// The deadline has passed.
+    TimedOut,
+}
+
+impl BlockWait {
+    /// Prepares to wait for `bytes` of budget. The mailbox's waker is called when they are granted.
+    fn new(now: Mono, large: &Arc<LargeValueBudget>, bytes: usize, mailbox: &Mailbox) -> Self {
+        let permit = Box::pin(Arc::clone(large).reserve_receive(bytes));
+        Self { deadline: now.after(BUDGET_TIMEOUT), permit, waker: mailbox.waker.remote() }
+    }
+
+    /// Polls for the permit. The first call joins the queue.
+    fn poll(&mut self, now: Mono) -> Reservation {
+        match self.permit.as_mut().poll(&mut Context::from_waker(&self.waker)) {
+            Poll::Ready(Some(permit)) => Reservation::Granted(permit),
+            Poll::Pending if now < self.deadline => Reservation::Pending,
+            Poll::Pending | Poll::Ready(None) => Reservation::TimedOut,
+        }
+    }
+
+    /// Returns when the wait times out.
+    pub(super) fn deadline(&self) -> Mono {
+        self.deadline
+    }
 }
 
 impl Connection {
@@ -47,7 +99,7 @@ impl Connection {
             Reservation::Granted(permit) => {
                 self.block_wait = None;
                 if input.start_block(now.mono, needed, permit, &clients.input_pool) {
-                    self.last_heard = now.mono;
+                    self.timeouts.record_input(now.mono);
                     return Err(Stall::Input);
                 }
                 // The allocation has failed.
@@ -61,7 +113,7 @@ impl Connection {
         self.start(
             now,
             part,
-            &WorkerRequest::Unkept { why: RejectReason::NoMemory, key: &key, removes: block.removes },
+            &WorkerRequest::Rejected { why: RejectReason::NoMemory, key: &key, removes: block.removes },
         )?;
         self.block_wait = None;
         Ok((block.consumed, block.swallow))
@@ -79,7 +131,7 @@ impl Connection {
             ParseStep::Command { command, .. } => {
                 let sequence = self.mailbox.replies.borrow().next_sequence();
                 let request = WorkerRequest::Large { command: &command, frame: &frame };
-                if let Err(stall) = self.start(now, reply_part(&command), &request) {
+                if let Err(stall) = self.start(now, ReplyPart::of(&command), &request) {
                     input.put_back(frame, permit);
                     return Some(stall);
                 }
@@ -89,7 +141,7 @@ impl Connection {
             ParseStep::Reject { error, quiet, .. } => self.reject(now, error, quiet),
             // Unreachable: the line has been parsed before.
             _ => {
-                self.closing = true;
+                self.closing.begin();
                 return Some(Stall::Input);
             }
         }
@@ -97,15 +149,5 @@ impl Connection {
         self.pipelined = true;
         self.needed = 1;
         None
-    }
-
-    /// Queues the error for a malformed command.
-    pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
-        if error == ErrorReply::BadDataChunk {
-            self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});
-        }
-        if !quiet {
-            self.mailbox.replies.borrow_mut().reject(error);
-        }
     }
 }

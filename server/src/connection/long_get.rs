@@ -2,16 +2,25 @@
 //!
 //! The reply to a get line of 8 MiB can be a million times as long as the line. So a batch starts only when the client
 //! has read enough of the earlier replies.
+//!
+//! A very long line is also parsed piece by piece, before its end has arrived. Parsing all its keys at once, or freeing
+//! their memory at once, would stall the thread's other clients.
 
 use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
-use memring_protocol::text::{ParseStep, TextLimits, parse};
+use memring_engine::now::Now;
+use memring_protocol::text::{Command, ErrorReply, Keys, LineScanner, ParseStep, TextLimits, parse};
 
+use super::clients::GET_LINE_BYTES_MAX;
+use super::input::Input;
 use super::pending::ReplyPart;
+use super::submit::WorkerRequest;
+use super::{Connection, Mode, Stall};
+use crate::telemetry::watch::CloseReason;
 
 /// The most keys that one client may request in one time slice.
-pub(super) const SLICE_KEYS_MAX: usize = 256;
+const SLICE_KEYS_MAX: usize = 256;
 
 /// The lower limit for a line that was parsed in pieces. It takes thousands of time slices, so nearly every request of
 /// other clients waits for one.
@@ -25,13 +34,13 @@ pub(super) struct LongGet {
     /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
     /// The number of keys in a batch.
-    pub(super) batch_keys: usize,
+    batch_keys: usize,
     /// The number of keys in one time slice.
-    pub(super) slice_keys: usize,
+    slice_keys: usize,
 }
 
 /// One of the shorter gets into which a [`LongGet`] is split.
-pub(super) struct GetBatch {
+struct GetBatch {
     /// A complete command line.
     line: Vec<u8>,
     /// How many bytes of the first piece it covers.
@@ -57,7 +66,7 @@ impl LongGet {
     }
 
     /// Takes the keys of a line that was parsed in pieces. `name` ends in a space.
-    pub(super) fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>) -> Self {
+    fn of_pieces(name: &'static [u8], pieces: VecDeque<Bytes>) -> Self {
         Self {
             name: Bytes::from_static(name),
             pieces,
@@ -67,7 +76,7 @@ impl LongGet {
     }
 
     /// Returns the next batch without consuming its keys.
-    pub(super) fn next_batch(&self) -> GetBatch {
+    fn next_batch(&self) -> GetBatch {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
         let mut covers = 0;
         for _ in 0..self.batch_keys.max(1) {
@@ -78,7 +87,7 @@ impl LongGet {
     }
 
     /// Drops the keys of a batch that has started.
-    pub(super) fn consume(&mut self, batch: &GetBatch) {
+    fn consume(&mut self, batch: &GetBatch) {
         if let Some(piece) = self.pieces.front_mut() {
             piece.advance(batch.covers);
             if piece.is_empty() {
@@ -89,12 +98,12 @@ impl LongGet {
 }
 
 impl GetBatch {
-    pub(super) fn part(&self) -> ReplyPart {
+    fn part(&self) -> ReplyPart {
         if self.is_last { ReplyPart::Last } else { ReplyPart::Some }
     }
 
     /// Parses the batch into a command.
-    pub(super) fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
+    fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
         parse(&self.line, limits)
     }
 }
@@ -103,6 +112,173 @@ impl GetBatch {
 fn word_len(line: &[u8]) -> usize {
     let spaces = line.iter().take_while(|&&byte| byte == b' ').count();
     spaces + line[spaces..].iter().take_while(|&&byte| byte != b' ').count()
+}
+
+/// An unterminated get line longer than this is parsed in pieces.
+const KEPT_BYTES: usize = 64 * 1024;
+
+/// How much of such a line is parsed in one time slice.
+const PIECE_BYTES: usize = 16 * 1024;
+
+/// The part of a long get line that has been parsed.
+#[derive(Debug)]
+pub(super) struct LongLine {
+    /// The command's name, followed by a space.
+    name: &'static [u8],
+    /// Keys, with spaces between them.
+    pieces: VecDeque<Bytes>,
+    /// How many bytes of the line have left the input.
+    bytes: usize,
+    /// The first error. One invalid key refuses the entire line.
+    refused: Option<ErrorReply>,
+}
+
+impl LongLine {
+    /// Returns how many bytes of the line have left the input.
+    pub(super) fn parsed_bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Connection {
+    /// Whether the items of these keys could exceed the output limit.
+    pub(super) fn is_long(&self, keys: &Keys<'_>) -> bool {
+        keys.count() > self.thread.handler.get_keys_max
+    }
+
+    /// Returns a smaller batch size for a get whose `keys` values were too large to return at once.
+    fn reduced_batch_keys(&self, keys: usize) -> usize {
+        (keys / 4).max(self.thread.handler.get_keys_max)
+    }
+
+    /// Runs a long get for one time slice. The peer requests of its batches are sent together.
+    pub(super) fn advance_long_gets(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
+        self.thread.start_batch();
+        let mut keys = 0;
+        let stalled = loop {
+            match self.advance_long_get(now, &mut long_get) {
+                Ok(ReplyPart::Some) => keys += long_get.batch_keys,
+                Ok(_) => break None,
+                Err(stall) => break Some(stall),
+            }
+            if self.mailbox.replies.borrow().is_full() {
+                break Some(Stall::Output);
+            }
+            if keys >= long_get.slice_keys {
+                break Some(Stall::Yield);
+            }
+        };
+        if stalled.is_some() {
+            self.long_get = Some(long_get);
+        }
+        self.thread.flush_batch(now);
+        stalled
+    }
+
+    /// Starts the next batch of a long get, and returns which part of the get it is.
+    fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
+        let clients = &self.thread.handler;
+        loop {
+            let (batch, mut prefixed) = (long_get.next_batch(), Vec::new());
+            let ParseStep::Command { command, .. } = self.prefix_keys(batch.step(&clients.limits), &mut prefixed)
+            else {
+                // Unreachable: the keys come from a line that has been parsed.
+                self.closing.begin();
+                return Ok(ReplyPart::Last);
+            };
+            if long_get.batch_keys > clients.get_keys_max {
+                if !self.start_long(now, batch.part(), &command)? {
+                    long_get.batch_keys = self.reduced_batch_keys(long_get.batch_keys);
+                    continue;
+                }
+            } else {
+                self.start(now, batch.part(), &WorkerRequest::Command(&command))?;
+            }
+            long_get.consume(&batch);
+            return Ok(batch.part());
+        }
+    }
+
+    /// Tries to start a long get with all its keys. If they are too many, returns the batch size to split it into.
+    pub(super) fn start_unsplit(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
+        if keys > SLICE_KEYS_MAX {
+            return Ok(Some(SLICE_KEYS_MAX));
+        }
+        let is_started = self.start_long(now, ReplyPart::Whole, command)?;
+        Ok((!is_started).then(|| self.reduced_batch_keys(keys)))
+    }
+
+    /// Switches to parsing in pieces if the input holds a long enough part of a get line. Returns whether it did.
+    pub(super) fn begins_long_line(&mut self, input: &mut Input) -> bool {
+        let bytes = input.bytes();
+        if bytes.len() <= KEPT_BYTES {
+            return false;
+        }
+        let Some(name) = [&b"get "[..], b"gets "].into_iter().find(|name| bytes.starts_with(name)) else {
+            return false;
+        };
+        input.consume(name.len(), 0);
+        let line = LongLine { name, pieces: VecDeque::new(), bytes: name.len(), refused: None };
+        self.mode = Mode::LongLine(Box::new(line));
+        // The scanned bytes leave the input, so the old scanner would skip the end of the next line.
+        self.scanner = LineScanner::default();
+        self.needed = 1;
+        true
+    }
+
+    /// Parses the next piece of the line, if it has arrived.
+    pub(super) fn advance_long_line(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
+        let Mode::LongLine(mut line) = std::mem::replace(&mut self.mode, Mode::Commands) else { return None };
+        let buffered = input.bytes();
+        let bytes = &buffered[..buffered.len().min(PIECE_BYTES)];
+        let end = memchr::memchr(b'\n', bytes);
+        if line.bytes + end.unwrap_or(bytes.len()) >= GET_LINE_BYTES_MAX {
+            self.closing.begin_for(CloseReason::Error);
+            return Some(Stall::Input);
+        }
+        if let Some(end) = end {
+            self.parse_piece(now, &mut line, &bytes[..end]);
+            input.consume(end + 1, 0);
+            match line.refused {
+                Some(error) => self.reject(now, error, false),
+                None if line.pieces.is_empty() => self.reject(now, ErrorReply::BadLineFormat, false),
+                None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces))),
+            }
+            return self.note_command(now, false);
+        }
+        let is_full = bytes.len() == PIECE_BYTES;
+        if is_full {
+            // The last word may be incomplete.
+            let end = memchr::memrchr(b' ', bytes).map_or(bytes.len(), |space| space + 1);
+            self.parse_piece(now, &mut line, &bytes[..end]);
+            line.bytes += end;
+            input.consume(end, 0);
+        }
+        self.mode = Mode::LongLine(line);
+        Some(if is_full { Stall::Yield } else { Stall::Input })
+    }
+
+    /// Validates the keys of one piece and adds them to `line`.
+    fn parse_piece(&self, now: Now, line: &mut LongLine, words: &[u8]) {
+        let words = words.trim_ascii_end();
+        if line.refused.is_some() || words.iter().all(|&byte| byte == b' ') {
+            return;
+        }
+        let command = Bytes::from([line.name, words, b"\r\n"].concat());
+        let mut prefixed = Vec::new();
+        let mut step = self.prefix_keys(parse(&command, &self.thread.handler.limits), &mut prefixed);
+        if let Some(guard) = &self.guard {
+            guard.reset_admission();
+            self.check_access(now, guard, &mut step);
+        }
+        match step {
+            ParseStep::Command { .. } => {
+                line.pieces.push_back(command.slice(line.name.len()..line.name.len() + words.len()))
+            }
+            ParseStep::Reject { error, .. } => line.refused = Some(error),
+            _ => line.refused = Some(ErrorReply::BadLineFormat),
+        }
+    }
 }
 
 #[cfg(test)]

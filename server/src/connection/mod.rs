@@ -9,9 +9,7 @@
 //! socket <─ replies: encode in order <─ pipeline <─────── responses
 //! ```
 
-mod audit;
 mod binary;
-mod block_wait;
 mod buffer_pool;
 mod clients;
 mod closing;
@@ -23,54 +21,49 @@ mod footprint;
 mod guard;
 mod input;
 mod large_block;
+mod login;
 mod long_get;
-mod long_line;
-mod meter;
 mod output;
-mod partial;
 mod pending;
 mod pipeline;
 mod prefetch;
 mod read_buffer;
 mod replies;
 mod reply_filter;
-mod sampling;
-mod sasl;
 mod server_commands;
-mod sizes;
+mod submit;
 mod timeouts;
 mod tls_records;
 mod watch;
 
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
-use memring_engine::now::{Mono, Now};
+use memring_engine::now::Now;
 use memring_engine::worker::Worker;
+use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{LineScanner, WatchKinds};
-use memring_tls::Session;
+use memring_tls::{Session, TLS_HANDSHAKE, TlsError};
 
-use self::block_wait::BlockWait;
 pub(crate) use self::clients::Clients;
 use self::clients::Mailbox;
-use self::commands::WorkerRequest;
+use self::closing::Closing;
 use self::dump::{DUMP_AHEAD_BYTES, Dump};
 use self::guard::AccessGuard;
 use self::input::Input;
-use self::long_get::LongGet;
-use self::long_line::LongLine;
-use self::partial::PartialRequest;
+use self::large_block::BlockWait;
+use self::login::Login;
+use self::long_get::{LongGet, LongLine};
+use self::output::Output;
 use self::prefetch::PrefetchIndex;
-use self::timeouts::Timeout;
+use self::timeouts::Timeouts;
 use self::watch::WatchStream;
 use crate::config::Rights;
-use crate::limits::backlog::BacklogShare;
 use crate::limits::connections::ConnectionPermit;
-use crate::limits::registry::ConnectionEntry;
+use crate::limits::registry::{ConnectionEntry, ConnectionState};
 use crate::net::reactor::{LocalWaker, RawStream, ReadResult, Readiness, Schedule, Socket, Task};
+use crate::node::context::ServerContext;
 use crate::peer::event_loop::EventLoop;
-use crate::runtime::signals::StopReason;
 use crate::telemetry::watch::CloseReason;
 
 /// A worker's event loop.
@@ -87,6 +80,7 @@ struct Client {
     connection: Connection,
 }
 
+/// The state of one client. Each part that has a type of its own keeps its fields private to its file.
 struct Connection {
     thread: Rc<WorkerLoop>,
     socket: Socket,
@@ -100,43 +94,21 @@ struct Connection {
     long_get: Option<Box<LongGet>>,
     /// Present while the command at the front waits for the large value budget.
     block_wait: Option<BlockWait>,
-    /// No more commands are started. The connection closes once the pending replies are sent.
-    closing: bool,
-    /// The reason that watchers are given when the connection closes.
-    close_reason: CloseReason,
+    closing: Closing,
+    login: Login,
+    timeouts: Timeouts,
+    output: Output,
     mode: Mode,
     /// The client has sent the command at the front without waiting for the previous reply.
     pipelined: bool,
-    /// Whether commands are accepted. Until then only logins are.
-    logged_in: bool,
-    /// The name that the client has logged in with.
-    user: Option<Arc<[u8]>>,
     /// Checks each command, if the client's rights or rates are limited.
     guard: Option<Box<AccessGuard>>,
-    /// When the delayed login at the front is checked.
-    login_at: Option<Mono>,
-    /// The SASL login that waits for the client's response, if one does.
-    sasl: Option<Box<sasl::SaslExchange>>,
-    /// When the client last sent a command, or data of one.
-    last_heard: Mono,
-    /// When the client last accepted bytes, while some are unsent.
-    last_write: Option<Mono>,
-    /// This connection's share of the unsent bytes of all clients.
-    unsent_share: BacklogShare,
-    /// The stop request that is sent to the process once the connection is closed.
-    shutdown: Option<StopReason>,
     /// The last run ended for lack of input.
     wants_input: bool,
     /// Nothing is buffered or in flight either, so the next command may take the fast path.
     is_idle: bool,
     /// The key of a received command that is deferred to the end of the loop iteration.
     prefetch: Option<PrefetchIndex>,
-    /// The start time and memory of a request that has partly arrived.
-    partial: Option<Box<PartialRequest>>,
-    /// The timeout that expires next, and its deadline.
-    timeout: Option<(Mono, Timeout)>,
-    /// The deadline for sending the last bytes of a closing connection.
-    close_deadline: Option<Mono>,
     /// The state of a `watch`, once it has started.
     watch: Option<Box<WatchStream>>,
 }
@@ -183,8 +155,8 @@ pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<
             None => socket,
         };
         let mut connection = Connection::new(Rc::clone(thread), socket, waker, admission);
-        if connection.logged_in {
-            connection.set_rights(None, Rights::default());
+        if connection.login.is_complete() {
+            connection.set_rights(Rights::default());
         }
         Box::new(Client { input: Input::default(), connection })
     });
@@ -218,25 +190,16 @@ impl Connection {
             needed: 1,
             long_get: None,
             block_wait: None,
-            closing: false,
-            close_reason: CloseReason::Normal,
+            closing: Closing::new(),
+            login: Login::new(&clients.context),
+            timeouts: Timeouts::new(thread.reactor.now().mono),
+            output: Output::new(&clients.context.resources.backlog),
             mode: Mode::Opening,
             pipelined: false,
-            logged_in: clients.context.auth.is_none(),
-            user: None,
             guard: None,
-            login_at: None,
-            sasl: None,
-            last_heard: thread.reactor.now().mono,
-            last_write: None,
-            unsent_share: BacklogShare::new(&clients.context.resources.backlog),
-            shutdown: None,
             wants_input: true,
             is_idle: false,
             prefetch: None,
-            partial: None,
-            timeout: None,
-            close_deadline: None,
             watch: None,
             admission,
             thread,
@@ -248,10 +211,14 @@ impl Connection {
         self.admission.entry()
     }
 
+    fn context(&self) -> &ServerContext {
+        &self.thread.handler.context
+    }
+
     fn deregister(&self) {
-        let clients = &self.thread.handler;
-        clients.context.watchers.publish_closed(self.id, self.entry().from(), self.close_reason());
-        clients.deregister(self.id);
+        let reason = self.closing.reason(self.mailbox.is_stopping());
+        self.context().watchers.publish_closed(self.id, self.entry().from(), reason);
+        self.thread.handler.deregister(self.id);
     }
 
     /// Does everything that is possible without blocking, and returns when to run again.
@@ -272,22 +239,25 @@ impl Connection {
             }
         } else if self.watch.is_some() {
             return self.poll_watch(now);
-        } else if let Some((_, timeout)) = self.timeout.filter(|(at, _)| *at <= now.mono) {
+        } else if let Some(timeout) = self.timeouts.expired(now.mono) {
             self.on_timeout(now, timeout, input)?;
         }
         let mut stall = self.advance_received(now, input)?;
         if self.mailbox.has_notice() {
             if self.mailbox.take_new_limits() {
                 self.renew_limits();
-            } else if stall == Stall::Input && !self.closing {
+            } else if stall == Stall::Input && !self.closing.has_begun() {
                 // Requests that arrived before the stop are still answered: a client cannot know whether a dropped
                 // request was executed.
                 self.read(input)?;
                 stall = self.advance_received(now, input)?;
-                self.closing |= stall == Stall::Input;
+                if stall == Stall::Input {
+                    self.closing.begin();
+                }
             }
         }
-        let unsent = self.flush(now)?;
+        let (replies, traffic) = (&self.mailbox.replies, &self.thread.handler.traffic);
+        let unsent = self.output.flush(now.mono, &mut self.socket, &mut replies.borrow_mut(), traffic)?;
         self.next_wakeup(now, stall, unsent, input)
     }
 
@@ -298,9 +268,24 @@ impl Connection {
                 self.record_data(input);
             }
             ReadResult::WouldBlock => {}
-            ReadResult::Eof => self.closing = true,
+            ReadResult::Eof => self.closing.begin(),
         }
         Ok(())
+    }
+
+    /// Records that the client has sent a command.
+    fn record_command(&mut self, now: Now) {
+        self.timeouts.record_input(now.mono);
+        self.entry().record_command(now.mono);
+    }
+
+    /// Records the arrival of bytes of a data block, so that a large value on a slow network does not count as
+    /// idleness.
+    fn record_data(&mut self, input: &Input) {
+        let counts = self.context().idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
+        if counts || input.has_block() {
+            self.timeouts.record_input(self.thread.reactor.now().mono);
+        }
     }
 
     /// Decides at the end of a run whether to close, to run again, or to wait and until when.
@@ -312,8 +297,9 @@ impl Connection {
             self.mailbox.replies.borrow_mut().release_buffer();
             return self.subscribe(now, kinds);
         }
-        if self.closing && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle() {
-            return self.close(now);
+        if self.closing.has_begun() && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle()
+        {
+            return self.closing.finish(now.mono, &mut self.socket, &self.thread.handler.context);
         }
         let continues = unsent > 0 && self.socket.is_writable()
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
@@ -321,7 +307,7 @@ impl Connection {
         if continues {
             return Ok(Schedule::Yield);
         }
-        self.wants_input = stall == Stall::Input && !self.closing;
+        self.wants_input = stall == Stall::Input && !self.closing.has_begun();
         if self.wants_input && self.socket.is_readable() {
             // Yield instead of reading again, so that one busy client cannot starve the thread's others.
             return Ok(Schedule::Yield);
@@ -331,8 +317,37 @@ impl Connection {
         self.track_partial(now, stall, input);
         self.entry().set_state(self.state(stall, unsent, input));
         self.is_idle = self.may_take_fast_path(stall, unsent, input);
-        self.timeout = self.next_timeout(now, unsent, input);
-        Ok(Schedule::Wait(self.timeout.map(|(at, _)| at)))
+        Ok(Schedule::Wait(self.arm_timeout(now, unsent, input)))
+    }
+
+    /// Runs the commands that the last read has delivered.
+    #[inline(always)]
+    fn advance_received(&mut self, now: Now, input: &mut Input) -> io::Result<Stall> {
+        let stall = self.advance(now, input);
+        if self.socket.is_tls() { self.advance_records(now, input, stall) } else { Ok(stall) }
+    }
+
+    /// Ends the replies to one TLS record, and continues with the other records of the same read, so that all replies
+    /// are sent in one write.
+    #[inline(never)]
+    fn advance_records(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
+        let mut is_batching = false;
+        let mut read = Ok(());
+        while stall == Stall::Input && read.is_ok() {
+            self.mailbox.replies.borrow_mut().end_record();
+            // A large data block is read from the socket, and so must yield to other clients.
+            if self.closing.has_begun() || input.has_block() || !self.socket.has_decrypted() {
+                break;
+            }
+            self.thread.start_batch();
+            is_batching = true;
+            read = self.read(input);
+            stall = self.advance(now, input);
+        }
+        if is_batching {
+            self.thread.flush_batch(now);
+        }
+        read.map(|()| stall)
     }
 
     /// Runs every complete command that may start.
@@ -344,7 +359,7 @@ impl Connection {
     }
 
     fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
-        let allowance = self.thread.handler.context.resources.backlog.connection_limit(SLICE_OUTPUT_BYTES);
+        let allowance = self.context().resources.backlog.connection_limit(SLICE_OUTPUT_BYTES);
         self.mailbox.replies.borrow_mut().set_output_limit(allowance);
         loop {
             if self.mailbox.replies.borrow().is_full() {
@@ -352,11 +367,11 @@ impl Connection {
             }
             let stalled = match self.long_get.take() {
                 Some(long_get) => self.advance_long_gets(now, long_get),
-                None if self.closing => Some(Stall::Input),
+                None if self.closing.has_begun() => Some(Stall::Input),
                 None => match self.mode {
-                    Mode::Commands if self.logged_in => self.advance_commands(now, input),
+                    Mode::Commands if self.login.is_complete() => self.advance_commands(now, input),
                     Mode::Commands => self.advance_login(now, input),
-                    Mode::Binary if self.logged_in => self.advance_commands(now, input),
+                    Mode::Binary if self.login.is_complete() => self.advance_commands(now, input),
                     Mode::Binary => self.advance_sasl(now, input),
                     Mode::LongLine(_) => self.advance_long_line(now, input),
                     Mode::Opening => self.detect_protocol(input),
@@ -370,5 +385,80 @@ impl Connection {
                 return stall;
             }
         }
+    }
+
+    /// Detects the client's protocol from its first byte. A client whose protocol is not allowed would wait for ever
+    /// for a reply that it understands, so it is closed and the remedy is logged.
+    fn detect_protocol(&mut self, input: &mut Input) -> Option<Stall> {
+        let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
+        let listener_protocol = self.admission.protocol;
+        let allowed = self.allowed_protocol();
+        let from = self.entry().from();
+        let refuse = |protocol| match listener_protocol {
+            Some(_) => tracing::warn!(
+                "closed {from}: it speaks memcached's {protocol} protocol, which proto[{allowed}] of this listener refuses. Use \
+                 another port, or set the client to the other protocol"
+            ),
+            None => tracing::warn!(
+                "closed {from}: it speaks memcached's {protocol} protocol, which --protocol {allowed} refuses. Set --protocol \
+                 auto, or the client to the other protocol"
+            ),
+        };
+        match first {
+            BINARY_REQUEST if allowed != "ascii" => {
+                self.mode = Mode::Binary;
+                self.entry().set_binary();
+                self.context().resources.connections.spoke_binary.increment();
+                self.mailbox.replies.borrow_mut().set_binary();
+                return None;
+            }
+            BINARY_REQUEST => refuse("binary"),
+            TLS_HANDSHAKE => {
+                tracing::warn!(
+                    "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plaintext"
+                );
+            }
+            // memring's own commands may use text. Their first line can arrive in parts.
+            _ if allowed == "binary" && TEXT_GREETING[..TEXT_GREETING.len() - 1].starts_with(input.bytes()) => {
+                return Some(Stall::Input);
+            }
+            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => refuse("text"),
+            _ => {
+                self.mode = Mode::Commands;
+                self.context().resources.connections.spoke_text.increment();
+                return None;
+            }
+        }
+        self.closing.begin_for(CloseReason::Error);
+        Some(Stall::Input)
+    }
+
+    fn allowed_protocol(&self) -> &'static str {
+        self.admission.protocol.unwrap_or(self.context().shared.settings().compat.protocol)
+    }
+
+    /// Returns the state that `stats conns` shows while the connection waits.
+    fn state(&self, stall: Stall, unsent: usize, input: &Input) -> ConnectionState {
+        match stall {
+            _ if unsent > 0 => ConnectionState::Write,
+            Stall::Output | Stall::Yield => ConnectionState::Write,
+            Stall::InFlight => ConnectionState::InFlight,
+            Stall::BlockBudget => ConnectionState::DataBlock,
+            Stall::Login => ConnectionState::Read,
+            Stall::Input if input.swallows() => ConnectionState::Swallow,
+            Stall::Input if input.lacks_data(self.needed) => ConnectionState::DataBlock,
+            Stall::Input => ConnectionState::Read,
+        }
+    }
+
+    #[cold]
+    fn abort(&mut self, error: &io::Error) -> Schedule {
+        self.closing.record_error();
+        if TlsError::of(error).is_some() {
+            self.context().security.protocol_errors.increment();
+        }
+        let from = self.entry().from();
+        tracing::debug!(connection = self.id, %from, %error, "connection broken");
+        Schedule::Done
     }
 }

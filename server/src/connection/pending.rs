@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use memring_engine::now::Mono;
 use memring_protocol::binary::BinaryResponder as Request;
+use memring_protocol::text::Command;
 
 use crate::telemetry::latency::CommandLabel;
 
@@ -20,6 +21,17 @@ pub(super) enum ReplyPart {
     Some,
     /// The last keys of a long get.
     Last,
+}
+
+impl ReplyPart {
+    /// Returns how much of a command's reply is sent.
+    pub(super) fn of(command: &Command<'_>) -> Self {
+        match command {
+            Command::MetaGet(request) if request.is_quiet() => Self::HidesMiss,
+            command if command.is_quiet() => Self::Quiet,
+            _ => Self::Whole,
+        }
+    }
 }
 
 /// The bookkeeping for a request whose reply has not been encoded yet.

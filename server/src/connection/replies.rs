@@ -3,25 +3,25 @@
 //! Small replies are appended to one buffer. A large value is not copied: it is sent from the store's memory, between
 //! two such buffers.
 
-mod unsent;
-
 use std::collections::VecDeque;
+use std::io::IoSlice;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
 use memring_protocol::binary::BinaryResponder as Request;
-use memring_protocol::text::{ErrorReply, Response};
+use memring_protocol::text::{ErrorReply, Response, miss_line};
+use smallvec::SmallVec;
 
 use super::buffer_pool::BufferPool;
-use super::meter::{Meter, Payers};
 use super::pending::{BinaryRequests, PendingReply, ReplyPart};
 use super::pipeline::{Footprint, Pipeline};
-use super::reply_filter::ReplyFilter;
-use super::sizes::{is_pinned, pinned_values, response_bytes, with_misses};
+use super::reply_filter::{Meter, Payers, ReplyFilter};
 use super::tls_records::RecordBoundaries;
-use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit, SendPermit};
+use crate::limits::large_values::{
+    LARGE_VALUE_BYTES, LargeValueBudget, PINNED_VALUE_BYTES_MIN, ReceivePermit, SendPermit,
+};
 use crate::net::listener::KeyPrefix;
 
 /// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
@@ -33,6 +33,9 @@ pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 
 /// The terminator of a get's reply. It is removed from all batches of a long get but the last.
 const END: &[u8] = b"END\r\n";
+
+/// The most pieces in one vectored write: two replies with large values, and the bytes after them.
+const WRITE_PIECES: usize = 5;
 
 /// The replies of one connection.
 #[derive(Debug)]
@@ -344,6 +347,136 @@ impl Replies {
         permits.reverse();
         self.put(request, &reduced, &mut permits);
         true
+    }
+}
+
+/// The encoded bytes that wait for the socket.
+
+impl Replies {
+    /// How many bytes there are to send.
+    pub(super) fn unsent(&self) -> usize {
+        self.pieces_bytes + self.output.len()
+    }
+
+    /// Whether all unsent bytes are in one buffer.
+    pub(super) fn is_contiguous(&self) -> bool {
+        self.pieces.is_empty()
+    }
+
+    /// Returns the last buffer of unsent bytes, which is all of them if they are contiguous.
+    pub(super) fn output(&self) -> &[u8] {
+        &self.output
+    }
+
+    /// Returns the first buffer of unsent bytes.
+    pub(super) fn next_piece(&self) -> &[u8] {
+        self.pieces.front().map_or(&self.output, |piece| &piece.bytes)
+    }
+
+    /// Returns the first unsent bytes, at most `bytes_max`, for one vectored write.
+    pub(super) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; WRITE_PIECES]> {
+        let pieces = self.pieces.iter().map(|piece| &piece.bytes[..]).chain([&self.output[..]]);
+        let truncate = |piece| {
+            let bytes = bytes_max.min(<[u8]>::len(piece));
+            bytes_max -= bytes;
+            IoSlice::new(&piece[..bytes])
+        };
+        pieces.take(WRITE_PIECES).map(truncate).collect()
+    }
+
+    /// Replies to later requests begin a new TLS record.
+    pub(super) fn end_record(&mut self) {
+        self.records.get_or_insert_default().end_before(self.pipeline.next_sequence());
+        self.note_encoded();
+    }
+
+    /// The offsets in the bytes to send at which a new TLS record begins.
+    pub(super) fn record_cuts(&self) -> impl Iterator<Item = usize> {
+        self.records.iter().flat_map(|records| records.cuts())
+    }
+
+    /// Drops what was sent by TLS.
+    pub(super) fn sent_records(&mut self, bytes: usize) {
+        self.records.iter_mut().for_each(|records| records.on_sent(bytes));
+        self.sent(bytes);
+    }
+
+    fn note_encoded(&mut self) {
+        if let Some(records) = &mut self.records {
+            records.on_encoded(self.pipeline.next_reply(), self.pieces_bytes + self.output.len());
+        }
+    }
+
+    /// Drops what was sent.
+    pub(super) fn sent(&mut self, bytes: usize) {
+        let bytes = if self.pieces.is_empty() { bytes } else { self.sent_pieces(bytes) };
+        if bytes < self.output.len() {
+            self.output.advance(bytes);
+        } else {
+            self.output.clear();
+            self.release_buffer();
+        }
+    }
+
+    /// Drops the sent bytes of the pieces, and returns how many more were sent.
+    fn sent_pieces(&mut self, mut bytes: usize) -> usize {
+        while let Some(piece) = self.pieces.front_mut() {
+            let sent = bytes.min(piece.bytes.len());
+            piece.bytes.advance(sent);
+            self.pieces_bytes -= sent;
+            bytes -= sent;
+            if !piece.bytes.is_empty() {
+                return 0;
+            }
+            self.pieces.pop_front();
+        }
+        self.pieces = VecDeque::new();
+        bytes
+    }
+}
+
+/// Counts the values of a response that need the large value budget.
+fn pinned_values(response: &Response) -> usize {
+    match response {
+        Response::Values { values, .. } => values.iter().filter(|(_, item)| is_pinned(&item.value)).count(),
+        Response::Meta(_, Some(value)) => usize::from(is_pinned(value)),
+        _ => 0,
+    }
+}
+
+fn is_pinned(value: &Bytes) -> bool {
+    value.len() >= PINNED_VALUE_BYTES_MIN
+}
+
+/// Returns the response with misses instead of the values for which `reserve` fails, or `None` if the command hides
+/// misses.
+fn with_misses(part: ReplyPart, response: &Response, mut reserve: impl FnMut(&Bytes) -> bool) -> Option<Response> {
+    Some(match response {
+        Response::Meta(line, Some(value)) if !reserve(value) => match part {
+            ReplyPart::HidesMiss => return None,
+            _ => Response::Meta(miss_line(line), None),
+        },
+        Response::Values { with_cas, values } => {
+            let values = values.iter().filter(|(_, item)| reserve(&item.value)).cloned().collect();
+            Response::Values { with_cas: *with_cas, values }
+        }
+        other => other.clone(),
+    })
+}
+
+/// Estimates the encoded size of a response, which is what it counts for while it waits.
+fn response_bytes(response: &Response) -> usize {
+    /// An upper bound for the keywords and numbers of any line.
+    const LINE_BYTES: usize = 96;
+    match response {
+        Response::Values { values, .. } => {
+            LINE_BYTES + values.iter().map(|(key, item)| LINE_BYTES + key.len() + item.value.len()).sum::<usize>()
+        }
+        Response::Stats(stats) => stats.iter().map(|(name, value)| LINE_BYTES + name.len() + value.len()).sum(),
+        Response::ServerError(text) | Response::Unmet(text) => LINE_BYTES + text.len(),
+        Response::Meta(line, value) => LINE_BYTES + line.len() + value.as_ref().map_or(0, Bytes::len),
+        Response::Blocks(bytes) | Response::Text(bytes) => LINE_BYTES + bytes.len(),
+        _ => LINE_BYTES,
     }
 }
 

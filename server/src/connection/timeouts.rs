@@ -1,13 +1,18 @@
-//! The timeouts of a client connection.
+//! The timeouts of a client connection, and the limits on requests that have only partly arrived.
+//!
+//! A partial request is a line, or a value of up to 64 KiB; larger values have their own budget. A client on a slow
+//! network has minutes for it. Only while the partial requests of all clients take too much memory, a client that holds
+//! much of it has one second.
 
 use std::io;
 use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
 
-use super::Connection;
-use super::input::Input;
-use crate::limits::backlog::OVERLOAD_TIMEOUT;
+use super::input::{Input, PARTIAL_BYTES_MAX};
+use super::{Connection, Mode, Stall};
+use crate::limits::backlog::{BacklogShare, OVERLOAD_TIMEOUT};
+use crate::node::context::ServerContext;
 use crate::telemetry::watch::CloseReason;
 
 /// How long a client may pause within a large data block, or stop reading a large value while the budget for those is
@@ -20,6 +25,9 @@ const CONTENDED_BYTES_PER_SECOND_MIN: usize = 1024 * 1024;
 
 /// How often an overdue data block checks whether others are waiting.
 const CONTENTION_POLL: Duration = Duration::from_secs(1);
+
+/// How often a large partial request checks whether memory has become short.
+const PRESSURE_POLL: Duration = Duration::from_secs(1);
 
 /// The timeouts that a connection can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,13 +48,105 @@ pub(super) enum Timeout {
     Reading,
 }
 
+/// The times from which a connection's timeouts count, and the one that expires next.
+pub(super) struct Timeouts {
+    /// When the client last sent a command, or data of one.
+    last_heard: Mono,
+    partial: Option<Box<PartialRequest>>,
+    /// The timeout that expires next, and its deadline.
+    next: Option<(Mono, Timeout)>,
+}
+
+impl Timeouts {
+    pub(super) fn new(now: Mono) -> Self {
+        Self { last_heard: now, partial: None, next: None }
+    }
+
+    /// Records that the client has sent a command, or data of one.
+    pub(super) fn record_input(&mut self, now: Mono) {
+        self.last_heard = now;
+    }
+
+    /// Arms only the idle timeout, for a connection without anything buffered or in flight. Returns its deadline.
+    #[inline]
+    pub(super) fn arm_idle(&mut self, now: Mono, context: &ServerContext) -> Option<Mono> {
+        self.next = context.idle_timeout.map(|timeout| (now.after(timeout), Timeout::Idle));
+        self.next.map(|(at, _)| at)
+    }
+
+    /// Returns the armed timeout if its deadline has passed.
+    pub(super) fn expired(&self, now: Mono) -> Option<Timeout> {
+        self.next.filter(|(at, _)| *at <= now).map(|(_, timeout)| timeout)
+    }
+}
+
+/// The start time and memory of a request that has partly arrived.
+struct PartialRequest {
+    began: Mono,
+    held: BacklogShare,
+}
+
+impl PartialRequest {
+    /// Whether it exceeds the size at which all connections together could reach the limit.
+    fn is_large(&self) -> bool {
+        self.held.bytes() > PARTIAL_BYTES_MAX
+    }
+
+    /// Whether it is large while the partial requests of all clients exceed their limit.
+    fn crowds_out_others(&self, context: &ServerContext) -> bool {
+        self.is_large() && context.resources.partial_requests.is_over()
+    }
+
+    /// Returns when to check next whether it is overdue.
+    fn deadline(&self, now: Mono, context: &ServerContext) -> Option<Mono> {
+        let at = context.request_timeout.map(|timeout| self.began.after(timeout));
+        let poll = self.is_large().then(|| now.after(PRESSURE_POLL));
+        at.into_iter().chain(poll).min()
+    }
+
+    fn is_overdue(&self, now: Mono, context: &ServerContext) -> bool {
+        let elapsed = now.since(self.began);
+        context.request_timeout.is_some_and(|timeout| elapsed >= timeout)
+            || elapsed >= OVERLOAD_TIMEOUT && self.crowds_out_others(context)
+    }
+}
+
 impl Connection {
+    /// Arms the timeout that expires next, before a wait. Returns its deadline.
+    #[inline]
+    pub(super) fn arm_timeout(&mut self, now: Now, unsent: usize, input: &Input) -> Option<Mono> {
+        self.timeouts.next = self.next_timeout(now, unsent, input);
+        self.timeouts.next.map(|(at, _)| at)
+    }
+
+    /// Records the partial request in the input, before a wait.
+    pub(super) fn track_partial(&mut self, now: Now, stall: Stall, input: &Input) {
+        let parsed = if let Mode::LongLine(line) = &self.mode { line.parsed_bytes() } else { 0 };
+        let bytes = input.held_bytes() + parsed;
+        if bytes == 0 {
+            self.timeouts.partial = None;
+            return;
+        }
+        let last_command = self.entry().last_command();
+        let backlog = &self.thread.handler.context.resources.partial_requests;
+        let partial = self
+            .timeouts
+            .partial
+            .get_or_insert_with(|| Box::new(PartialRequest { began: now.mono, held: BacklogShare::new(backlog) }));
+        // The earlier partial request has been completed since, or it is the server that makes it wait.
+        if partial.began < last_command || stall != Stall::Input {
+            partial.began = now.mono;
+        }
+        partial.held.set(bytes);
+    }
+
     /// Returns the timeout that expires next, and its deadline. Silence counts against the client only while the
     /// connection reads from it.
-    pub(super) fn next_timeout(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Timeout)> {
-        let idle_timeout = self.thread.handler.context.idle_timeout;
+    fn next_timeout(&self, now: Now, unsent: usize, input: &Input) -> Option<(Mono, Timeout)> {
+        let idle_timeout = self.context().idle_timeout;
         // The common case: no timeout applies.
-        let waits = self.block_wait.is_some() || self.login_at.is_some() || self.partial.is_some();
+        let waits =
+            self.block_wait.is_some() || self.login.delayed_until().is_some() || self.timeouts.partial.is_some();
         if idle_timeout.is_none() && unsent == 0 && !input.has_block() && !waits {
             return None;
         }
@@ -57,17 +157,18 @@ impl Connection {
         let slow_block = input.block_progress().filter(|_| may_read).map(|(begun, bytes)| {
             let seconds = (bytes / CONTENDED_BYTES_PER_SECOND_MIN) as u64;
             let due = begun.after(STALL_TIMEOUT + Duration::from_secs(seconds));
-            let is_contended = self.thread.handler.context.resources.large.has_waiters();
+            let is_contended = self.context().resources.large.has_waiters();
             if is_contended { due } else { due.max(now.mono.after(CONTENTION_POLL)) }
         });
         let reading = (unsent > 0).then(|| now.mono.after(OVERLOAD_TIMEOUT));
+        let partial = self.timeouts.partial.as_ref().filter(|_| may_read);
         let deadlines = [
-            idle.map(|duration| (self.last_heard.after(duration), Timeout::Idle)),
-            block.map(|duration| (self.last_heard.after(duration), Timeout::Block)),
+            idle.map(|duration| (self.timeouts.last_heard.after(duration), Timeout::Idle)),
+            block.map(|duration| (self.timeouts.last_heard.after(duration), Timeout::Block)),
             slow_block.map(|at| (at, Timeout::SlowBlock)),
-            self.block_wait.as_ref().map(|queueing| (queueing.deadline(), Timeout::BlockBudget)),
-            if may_read { self.request_deadline(now).map(|at| (at, Timeout::Request)) } else { None },
-            self.login_at.map(|at| (at, Timeout::Login)),
+            self.block_wait.as_ref().map(|wait| (wait.deadline(), Timeout::BlockBudget)),
+            partial.and_then(|partial| partial.deadline(now.mono, self.context())).map(|at| (at, Timeout::Request)),
+            self.login.delayed_until().map(|at| (at, Timeout::Login)),
             reading.map(|at| (at, Timeout::Reading)),
         ];
         deadlines.into_iter().flatten().min()
@@ -80,8 +181,7 @@ impl Connection {
             return Ok(());
         }
         let connections = &self.thread.handler.context.resources.connections;
-        self.closing = true;
-        self.close_reason = CloseReason::IdleTimeout;
+        self.closing.begin_for(CloseReason::IdleTimeout);
         match timeout {
             Timeout::Idle => connections.idle_kicks.increment(),
             Timeout::Block | Timeout::SlowBlock | Timeout::Request | Timeout::BlockBudget | Timeout::Login => {
@@ -100,20 +200,25 @@ impl Connection {
     fn must_close(&mut self, now: Now, timeout: Timeout) -> io::Result<bool> {
         Ok(match timeout {
             Timeout::Idle | Timeout::Block => true,
-            Timeout::SlowBlock => self.thread.handler.context.resources.large.has_waiters(),
-            Timeout::Request => self.is_overdue(now),
+            Timeout::SlowBlock => self.context().resources.large.has_waiters(),
+            Timeout::Request => {
+                self.timeouts.partial.as_ref().is_some_and(|partial| partial.is_overdue(now.mono, self.context()))
+            }
             Timeout::BlockBudget | Timeout::Login => false,
-            Timeout::Reading => self.blocks_others(now) && !self.try_write(now)?,
+            Timeout::Reading => {
+                let (replies, traffic) = (&self.mailbox.replies, &self.thread.handler.traffic);
+                self.blocks_others(now)
+                    && !self.output.try_write(now.mono, &mut self.socket, &mut replies.borrow_mut(), traffic)?
+            }
         })
     }
 
     /// Whether the client's buffered bytes take memory that others may need.
     fn blocks_others(&self, now: Now) -> bool {
         let resources = &self.thread.handler.context.resources;
-        let is_stalled = |last_write: Mono| now.mono.since(last_write) >= STALL_TIMEOUT;
         let holds_budget = || self.mailbox.replies.borrow().sends_pinned() && resources.large.is_send_budget_low();
         resources.backlog.is_over()
-            || self.crowds_out_requests()
-            || self.last_write.is_some_and(is_stalled) && holds_budget()
+            || self.timeouts.partial.as_ref().is_some_and(|partial| partial.crowds_out_others(self.context()))
+            || self.output.is_stalled_for(now.mono, STALL_TIMEOUT) && holds_budget()
     }
 }

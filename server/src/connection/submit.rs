@@ -1,0 +1,275 @@
+//! Submits a connection's requests to the engine's worker, and queues the replies that it gives immediately.
+//!
+//! Each path also passes its requests to the tracer and the usage sampler. A request that is not sampled only decrements
+//! the sampler's countdown, and everything else about sampling is cold.
+
+use std::cell::Cell;
+use std::slice;
+
+use bytes::{Bytes, BytesMut};
+use memring_engine::effect::{Effect, Ticket};
+use memring_engine::now::Now;
+use memring_engine::worker::{AnswerStatus, FastAnswer, RejectReason, Worker};
+use memring_protocol::binary::FastRequest;
+use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::text::{Command, MetaKey};
+
+use super::demand::RequiredAccess;
+use super::pending::{PendingReply, ReplyPart};
+use super::pipeline::Footprint;
+use super::{Connection, Stall, footprint};
+use crate::telemetry::latency::{CommandLabel, CommandOutcome};
+use crate::telemetry::usage::UsageSample;
+
+/// A request that a connection passes to the engine's worker.
+pub(super) enum WorkerRequest<'a> {
+    Command(&'a Command<'a>),
+    /// A command whose value is a slice of `frame`, so that the worker can keep it without copying.
+    Large {
+        command: &'a Command<'a>,
+        frame: &'a Bytes,
+    },
+    /// A storage command whose value is not stored.
+    Rejected {
+        why: RejectReason,
+        key: &'a MetaKey<'a>,
+        removes: bool,
+    },
+}
+
+impl Connection {
+    /// Passes a request to the worker, or stalls if an earlier request must be answered first.
+    pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
+        if let WorkerRequest::Command(command) = request
+            && !self.is_binary()
+            && self.try_answer_locally(now, part, command)
+        {
+            return Ok(());
+        }
+        let footprint = || match request {
+            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => footprint::of(command),
+            WorkerRequest::Rejected { key, .. } => footprint::of_meta(key, true),
+        };
+        if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
+            let context = &self.thread.handler.context;
+            context.resources.publish_stats(&context.shared);
+        }
+        let submit = |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| {
+            match request {
+                WorkerRequest::Command(command) => worker.on_request(now, ticket, command, fx),
+                WorkerRequest::Large { command, frame } => worker.on_large_request(now, ticket, command, frame, fx),
+                WorkerRequest::Rejected { why, key, removes } => {
+                    worker.on_rejected_value(now, ticket, *why, key, *removes, fx)
+                }
+            }
+            true
+        };
+        let command = match request {
+            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => Some(*command),
+            WorkerRequest::Rejected { .. } => None,
+        };
+        self.start_with(now, (part, command), footprint, submit).map(|_begun| ())
+    }
+
+    /// Tries to start a get with many keys, and returns whether the worker accepted it.
+    pub(super) fn start_long(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> Result<bool, Stall> {
+        if self.try_answer_locally(now, part, command) {
+            return Ok(true);
+        }
+        let submit =
+            |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| worker.on_long_get(now, ticket, command, fx);
+        self.start_with(now, (part, Some(command)), || footprint::of(command), submit)
+    }
+
+    /// Answers a command from the local store if no other node is needed. Returns whether it did.
+    fn try_answer_locally(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> bool {
+        let command = slice::from_ref(command);
+        let allowance = self.mailbox.replies.borrow().output_limit();
+        let answer = |out: &mut _| self.answer_locally(now, command, None, allowance, out);
+        self.mailbox.replies.borrow_mut().write_direct_one(part, answer)
+    }
+
+    /// Passes a request to the worker through `submit`, and returns whether the worker accepted it. Stalls if an
+    /// earlier request must be answered first. The latency is recorded if a command is given.
+    fn start_with(
+        &self,
+        now: Now,
+        (part, command): (ReplyPart, Option<&Command<'_>>),
+        footprint: impl Fn() -> Footprint,
+        submit: impl FnOnce(Ticket, &mut Worker, Now, &mut Vec<Effect>) -> bool,
+    ) -> Result<bool, Stall> {
+        let replies = self.mailbox.replies.borrow();
+        let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
+        // With nothing in flight, most requests are answered before `call_at` returns and never need a footprint.
+        let known = if replies.is_idle() { None } else { Some(footprint()) };
+        if known.as_ref().is_some_and(|footprint| !replies.may_start(footprint)) {
+            return Err(Stall::InFlight);
+        }
+        drop(replies);
+        let clients = &self.thread.handler;
+        let timed_command = command.filter(|_| clients.stopwatch.is_on());
+        let (started, label) = (Cell::new(false), Cell::new(None));
+        self.thread.call_at(
+            now,
+            |worker, now, fx| {
+                label.set(timed_command.and_then(|command| self.latency_label(command, worker)));
+                let is_observed = self.observe_start(now, ticket, command, worker);
+                started.set(submit(ticket, worker, now, fx));
+                if is_observed && !started.get() {
+                    self.stop_observing(ticket);
+                }
+            },
+            |effects| {
+                if !started.get() {
+                    return;
+                }
+                let mut replies = self.mailbox.replies.borrow_mut();
+                let answers_this = |effect: &Effect| matches!(effect, Effect::Respond(to, _) if *to == ticket);
+                if known.is_none() && effects.first().is_some_and(answers_this) {
+                    if let Effect::Respond(_, response) = effects.remove(0) {
+                        clients.stopwatch.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
+                        replies.push_immediate(part, &response);
+                    }
+                } else {
+                    clients.traffic.count_started();
+                    let due = PendingReply { part, label: label.get(), started: now.mono };
+                    replies.start(due, known.unwrap_or_else(footprint));
+                    clients
+                        .slow_candidates
+                        .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());
+                }
+            },
+        );
+        Ok(started.get())
+    }
+
+    /// Returns the labels of a command in the latency histograms.
+    fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {
+        let level = worker.level_of(command);
+        if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }
+    }
+
+    /// Lets the worker answer commands from the local store, times them, and returns how many it has answered.
+    #[inline(always)]
+    pub(super) fn answer_locally(
+        &self,
+        now: Now,
+        commands: &[Command<'_>],
+        known: Option<KeyRef<'_>>,
+        reply_bytes_max: usize,
+        out: &mut BytesMut,
+    ) -> usize {
+        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
+        if thread.sampler.observes(commands.len()) {
+            return self.answer_observed(now, commands, known, reply_bytes_max, out);
+        }
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
+        thread.sampler.pass(answered);
+        answered
+    }
+
+    /// Answers the commands before the next sample, or the sampled command alone so that its reply can be isolated.
+    #[cold]
+    #[inline(never)]
+    fn answer_observed(
+        &self,
+        now: Now,
+        commands: &[Command<'_>],
+        known: Option<KeyRef<'_>>,
+        reply_bytes_max: usize,
+        out: &mut BytesMut,
+    ) -> usize {
+        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
+        let commands = &commands[..commands.len().min(thread.sampler.gap_left().max(1))];
+        if thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(commands)) {
+            return 0;
+        }
+        let start = out.len();
+        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
+        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
+        for command in &commands[..answered] {
+            self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
+        }
+        answered
+    }
+
+    /// The same as [`Self::answer_locally`] for a request of the binary protocol, which the caller times. `out` is empty.
+    #[inline(always)]
+    pub(super) fn answer_binary_locally(
+        &self,
+        now: Now,
+        request: &FastRequest<'_>,
+        out: &mut BytesMut,
+    ) -> Option<FastAnswer> {
+        if self.thread.sampler.observes(1) {
+            return self.answer_binary_observed(now, request, out);
+        }
+        self.thread.answer_binary(now, request, out).inspect(|_| self.thread.sampler.pass(1))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn answer_binary_observed(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
+        let command = request.command();
+        if self.thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(slice::from_ref(&command))) {
+            return None;
+        }
+        let answered = self.thread.answer_binary(now, request, out)?;
+        self.count_answered(now, &command, |sample| {
+            if answered.status == AnswerStatus::Hit {
+                sample.on_binary_success(out);
+            }
+        });
+        Some(answered)
+    }
+
+    fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut UsageSample)) {
+        if let Some(tracer) = &self.thread.tracer {
+            tracer.skip(1);
+        }
+        if let Some(mut sample) = self.next_sample(now, Some(command)) {
+            count_hits(&mut sample);
+            self.context().usage.add(now.mono, &sample);
+        }
+    }
+
+    /// Counts a request that is about to start as an operation of the worker. Returns whether it is observed.
+    #[inline(always)]
+    fn observe_start(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, worker: &mut Worker) -> bool {
+        let is_observed = self.thread.sampler.observes(1);
+        if is_observed {
+            self.begin_observing(now, ticket, command, worker);
+        } else {
+            self.thread.sampler.pass(1);
+        }
+        is_observed
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, worker: &mut Worker) {
+        if let Some((tracer, command)) = self.thread.tracer.as_deref().zip(command) {
+            let key = || RequiredAccess::of(command).first_key().map(|key| Token::of(&key).0);
+            tracer.begin(now.mono, ticket, command, || (self.latency_label(command, worker), key()));
+        }
+        if let Some(sample) = self.next_sample(now, command) {
+            self.thread.sampler.await_response(ticket, sample, &self.thread.handler.context.usage);
+        }
+    }
+
+    /// Cancels the observation of a request that the worker did not accept.
+    #[cold]
+    fn stop_observing(&self, ticket: Ticket) {
+        if let Some(tracer) = &self.thread.tracer {
+            tracer.forget(ticket);
+        }
+        self.thread.sampler.forget(ticket);
+    }
+
+    /// Counts one request, and returns its sample if it is due.
+    fn next_sample(&self, now: Now, command: Option<&Command<'_>>) -> Option<UsageSample> {
+        let weight = self.thread.sampler.next_weight(now.mono)?;
+        UsageSample::of(command?, weight, self.entry().from(), self.login.user())
+    }
+}
