@@ -8,19 +8,19 @@
 
 #[cfg(target_os = "linux")]
 mod buffers;
-#[cfg(not(target_os = "linux"))]
-mod elsewhere;
 #[cfg(target_os = "linux")]
 mod ring;
 #[cfg(target_os = "linux")]
 mod socket_state;
+#[cfg(not(target_os = "linux"))]
+mod unsupported;
 #[cfg(target_os = "linux")]
 mod writes;
 
-#[cfg(not(target_os = "linux"))]
-pub use elsewhere::Ring;
 #[cfg(target_os = "linux")]
 pub use ring::Ring;
+#[cfg(not(target_os = "linux"))]
+pub use unsupported::Ring;
 
 /// An event that [`Ring::next_event`] returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

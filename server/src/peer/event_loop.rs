@@ -250,13 +250,13 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.machine.borrow().prefetch(keys);
     }
 
-    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::release_asks`] must
+    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::flush_batch`] must
     /// follow before the task returns.
     pub(crate) fn start_batch(&self) {
         self.machine.borrow_mut().hold_queries();
     }
 
-    /// Sends the requests that were collected since [`Self::hold_asks`].
+    /// Sends the requests that were collected since [`Self::start_batch`].
     pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
         self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
 
-use crate::{Happened, Written};
+use crate::{RingEvent, WriteResult};
 
 /// A ring that can never be created.
 pub struct Ring(Infallible);
@@ -52,7 +52,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn write(&mut self, _index: usize, _bytes: &[u8]) -> Written {
+    pub fn write(&mut self, _index: usize, _bytes: &[u8]) -> WriteResult {
         match self.0 {}
     }
 
@@ -72,7 +72,7 @@ impl Ring {
         match self.0 {}
     }
 
-    pub fn next_event(&mut self) -> Option<Happened> {
+    pub fn next_event(&mut self) -> Option<RingEvent> {
         match self.0 {}
     }
 }
