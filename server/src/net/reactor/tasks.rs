@@ -63,6 +63,7 @@ impl Tasks {
     #[inline(always)]
     pub(super) fn put_back(&mut self, index: usize, task: Box<dyn Task>, deadline: Option<Mono>) -> &Rc<LocalWaker> {
         let slot = &mut self.slots[index];
+        debug_assert!(slot.task.is_none(), "a slot is not reused while its task runs");
         slot.task = Some(task);
         if let Some(deadline) = deadline
             && deadline < slot.deadline
@@ -79,6 +80,7 @@ impl Tasks {
 
     /// Frees the index of a finished task.
     pub(super) fn free(&mut self, index: usize) {
+        debug_assert!(self.slots[index].task.is_none(), "only a task that was taken out can finish");
         let deadline = std::mem::replace(&mut self.slots[index].deadline, NEVER);
         if deadline != NEVER {
             self.deadlines.remove(&(deadline, index));
