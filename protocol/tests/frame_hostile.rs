@@ -10,11 +10,13 @@ use memring_protocol::frame::{
 };
 use memring_protocol::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX};
 use memring_protocol::message::{Message, Request};
+use memring_splitmix::SplitMix64;
 use proptest::prelude::Strategy;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use crate::messages::{self, encoded, set_length};
+use crate::seeded::Seeded;
 
 /// Hostile frames per run unless MEMRING_CASES says more.
 const CASES: u64 = 20_000;
@@ -26,7 +28,7 @@ const KINDS: [u8; 21] = [
 
 #[test]
 fn hostile_frames_never_panic_and_never_become_what_could_not_be_sent() {
-    let mut random = SplitMix(0x6d65_6d72_696e_6701);
+    let mut random = Seeded(SplitMix64(0x6d65_6d72_696e_6701));
     let corpus = corpus(512);
     let mut decoded = 0_u64;
     let cases = cases();
@@ -160,13 +162,13 @@ fn corpus(count: usize) -> Vec<BytesMut> {
     corpus
 }
 
-fn random_bytes(random: &mut SplitMix) -> BytesMut {
+fn random_bytes(random: &mut Seeded) -> BytesMut {
     let length = random.below(200);
     (0..length).map(|_| random.next() as u8).collect()
 }
 
 /// A true header before a random body, of small numbers for the most part: counts and choices are small.
-fn random_body(random: &mut SplitMix) -> BytesMut {
+fn random_body(random: &mut Seeded) -> BytesMut {
     let mut bytes = BytesMut::zeroed(HEADER_BYTES);
     bytes[4] = WIRE_VERSION;
     bytes[5] = KINDS[random.below(KINDS.len())];
@@ -178,7 +180,7 @@ fn random_body(random: &mut SplitMix) -> BytesMut {
     bytes
 }
 
-fn mutated(original: &[u8], corpus: &[BytesMut], random: &mut SplitMix) -> BytesMut {
+fn mutated(original: &[u8], corpus: &[BytesMut], random: &mut Seeded) -> BytesMut {
     let mut bytes = BytesMut::from(original);
     for _ in 0..=random.below(4) {
         if bytes.is_empty() {
@@ -214,21 +216,4 @@ fn mutated(original: &[u8], corpus: &[BytesMut], random: &mut SplitMix) -> Bytes
 #[expect(clippy::disallowed_methods, reason = "a test's length is chosen from outside; it configures no node")]
 fn cases() -> u64 {
     std::env::var("MEMRING_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(CASES)
-}
-
-/// Steele, Lea and Flood, "Fast Splittable Pseudorandom Number Generators" (2014).
-struct SplitMix(u64);
-
-impl SplitMix {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, end: usize) -> usize {
-        (self.next() % end as u64) as usize
-    }
 }

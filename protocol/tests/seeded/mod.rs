@@ -5,6 +5,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use memring_splitmix::SplitMix64;
+
 /// Quick in a debug build.
 const CASES_DEFAULT: u64 = 20_000;
 
@@ -22,23 +24,19 @@ pub(crate) fn for_each_case(case: impl Fn(&mut Seeded)) {
     let cases = number_from_env("MEMRING_CASES").unwrap_or(CASES_DEFAULT);
     for seed in first..first + cases {
         // Neighbouring seeds start neighbouring sequences; one step of mixing parts them.
-        let mut seeded = Seeded(Seeded(seed).next());
+        let mut seeded = Seeded(SplitMix64(SplitMix64(seed).next_u64()));
         if catch_unwind(AssertUnwindSafe(|| case(&mut seeded))).is_err() {
             panic!("reproduce with MEMRING_SEED={seed} MEMRING_CASES=1");
         }
     }
 }
 
-/// SplitMix64: enough disorder for tests, and any case can be made again from its seed.
-pub(crate) struct Seeded(u64);
+/// Draws the random parts of a test case, which its seed reproduces.
+pub(crate) struct Seeded(pub(crate) SplitMix64);
 
 impl Seeded {
     pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next_u64()
     }
 
     pub(crate) fn below(&mut self, bound: usize) -> usize {

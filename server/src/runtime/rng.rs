@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
-/// SplitMix64 (Steele, Lea and Flood, 2014).
+use memring_splitmix::SplitMix64;
+
+/// A generator that the tasks of one thread share.
 pub(crate) struct Rng(Cell<u64>);
 
 impl Rng {
@@ -11,11 +13,10 @@ impl Rng {
     }
 
     pub(crate) fn next_u64(&self) -> u64 {
-        let state = self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-        self.0.set(state);
-        let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        let mut generator = SplitMix64(self.0.get());
+        let number = generator.next_u64();
+        self.0.set(generator.0);
+        number
     }
 
     /// Returns a uniformly distributed number in (0, 1].

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::random::Random;
+use memring_splitmix::SplitMix64;
 
 /// Key numbers are zero-padded to this many digits, so that all keys have the same length.
 const DIGITS: usize = 10;
@@ -75,7 +75,7 @@ impl KeySampler {
         }
     }
 
-    pub(super) fn draw(&self, random: &mut Random) -> u64 {
+    pub(super) fn draw(&self, random: &mut SplitMix64) -> u64 {
         match self {
             Self::Uniform { count } => random.below(*count),
             Self::Zipf(zipf) => zipf.rank(random) - 1,
@@ -107,7 +107,7 @@ impl Zipf {
     }
 
     /// Draws a rank in `1..=count`.
-    fn rank(&self, random: &mut Random) -> u64 {
+    fn rank(&self, random: &mut SplitMix64) -> u64 {
         loop {
             let area = self.area_to + random.unit() * (self.area_from - self.area_to);
             let x = hat_inverse(area, self.exponent);
@@ -143,13 +143,14 @@ fn hat_inverse(area: f64, exponent: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use super::super::random::seeded;
     use super::*;
 
     const DRAWS: usize = 200_000;
 
     /// How often each key is drawn.
     fn drawn(distribution: Distribution, count: u64) -> Vec<f64> {
-        let (sampler, mut random) = (KeySampler::new(distribution, count), Random::new(1, 1));
+        let (sampler, mut random) = (KeySampler::new(distribution, count), seeded(1, 1));
         let mut seen = vec![0.0; count as usize];
         for _ in 0..DRAWS {
             seen[sampler.draw(&mut random) as usize] += 1.0;
@@ -175,8 +176,7 @@ mod tests {
 
     #[test]
     fn zipf_of_many_keys_stays_among_them() {
-        let (sampler, mut random) =
-            (KeySampler::new(Distribution::Zipf { exponent: 0.7 }, KEYS_MAX), Random::new(3, 0));
+        let (sampler, mut random) = (KeySampler::new(Distribution::Zipf { exponent: 0.7 }, KEYS_MAX), seeded(3, 0));
         let highest = (0..100_000).map(|_| sampler.draw(&mut random)).max();
         assert!(highest.is_some_and(|highest| (KEYS_MAX / 2..KEYS_MAX).contains(&highest)), "{highest:?}");
     }

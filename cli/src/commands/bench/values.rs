@@ -5,8 +5,9 @@
 use std::fmt;
 
 use memring_server::config;
+use memring_splitmix::mix;
 
-use super::random::{Random, mixed};
+use super::random::seeded;
 
 /// The largest value size that a load can use.
 pub(super) const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -51,7 +52,7 @@ impl ValueSizes {
 
     /// The size of a key's value.
     pub(super) fn size_for(&self, key: u64, seed: u64) -> usize {
-        let random = || Random::new(seed, mixed(key));
+        let random = || seeded(seed, mix(key));
         match self {
             Self::Fixed(size) => *size,
             Self::Range(from, to) => from + random().below((to - from + 1) as u64) as usize,
@@ -98,10 +99,10 @@ fn size(text: &str) -> Result<usize, String> {
 
 /// Generates the random bytes of which every value is a prefix.
 pub(super) fn block(bytes: usize, seed: u64) -> Vec<u8> {
-    let mut random = Random::new(seed, u64::MAX);
+    let mut random = seeded(seed, u64::MAX);
     let mut block = Vec::with_capacity(bytes.next_multiple_of(8));
     while block.len() < bytes {
-        block.extend_from_slice(&random.next().to_le_bytes());
+        block.extend_from_slice(&random.next_u64().to_le_bytes());
     }
     block.truncate(bytes);
     block

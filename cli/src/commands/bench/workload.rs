@@ -6,9 +6,10 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use memring_client::StoreVerb;
 use memring_client::raw::{encode_get, encode_store, put_binary_get, put_binary_set};
+use memring_splitmix::SplitMix64;
 
 use super::keys::{KeyFormat, KeySampler};
-use super::random::Random;
+use super::random::seeded;
 use super::values::ValueSizes;
 
 /// What all connections of a load have in common.
@@ -46,7 +47,7 @@ pub(super) enum RequestKind {
 #[derive(Debug)]
 pub(super) struct Workload {
     mix: Arc<RequestMix>,
-    random: Random,
+    random: SplitMix64,
     /// A scratch buffer for the keys of one request.
     keys: Vec<u8>,
 }
@@ -54,7 +55,7 @@ pub(super) struct Workload {
 impl Workload {
     /// The requests of the connection with this number.
     pub(super) fn new(mix: Arc<RequestMix>, connection: u64) -> Self {
-        let random = Random::new(mix.seed, connection);
+        let random = seeded(mix.seed, connection);
         Self { mix, random, keys: Vec::new() }
     }
 
