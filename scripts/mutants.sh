@@ -381,6 +381,9 @@ mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
+mutant flushed_replica_is_witness prefix_flush/a_node_that_has_missed engine/src/replica/mod.rs \
+  'shared.store.absence_mark(now, key)' \
+  'shared.store.eviction_mark(key.partition())'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'

@@ -111,12 +111,17 @@ impl PrefixTable {
 
     /// Whether an entry with this key and stamp is flushed.
     pub fn covers(&self, key: &[u8], stamp: Stamp) -> bool {
+        self.floor_of(key).is_some_and(|floor| stamp <= floor)
+    }
+
+    /// Returns the highest stamp that is flushed for this key, if one of its prefixes is flushed.
+    pub fn floor_of(&self, key: &[u8]) -> Option<Stamp> {
         let (mut rows, mut key) = (&self.rows[..], key);
         loop {
             let before = &rows[..rows.partition_point(|(prefix, _)| **prefix <= *key)];
-            let Some(((prefix, flushed), rest)) = before.split_last() else { return false };
+            let ((prefix, flushed), rest) = before.split_last()?;
             if key.starts_with(prefix) {
-                return stamp <= *flushed;
+                return Some(*flushed);
             }
             // A prefix of the key that sorts before this row is a prefix of this row too.
             (rows, key) = (rest, &key[..common_len(prefix, key)]);

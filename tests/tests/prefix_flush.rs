@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use memring_protocol::prefix_flush::PREFIXES_MAX;
 use memring_protocol::text::{Command, Response};
+use memring_protocol::version::Stamp;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -75,6 +76,37 @@ fn a_leader_that_was_cut_off_does_not_count_on_from_a_flushed_number() {
         for key in 0..KEYS {
             let answer = cluster.call(0, &format!("incr count:{key} 1"));
             assert!(matches!(answer, Some(Response::NotFound | Response::Unmet(_))), "seed {seed}: {answer:?}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_has_missed_a_write_and_its_flush_does_not_serve_the_older_value() {
+    for command in ["flush_prefix key:", "flush_all"] {
+        let mut cluster = Cluster::started(ClusterOptions::default(), 4);
+        write_keys(&mut cluster, 0, "key:");
+        cluster.network.split(&[0], &[2]);
+        cluster.run_for(Duration::from_secs(3));
+        let is_stored = |key: &usize| cluster.call(2, &format!("set key:{key} 0 0 1\r\n6")) == Some(Response::Stored);
+        let reads: Vec<String> = (0..KEYS).filter(is_stored).map(|key| format!("get key:{key}")).collect();
+        assert!(reads.len() > KEYS / 2);
+        assert!(cluster.request_line(2, 1000, command));
+        let has_flushed = |cluster: &Cluster| {
+            pending(cluster, 1) > 0 || cluster.shared(1).expect("it runs").flush().floor > Stamp::ZERO
+        };
+        let deadline = cluster.now_us() + 5_000_000;
+        while !has_flushed(&cluster) {
+            assert!(cluster.step(deadline), "the flush does not arrive");
+        }
+        for (operation, read) in (0..).zip(&reads) {
+            assert!(cluster.request_line(0, operation, read));
+        }
+        cluster.run_for(Duration::from_secs(5));
+        let answers = cluster.take_answers_to(0..KEYS as u64);
+        assert_eq!(answers.len(), reads.len());
+        for answer in answers {
+            let Response::Values { values, .. } = answer.response else { continue };
+            assert!(values.iter().all(|(_, item)| item.value == "6"), "{command}: {values:?}");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! A leader's quorum lookup of one key: collects what the other replicas hold, and decides what that proves.
 //!
 //! Replicas evict, so a missing key does not prove that it was never written. A replica is a *witness* for a version if
-//! it cannot have stored a newer one: it holds that version or an older one, or it lacks the key and its eviction mark
-//! does not cover the version. Every acknowledged write was stored on a majority. So if the witnesses overlap every
-//! majority, no newer write was acknowledged.
+//! it cannot have stored a newer one: it holds that version or an older one, or it lacks the key and has neither
+//! evicted nor flushed up to that version. Every acknowledged write was stored on a majority. So if the witnesses
+//! overlap every majority, no newer write was acknowledged.
 
 use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};

@@ -155,8 +155,9 @@ pub(crate) fn read_key(
         ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
             ItemLookup::Found((entry, seen)) => ReadResult::Found(entry, seen),
             ItemLookup::Absent if options.want == ReadMode::Value => ReadResult::Absent,
-            // Read after the key, so that the mark covers its eviction.
-            ItemLookup::Absent => match shared.store.eviction_mark(key.partition()) {
+            // Read after the key, so that the mark covers its removal. It covers flushes too, because the leader may
+            // not know of one yet and hold an outdated version.
+            ItemLookup::Absent => match shared.store.absence_mark(now, key) {
                 EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
             },

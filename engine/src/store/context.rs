@@ -40,11 +40,11 @@ impl AccessContext<'_> {
 #[cold]
 #[inline(never)]
 fn covers_record(register: &FlushRegister, record: Record<'_>) -> bool {
-    register.covers(record.partition(), record.key(), record.stamp())
+    record.stamp() <= register.floor_of(record.partition(), record.key())
 }
 
 #[cold]
 #[inline(never)]
 fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool {
-    register.covers(key.partition(), key.as_bytes(), stamp)
+    stamp <= register.floor_of(key.partition(), key.as_bytes())
 }

@@ -79,13 +79,14 @@ impl FlushRegister {
         Floors { highest, everywhere: Stamp(self.everywhere.load(Ordering::Acquire)), register: self }
     }
 
-    /// Whether a flush of any kind covers an entry.
-    pub(super) fn covers(&self, partition: Partition, key: &[u8], stamp: Stamp) -> bool {
+    /// Returns the highest stamp that a flush of any kind covers for this key.
+    pub(super) fn floor_of(&self, partition: Partition, key: &[u8]) -> Stamp {
         // In the order opposite to that of `publish`.
-        self.prefixes.load().covers(key, stamp)
-            || (stamp.0 <= self.paced.load(Ordering::Acquire)
-                && partition.index() < self.reached.load(Ordering::Acquire) as usize)
-            || stamp.0 <= self.everywhere.load(Ordering::Acquire)
+        let by_prefix = self.prefixes.load().floor_of(key);
+        let paced = Stamp(self.paced.load(Ordering::Acquire));
+        let is_reached = partition.index() < self.reached.load(Ordering::Acquire) as usize;
+        let everywhere = Stamp(self.everywhere.load(Ordering::Acquire));
+        by_prefix.max(everywhere).max(if is_reached { paced } else { Stamp::ZERO })
     }
 
     pub(super) fn prefixes(&self) -> Arc<Prefixes> {

@@ -43,8 +43,9 @@ impl Prefixes {
         self.newest
     }
 
-    pub(super) fn covers(&self, key: &[u8], stamp: Stamp) -> bool {
-        self.table.covers(key, stamp) || self.ending.covers(key, stamp)
+    /// Returns the highest stamp that a prefix flush covers for this key.
+    pub(super) fn floor_of(&self, key: &[u8]) -> Stamp {
+        self.table.floor_of(key).max(self.ending.floor_of(key)).unwrap_or(Stamp::ZERO)
     }
 }
 

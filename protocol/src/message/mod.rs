@@ -140,7 +140,7 @@ pub struct ReadRequest {
 pub enum ReadResult {
     /// No entry: never written, evicted, expired, or a tombstone that was already dropped.
     Absent,
-    /// No entry, but the replica has evicted entries of the partition up to this mark. Only in answer to
+    /// No entry, but the replica may have evicted or flushed a version up to this mark. Only in answer to
     /// [`ReadMode::Lookup`].
     MaybeEvicted(EvictionMark),
     /// The entry's version, in answer to a digest read.

@@ -309,6 +309,12 @@ impl Leader {
         };
         match result {
             Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
+            Some(ReadResult::MaybeEvicted(mark))
+                if mark.ballot == Ballot::NONE && ctx.shared.store.is_flushed(now, &write.request.key, mark.stamp) =>
+            {
+                // The mark covers only versions that are flushed here too.
+                look.on_absent(from, EvictionMark::NONE);
+            }
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
             Some(ReadResult::Found(entry, _))
                 if ctx.shared.store.is_flushed(now, &write.request.key, entry.version.stamp) =>
