@@ -265,14 +265,16 @@ impl Store {
     ) -> ItemLookup<R> {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.fetch(ctx, &key) else {
+        let addr = shard.table.find(&key);
+        let view = addr.map(|addr| (addr, ItemView::new(&shard.table, addr, now)));
+        let Some((addr, view)) = view.filter(|(_, view)| view.is_live(ctx)) else {
+            shard.miss(ctx, addr);
             return if shard.table.has_disks() && shard.is_on_disk_only(ctx, &key) {
                 ItemLookup::Declined
             } else {
                 ItemLookup::Absent
             };
         };
-        let view = ItemView::new(&shard.table, addr, now);
         let (found, size) = (view_item(&view), view.size());
         let Some(found) = found else { return ItemLookup::Declined };
         shard.counters.count_hit();

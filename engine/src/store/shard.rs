@@ -176,25 +176,15 @@ impl Shard {
         Some(addr)
     }
 
-    /// Finds a live item in memory for a client's read. Counts a miss; the caller counts a hit with
-    /// [`ShardCounters::count_hit`].
-    #[inline(always)]
-    pub(super) fn fetch(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<u32> {
-        let Some(addr) = self.table.find(key) else {
-            self.counters.count_miss(true);
-            return None;
-        };
-        let record = self.record(addr);
-        if !record.has_value() {
+    /// Counts a client's read that found no live item in memory. `addr` is the key's record, if it has one.
+    #[inline]
+    pub(super) fn miss(&mut self, ctx: AccessContext, addr: Option<u32>) {
+        match addr {
+            None => self.counters.count_miss(true),
+            Some(addr) if self.record(addr).has_value() => self.miss_dead(ctx, addr),
             // A stub is neither a hit nor a miss until its value has been read.
-            self.counters.count_miss(record.is_tombstone());
-            return None;
+            Some(addr) => self.counters.count_miss(self.table.record(addr).is_tombstone()),
         }
-        if ctx.is_dead(record) {
-            self.miss_dead(ctx, addr);
-            return None;
-        }
-        Some(addr)
     }
 
     #[cold]

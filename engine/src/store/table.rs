@@ -519,6 +519,12 @@ impl<'a> ItemView<'a> {
         Self { table, addr, record: table.record(addr), now }
     }
 
+    /// Whether the record is an item in memory that is neither expired nor flushed. Only such a view may be passed on.
+    #[inline(always)]
+    pub(super) fn is_live(&self, ctx: AccessContext) -> bool {
+        self.record.has_value() && !ctx.is_dead(self.record)
+    }
+
     /// The client's flags.
     pub fn flags(&self) -> u32 {
         self.record.flags()

@@ -243,6 +243,7 @@ impl Worker {
     /// `hashed_key` is the key of a single command that was already hashed for [`Worker::prefetch`]. A reply of several
     /// values above `reply_bytes_max` is declined, and so is every command once `out` holds more than that.
     /// `on_answered` is called for each answered command.
+    #[inline(always)]
     pub fn answer_batch<'c>(
         &mut self,
         now: Now,

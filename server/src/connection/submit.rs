@@ -164,7 +164,7 @@ impl Connection {
             return self.answer_observed(now, commands, known, reply_bytes_max, out);
         }
         let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
-        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_batch(now, commands, known, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
     }
@@ -187,7 +187,7 @@ impl Connection {
         }
         let start = out.len();
         let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
-        let answered = thread.answer_together(now, commands, known, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_batch(now, commands, known, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
         }

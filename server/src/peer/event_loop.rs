@@ -228,7 +228,8 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 
 impl<S: EffectHandler> EventLoop<Worker, S> {
     /// [`Worker::answer_batch`]: has no effects and sets no timers.
-    pub(crate) fn answer_together<'c>(
+    #[inline(always)]
+    pub(crate) fn answer_batch<'c>(
         &self,
         now: Now,
         commands: &[Command<'c>],

@@ -91,6 +91,7 @@ pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
 
 impl FastPath<'_> {
     /// Implements [`Worker::answer_batch`](super::Worker::answer_batch).
+    #[inline(always)]
     pub(crate) fn answer_all<'c>(
         &self,
         commands: &[Command<'c>],
