@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use memring_engine::cluster::hints::{Front, Header, parse_record, scan, write_record};
+use memring_engine::cluster::hints::{ParsedRecord, SegmentHeader, parse_record, scan, write_record};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::{NodeName, RingId};
 
@@ -11,7 +11,7 @@ fuzz_target!(|bytes: &[u8]| {
     check(bytes);
     // Once more behind a true header, so that most inputs reach the records.
     let target = NodeName::new("n1").expect("a legal name");
-    let mut segment = Header { ring: RingId(1), target, made: UnixMillis(1) }.to_bytes();
+    let mut segment = SegmentHeader { ring: RingId(1), target, made: UnixMillis(1) }.to_bytes();
     segment.extend_from_slice(bytes);
     check(&segment);
 });
@@ -22,7 +22,7 @@ fn check(bytes: &[u8]) {
     assert_eq!(written.len() as u64, found.begins);
     let mut rest = &bytes[written.len()..];
     let mut hints = 0;
-    while let Front::Hint(key, version, length) = parse_record(rest) {
+    while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
         assert!(found.partitions.contains(key.partition()), "a hint of a partition that was not told");
         write_record(&key, version, &mut written);
         rest = &rest[length..];
@@ -31,5 +31,5 @@ fn check(bytes: &[u8]) {
     assert_eq!((hints, written.len() as u64), (found.hints, found.ends));
     assert_eq!(written, bytes[..written.len()], "what was read is not what is written");
     assert_eq!(found.file_bytes, bytes.len() as u64);
-    assert_eq!(found.changed, matches!(parse_record(rest), Front::Corrupt));
+    assert_eq!(found.changed, matches!(parse_record(rest), ParsedRecord::Corrupt));
 }
