@@ -20,7 +20,7 @@ fn main() {
     group.bench_function("key of 30 bytes", |bencher| bencher.iter(|| Key::new(black_box(&bytes).clone())));
     let (placement, keys) = (Placement::current(&config_of(10)), keys(KEYS));
     let mut round = keys.iter().cycle();
-    group.bench_function("homes of a key", |bencher| {
+    group.bench_function("replicas of a key", |bencher| {
         bencher.iter(|| placement.replicas_of(round.next().expect("it goes round").partition())[0]);
     });
     group.finish();

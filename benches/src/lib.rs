@@ -3,7 +3,7 @@
 //! Every input is a function of a number, so that two runs measure the same. Nothing here reads a clock: criterion does.
 //!
 //! ```text
-//! benches/text, frame   bytes to values and back        benches/ring   key to partition to homes
+//! benches/text, frame   bytes to values and back        benches/ring   key to partition to replicas
 //! benches/store         one shard's work for one key    benches/node   a request, whole, on a node alone
 //! ```
 

@@ -34,7 +34,7 @@ fn a_healthy_cluster_has_no_findings() {
     let second = Node::start(&["--expect", "2", "--replicas", "2", "--name", "n2", "--join", &first.peers]);
     eventually("nothing is found", || found(&[&first.address]).is_empty().then_some(()));
     let (code, text, _) = capture(&mut memring(&["doctor", "--server", &second.address]));
-    assert_eq!((code, text.as_str()), (Some(0), "2 nodes asked, nothing found\n"));
+    assert_eq!((code, text.as_str()), (Some(0), "2 nodes checked, nothing found\n"));
     // Its name in the ring stays.
     let gone = second.address.clone();
     drop(second);

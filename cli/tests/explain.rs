@@ -55,7 +55,7 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
 
     client.set("evicted", 0, "value");
     fill(&mut client, 0..1000);
-    assert_reason(queried, "evicted", "probably_evicted", "evicted to make room on n");
+    assert_reason(queried, "evicted", "probably_evicted", "evicted to free memory on n");
     assert_reason(queried, "never", "probably_evicted", "if it was written");
 
     client.set("kept", 3600, "hello");
@@ -148,7 +148,7 @@ fn explaining_changes_neither_counts_nor_popularity() {
     fill(&mut client, 100..1000);
     assert_eq!(explain(&node.address, "read")["found"], true);
     for _ in 0..2 {
-        assert_reason(node, "explained", "probably_evicted", "evicted to make room on n1");
+        assert_reason(node, "explained", "probably_evicted", "evicted to free memory on n1");
     }
 }
 

@@ -162,7 +162,7 @@ fn a_low_limit_of_open_files_is_raised() {
     let _node = Process::start(&mut with_few_files(&command, 64));
     let client = eventually("it listens", || UnixStream::connect(&socket).ok());
     assert_eq!(setting(&client, "maxconns"), "600");
-    let clients: Vec<_> = (0..100).map(|_| UnixStream::connect(&socket).expect("there is room")).collect();
+    let clients: Vec<_> = (0..100).map(|_| UnixStream::connect(&socket).expect("there is capacity")).collect();
     for client in &clients {
         assert_eq!(setting(client, "maxconns"), "600");
     }

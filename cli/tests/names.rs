@@ -28,7 +28,7 @@ fn cluster() -> [Node; 3] {
 }
 
 /// Writes and reads back through a node until it is stopped, and returns how often.
-#[expect(clippy::disallowed_methods, reason = "real clients work for as long as the story takes")]
+#[expect(clippy::disallowed_methods, reason = "real clients work for as long as the scenario takes")]
 fn work(node: &Node, name: &str, stops: &AtomicBool) -> u64 {
     let mut stream = TcpStream::connect(&node.address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a socket");
@@ -90,5 +90,5 @@ fn who_was_replaced_in_its_sleep_ends_when_it_wakes() {
     signal("CONT", second.process.0.id());
     let ended = second.process.0.wait().expect("it ends");
     assert_eq!(ended.code(), Some(1));
-    assert!(later.0.try_wait().expect("a process").is_none(), "exactly one lives on");
+    assert!(later.0.try_wait().expect("a process").is_none(), "exactly one keeps running");
 }

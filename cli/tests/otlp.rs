@@ -218,7 +218,7 @@ fn a_busy_receiver_is_retried_no_sooner_than_it_wants() {
     let requests = receiver.wait_for(3);
     assert!(requests[1].at - requests[0].at >= Duration::from_secs(2) && requests[1].body == requests[0].body);
     stop(node);
-    assert_eq!(receiver.wait_for(3).len(), 3, "a stop neither waits so long, nor asks earlier");
+    assert_eq!(receiver.wait_for(3).len(), 3, "a stop neither waits so long, nor retries earlier");
 }
 
 #[test]

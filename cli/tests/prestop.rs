@@ -26,7 +26,7 @@ fn credentials(authority: &Authority, folder: &Path) {
 
 /// Answers one request with `answer`, and returns the request. `None` never answers.
 fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<String>) -> String {
-    let (stream, _) = listener.accept().expect("asked");
+    let (stream, _) = listener.accept().expect("a connection");
     stream.set_nonblocking(true).expect("a socket");
     let serve = async {
         let stream = tokio::net::TcpStream::from_std(stream).expect("a socket");
@@ -320,9 +320,9 @@ fn a_drain_that_takes_too_long_is_left_to_the_stop() {
     // A node that begins to drain and never has; its thread ends with the test's process.
     let node = std::thread::Builder::new().spawn(move || {
         for stream in listener.incoming() {
-            let mut stream = stream.expect("asked");
+            let mut stream = stream.expect("a connection");
             let mut head = [0; 1024];
-            let read = stream.read(&mut head).expect("asked");
+            let read = stream.read(&mut head).expect("a request");
             let status = if head[..read].starts_with(b"POST") { "202 Accepted" } else { "200 OK" };
             let body = r#"{"state":"draining","partitions_total":4,"partitions_left":3,"error":null}"#;
             // The hook may have given up meanwhile.

@@ -190,7 +190,7 @@ fn a_node_that_was_killed_is_not_taken_for_another() {
     let mut serve = serve(&cluster.files, "n2");
     serve.env("MEMRING_PEER_PORT", port.port().to_string()).args(["--join", &join.to_string()]);
     cluster.nodes.push(TlsNode::start("n2", &cluster.files.path(""), &mut serve));
-    eventually("it has its place again", || cluster.is_healthy().then_some(()));
+    eventually("it has rejoined", || cluster.is_healthy().then_some(()));
     assert!(cluster.nodes.iter().all(|node| node.tls_stat("refused_peers") == 0));
 }
 

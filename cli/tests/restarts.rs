@@ -112,7 +112,7 @@ fn stat(node: &Node, name: &str) -> u64 {
     stream.write_all(b"stats\r\nquit\r\n").expect("sent");
     stream.read_to_string(&mut stats).expect("an answer");
     let value = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
-    value.expect("it has this figure").parse().expect("a number")
+    value.expect("it has this statistic").parse().expect("a number")
 }
 
 /// What a node has sent and received on its open TCP connections, as the kernel counts it.

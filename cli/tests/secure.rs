@@ -57,7 +57,7 @@ fn plaintext_at_a_tls_node_and_the_reverse_are_reported() {
     let address = &cluster.nodes[1].address;
     assert_eq!(cluster.run(&["ping"], address).0, Some(0));
     let (code, _, error) = capture(&mut memring(&["ping", "--server", address, "--ca", &cluster.path("ca.crt")]));
-    assert_eq!((code, error), (Some(1), format!("memring: {address}: the other side asks for a certificate\n")));
+    assert_eq!((code, error), (Some(1), format!("memring: {address}: the other side requires a certificate\n")));
     let (_, _, error) = capture(&mut memring(&["ping", "--server", address]));
     assert!(error.contains("the server speaks TLS: set --tls or --ca"), "{error}");
     let plain = Node::alone();

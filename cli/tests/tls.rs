@@ -123,7 +123,7 @@ fn who_is_not_trusted_is_reported_in_one_line() {
         (&named, vec!["--ca", &ca], Some("its certificate is for another name")),
         (&named, vec!["--ca", &ca, "--server-name", "cache.example"], None),
         (&old, vec!["--ca", &ca], Some("its certificate has expired")),
-        (&demanding, vec!["--ca", &ca], Some("the other side asks for a certificate")),
+        (&demanding, vec!["--ca", &ca], Some("the other side requires a certificate")),
         (&demanding, vec!["--ca", &ca, "--cert", &cert, "--key", &key], None),
     ] {
         let server = before(&node.address, config);

@@ -152,7 +152,7 @@ fn a_panic_gives_the_terminal_back_before_it_says_why() {
         let _ = std::io::stdin().read(&mut [0]);
         // In a release, a panic ends the process, and nothing is dropped.
         std::mem::forget(screen);
-        panic!("as it was told");
+        panic!("as requested");
     }
     let mut test = Command::new(std::env::current_exe().expect("a path"));
     test.args(["--exact", "top::a_panic_gives_the_terminal_back_before_it_says_why", "--nocapture"]).env(PANICS, "1");
@@ -160,7 +160,7 @@ fn a_panic_gives_the_terminal_back_before_it_says_why() {
     terminal.shows(&["drawn"]);
     assert!(!terminal.is_as_before());
     terminal.press("x");
-    terminal.shows(&["as it was told"]);
+    terminal.shows(&["as requested"]);
     assert_eq!(terminal.ended(), Some(101));
     assert!(terminal.is_as_before());
 }
@@ -246,7 +246,7 @@ fn disks_have_a_column() {
 fn serve_one_key(listener: &TcpListener) {
     let address = listener.local_addr().expect("bound");
     let member = format!(r#"{{"name":"n1","state":"alive","client":"{address}"}}"#);
-    let status = format!(r#"{{"cluster":"told","node":"n1","members":[{member}]}}"#);
+    let status = format!(r#"{{"cluster":"mock","node":"n1","members":[{member}]}}"#);
     let status = format!("CONFIG status 0 {}\r\n{status}\r\nEND\r\n", status.len());
     for stream in listener.incoming().map_while(Result::ok) {
         let status = status.clone();
@@ -277,7 +277,7 @@ fn keys_are_shown_and_steer_nothing() {
     // It ends with the test's process.
     std::thread::Builder::new().spawn(move || serve_one_key(&listener)).expect("a thread");
     let terminal = Terminal::run(&top(&address), 80, 24);
-    terminal.shows(&["told: 1 of 1 nodes alive", "240µs"]);
+    terminal.shows(&["mock: 1 of 1 nodes alive", "240µs"]);
     terminal.press("\r");
     terminal.shows(&["p99.9 900 µs", r"12k \u{1b}[2J\u{1b}]0;owned\u{7}"]);
     terminal.press(RIGHT);

@@ -251,7 +251,7 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
         receiver.0.lock().iter().map(attribute).collect::<BTreeSet<_>>()
     };
     let expected = ["delete hit", "get hit", "get miss", "set hit"].map(str::to_owned);
-    eventually("all are told", || expected.iter().all(|name| names().contains(name)).then_some(()));
+    eventually("all are exported", || expected.iter().all(|name| names().contains(name)).then_some(()));
     let lost = Node::start(&[&alone[..], &["--traces-to", &real::nobody()]].concat());
     eventually("it stores", || (request(&lost, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     // More than wait to be sent.

@@ -69,7 +69,7 @@ impl Client {
     fn stat(&mut self, name: &str) -> i64 {
         let lines = self.request("stats\r\n", "END");
         let value = lines.iter().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
-        value.expect("it is told").trim().parse().expect("a number")
+        value.expect("it is reported").trim().parse().expect("a number")
     }
 
     fn set(&mut self, key: &str, exptime: i64) {

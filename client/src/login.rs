@@ -151,7 +151,7 @@ mod tests {
         let serve = async {
             let (mut requests, mut buffer) = (Vec::new(), [0; 1024]);
             for answer in answers {
-                let count = server.read(&mut buffer).await.expect("asked");
+                let count = server.read(&mut buffer).await.expect("a request");
                 requests.extend_from_slice(&buffer[..count]);
                 server.write_all(answer.as_bytes()).await.expect("answered");
             }

@@ -128,7 +128,7 @@ mod tests {
         for key in keys() {
             let replicas: Vec<usize> = topology.replica_indices(&key).to_vec();
             let read = way(&topology, "b", &key, Purpose::Read, &[]);
-            assert_eq!(topology.servers()[read[0]].zone, "b", "homes are of distinct zones, and there are three");
+            assert_eq!(topology.servers()[read[0]].zone, "b", "replicas are in distinct zones, and there are three");
             assert_eq!(way(&topology, "b", &key, Purpose::Write, &[])[..3], replicas[..]);
             assert_eq!(way(&topology, "elsewhere", &key, Purpose::Read, &[])[..3], replicas[..]);
         }

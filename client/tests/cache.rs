@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::stand_in::{Nature, StandIn, eventually, ring_of};
 
-/// Patient with each server, so that a busy machine does not make one look silent.
+/// Has long timeouts, so that a busy machine does not make one look silent.
 fn options() -> Options {
     Options {
         deadline: Duration::from_secs(20),
@@ -76,7 +76,7 @@ async fn each_key_goes_to_its_first_replica_and_gets_travel_together() {
     for server in &servers {
         let lines = server.lines("get");
         let keys = lines.iter().map(|line| line.split(' ').count() - 1).sum::<usize>();
-        assert!(keys < 45, "a key that two ask for at a time is asked once: {keys} keys");
+        assert!(keys < 45, "a key that two callers read at once is requested once: {keys} keys");
         assert!(lines.len() * 3 < keys, "{} lines of {keys} keys", lines.len());
         assert_eq!(server.connections(), 1);
     }
@@ -136,7 +136,7 @@ async fn a_server_that_dies_costs_no_read_and_its_writes_go_elsewhere() {
 
     let nature = Nature { ring: None, ..Nature::default() };
     let back = StandIn::at(address, nature).await;
-    eventually("a server that is back is asked again", async || {
+    eventually("a server that is back is queried again", async || {
         let _ = client.get(&keys[0]).await;
         !back.lines("get").is_empty()
     })
@@ -152,15 +152,15 @@ async fn a_silent_server_is_avoided_until_it_answers_again() {
     servers.iter().for_each(|server| keys.iter().for_each(|key| server.keep(key, "kept")));
     silent.change(|nature| nature.is_silent = true);
     for key in keys.iter().cycle().take(30) {
-        assert_eq!(bytes(client.get(key).await.unwrap()), Some("kept".to_owned()), "the next home answers");
+        assert_eq!(bytes(client.get(key).await.unwrap()), Some("kept".to_owned()), "the next replica answers");
     }
     let request_count = silent.lines("get").len();
-    assert!(request_count < 10, "it was asked {request_count} times");
+    assert!(request_count < 10, "it was queried {request_count} times");
     let (calls, repeats) = client.calls_and_retries();
     assert!(calls >= 30 && (1..10).contains(&repeats), "{repeats} of {calls} calls were repeated");
 
     silent.change(|nature| nature.is_silent = false);
-    eventually("it is asked again", async || {
+    eventually("it is queried again", async || {
         let _ = client.get(&keys[0]).await;
         silent.lines("get").len() > request_count
     })
@@ -182,7 +182,7 @@ async fn a_ring_that_grows_is_noticed_and_keys_go_to_the_new_node() {
     // A node that is behind changes nothing.
     set_ring(&servers[..3], 1);
     let request_count = servers.iter().map(|server| server.lines("config").len()).sum::<usize>();
-    eventually("others have told theirs", async || {
+    eventually("others have reported theirs", async || {
         servers.iter().map(|server| server.lines("config").len()).sum::<usize>() > request_count + 8
     })
     .await;
@@ -220,7 +220,7 @@ async fn plain_memcached_servers_have_keys_of_their_own() {
         assert!(!error.may_have_been_applied(), "{error:?}");
 
         client.delete(&keys[(lost[0] + 1..).find(|index| !lost.contains(index)).unwrap()]).await.unwrap();
-        assert!(client.flush_all(None).await.is_err(), "one of the servers was not told");
+        assert!(client.flush_all(None).await.is_err(), "one of the servers was not reached");
     }
 }
 
@@ -355,7 +355,7 @@ async fn errors_name_the_server_and_stay_what_they_are() {
 
     server.kill().await;
     let unreachable = format!("cannot connect to {at}: Connection refused");
-    eventually("nobody may be asked", async || matches!(plain.get("k").await, Err(Error::NotSent(_)))).await;
+    eventually("nobody may be queried", async || matches!(plain.get("k").await, Err(Error::NotSent(_)))).await;
     // Until another connection was tried, what is known of the server is that it did not answer.
     eventually("it is known why", async || client.get("k").await.unwrap_err().to_string().starts_with(&unreachable))
         .await;
@@ -374,7 +374,7 @@ async fn a_connection_that_sends_nonsense_is_closed_and_the_next_replica_tried()
         let first = client.get(&keys[0]).await.unwrap();
         // One END too many is noticed after the answer.
         assert!(nonsense.starts_with("END") || bytes(first) == Some("kept".to_owned()), "{nonsense}");
-        eventually("the server is asked on a new connection", async || {
+        eventually("the server is queried on a new connection", async || {
             bytes(client.get(&keys[1]).await.unwrap()) == Some("kept".to_owned()) && servers[0].connections() == 2
         })
         .await;

@@ -115,7 +115,7 @@ async fn an_untrusted_server_is_reported_with_its_address() {
     let unknown = "the other side does not know the CA of our certificate";
     for (server, tls, why) in [
         (&server, other.trust(), "its certificate comes from an unknown CA"),
-        (&demanding, folder.trust(), "the other side asks for a certificate"),
+        (&demanding, folder.trust(), "the other side requires a certificate"),
         (&demanding, stranger, unknown),
     ] {
         let address = server.address.to_string();

@@ -59,17 +59,17 @@ impl<'a> Tracer<'a> {
         };
         let size = command.value().map(|value| format!(" of {} bytes", value.len()));
         let what = format!("{}{}{}", command.name().as_str(), keys.unwrap_or_default(), size.unwrap_or_default());
-        self.log(format_args!("client {}/{} asks: {what}", ticket.connection, ticket.sequence));
+        self.log(format_args!("client {}/{} requests: {what}", ticket.connection, ticket.sequence));
     }
 
     /// Logs a peer's request.
     pub(crate) fn request(self, link: LinkId, id: RequestId, request: &Request) {
-        self.log(format_args!("link {} asks ({:x}): {}", link.0, id.0, self.describe_request(request)));
+        self.log(format_args!("link {} requests ({:x}): {}", link.0, id.0, self.describe_request(request)));
     }
 
     /// Logs a peer's request whose keys are still in the link's buffer.
     pub(crate) fn keyed<'k>(self, link: LinkId, id: RequestId, what: &str, keys: impl Iterator<Item = &'k [u8]>) {
-        self.log(format_args!("link {} asks ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
+        self.log(format_args!("link {} requests ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
     }
 
     /// Logs a peer's reply.
@@ -91,7 +91,7 @@ impl<'a> Tracer<'a> {
                     self.log(format_args!("answers client {connection}/{sequence}: {}", describe_response(response)));
                 }
                 Effect::Send(peer, Message::Request(id, request)) => {
-                    self.log(format_args!("asks {peer} ({:x}): {}", id.0, self.describe_request(request)));
+                    self.log(format_args!("requests of {peer} ({:x}): {}", id.0, self.describe_request(request)));
                 }
                 Effect::Answer(link, Message::Reply(id, reply)) => {
                     self.log(format_args!("answers link {} ({:x}): {}", link.0, id.0, describe_reply(reply)));
@@ -102,7 +102,7 @@ impl<'a> Tracer<'a> {
                 Effect::Replicate(receivers, replicate) => {
                     let key = self.keys([replicate.key.as_bytes()].into_iter());
                     for (peer, id) in receivers {
-                        self.log(format_args!("asks {peer} ({:x}): replicate {key}", id.0));
+                        self.log(format_args!("requests of {peer} ({:x}): replicate {key}", id.0));
                     }
                 }
                 Effect::ReadDisk(read) => self.log(format_args!("reads {} bytes from disk", read.value_len())),

@@ -21,10 +21,10 @@ fn scenario(ops_max: usize) -> impl Strategy<Value = Scenario> {
     })
 }
 
-/// So many cases, or `STORIES` of the environment. Making a failed one smaller ends in a time that a test may take.
+/// So many cases, or as many as `STORE_CASES` says. Making a failed one smaller ends in a time that a test may take.
 #[expect(clippy::disallowed_methods, reason = "a test's own knob")]
 fn config(cases: u32) -> ProptestConfig {
-    let from_env = std::env::var("STORIES").ok().and_then(|from_env| from_env.parse().ok());
+    let from_env = std::env::var("STORE_CASES").ok().and_then(|from_env| from_env.parse().ok());
     let (max_shrink_iters, max_shrink_time) = (20_000, 60_000);
     let cases = from_env.unwrap_or(cases);
     ProptestConfig { cases, max_shrink_iters, max_shrink_time, failure_persistence: None, ..ProptestConfig::default() }

@@ -23,7 +23,7 @@ fn check(bytes: &[u8]) {
     let mut rest = &bytes[written.len()..];
     let mut hints = 0;
     while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
-        assert!(found.partitions.contains(key.partition()), "a hint of a partition that was not told");
+        assert!(found.partitions.contains(key.partition()), "a hint of a partition that was not listed");
         write_record(&key, version, &mut written);
         rest = &rest[length..];
         hints += 1;

@@ -154,7 +154,7 @@ impl World {
         act(machine, self.now, &mut effects);
         let me = machine.me();
         assert_eq!((&me.name, me.peer), (&before.name, before.peer), "a node is another");
-        assert!(me.generation >= before.generation, "a node's life goes back");
+        assert!(me.generation >= before.generation, "a node's generation decreases");
         assert!(machine.members().count() <= MEMBERS_MAX);
         assert!(machine.members().all(|member| member.id.name != before.name), "a node counts itself");
         let mut answers = 0;

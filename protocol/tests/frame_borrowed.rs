@@ -93,7 +93,7 @@ fn a_full_batch_is_followed_by_another() {
         count += 1;
     }
     assert_eq!((back, frames.is_empty()), (words, true));
-    assert_eq!(count, 5, "a frame has room for two thousand");
+    assert_eq!(count, 5, "a frame has space for two thousand");
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn set(line: &str, value: &[u8]) -> Vec<u8> {
 fn statistic(node: &OneNode, name: &str) -> u64 {
     let lines = node.connect().stats("stats\r\n");
     let line = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no figure {name}"))
+    line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no statistic {name}"))
 }
 
 /// A client whose system takes little before the client reads.
@@ -175,10 +175,10 @@ fn clients_that_stand_still_are_closed() {
     let large = value(1, 8 * MIB);
     client.check(set(&format!("set k 0 0 {}", large.len()), &large), "STORED\r\n");
     // One that is owed small answers, much more than fits into sockets, is in nobody's way.
-    let mut patient = slow_client(&node);
+    let mut slow_reader = slow_client(&node);
     let (gets, owed) = ("get small\r\n".repeat(400), hit("small", &value(3, 9000)).repeat(400));
     client.check(set("set small 0 0 9000", &value(3, 9000)), "STORED\r\n");
-    patient.0.write_all(gets.as_bytes()).expect("sent");
+    slow_reader.0.write_all(gets.as_bytes()).expect("sent");
     let mut reader = slow_client(&node);
     reader.0.write_all(b"get k\r\n").expect("sent");
     let mut sender = slow_client(&node);
@@ -195,5 +195,5 @@ fn clients_that_stand_still_are_closed() {
     let _ = reader.0.read_to_end(&mut answer);
     assert!(answer.len() < large.len());
     client.check("get k\r\n", hit("k", &large));
-    patient.check("", owed);
+    slow_reader.check("", owed);
 }

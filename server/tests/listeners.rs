@@ -70,7 +70,7 @@ fn a_node_listens_on_several_addresses() {
         listen_address("127.0.0.1", Some(second)),
         listen_address("localhost", Some(third)),
     ];
-    let has_ipv6 = has_ipv6("a_node_listens_in_several_places");
+    let has_ipv6 = has_ipv6("a_node_listens_on_several_addresses");
     if has_ipv6 {
         listen.push(listen_address("::1", None));
     }

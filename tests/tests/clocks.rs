@@ -80,7 +80,7 @@ fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
             assert!(stamped.abs_diff(truth) <= 1000, "stamped {} ms off", stamped as i64 - truth as i64);
         }
         let offset = stat(&mut cluster, (seed % 3) as usize, "clock_offset_ms");
-        assert!((offset + hour_either_way(seed)).abs() <= TOGETHER_MS as i64, "it tells {offset}");
+        assert!((offset + hour_either_way(seed)).abs() <= TOGETHER_MS as i64, "it reports {offset}");
     }
 }
 
@@ -171,7 +171,7 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
             assert_eq!(answer, Response::Stored);
             cluster.run_for(Duration::from_millis(317));
             for copy in ALL {
-                let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis).expect("every node is a home");
+                let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis).expect("every node is a replica");
                 let (first, last) = (before + 5000 - TOGETHER_MS, after + 6000 + TOGETHER_MS);
                 assert!((first..=last).contains(&ends), "through {node}, on {copy}: {} ms", ends - before);
             }
@@ -205,7 +205,7 @@ fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_e
         for node in ALL {
             assert_eq!(cluster.call(node, &format!("set dated-{node} 0 {until} 1\r\nv")), Some(Response::Stored));
             let offset = stat(&mut cluster, node, "clock_offset_ms");
-            assert!(offset.abs() <= 2 * TOGETHER_MS as i64, "node {node} tells {offset}");
+            assert!(offset.abs() <= 2 * TOGETHER_MS as i64, "node {node} reports {offset}");
         }
         while cluster.true_time().0 < counted_until + 1000 {
             for node in ALL {
@@ -232,7 +232,7 @@ fn one_wrong_wall_clock_changes_no_date() {
         let ends = cluster.expiry(wrong, "key").and_then(Expiry::unix_millis).expect("it is held");
         assert!(ends.abs_diff(until * 1000) <= 2 * TOGETHER_MS, "off by {} ms", ends as i64 - until as i64 * 1000);
         let offset = stat(&mut cluster, wrong, "clock_offset_ms");
-        assert!((offset + hour_either_way(seed)).abs() <= 2 * TOGETHER_MS as i64, "it tells {offset}");
+        assert!((offset + hour_either_way(seed)).abs() <= 2 * TOGETHER_MS as i64, "it reports {offset}");
     }
 }
 

@@ -23,7 +23,7 @@ fn run(scenario: &str, options: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_faults"));
     command.args(["--binary", &binary, "--seed", &knob("FAULT_SEED", "1"), "--writes", &knob("WRITES", "100000")]);
     let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), scenario]).args(options).status();
-    assert!(status.expect("the program of the stories starts").success(), "{scenario} {options:?}: see above");
+    assert!(status.expect("the scenario runner starts").success(), "{scenario} {options:?}: see above");
 }
 
 #[test]

@@ -185,7 +185,10 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
         // Only the node that receives the flush cannot reach it.
         cluster.network.split(&[sender], &[missed]);
         assert_eq!(cluster.call(sender, "flush_all"), Some(Response::Ok));
-        assert!(cluster.run_until(seconds(1), |cluster| agree(cluster, missed, between)), "not told within a second");
+        assert!(
+            cluster.run_until(seconds(1), |cluster| agree(cluster, missed, between)),
+            "not propagated within a second"
+        );
         assert_flushed(&mut cluster, &[missed, between], "");
     }
 }

@@ -154,7 +154,7 @@ fn a_disk_that_fails_costs_hints_and_no_write() {
 fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
-        let [first, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three homes") };
+        let [first, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
         assert_eq!(cluster.call(first, "set key 0 0 3\r\nold"), Some(Response::Stored));
         cluster.run_for(seconds(1));
         cluster.network.split(&[first], &[second, third]);

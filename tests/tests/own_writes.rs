@@ -205,7 +205,7 @@ fn a_miss_queries_one_more_copy_and_no_third() {
                 matches!(cluster.call(coordinator, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
             );
         }
-        assert_eq!(cluster.read_messages(), before, "an item that is here is asked of nobody");
+        assert_eq!(cluster.read_messages(), before, "an item that is here needs no message");
     }
 }
 

@@ -88,7 +88,7 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
         let mut cluster = Cluster::started(options.clone(), seed);
         for number in 0..often(KEYS) {
             let key = format!("key-{number}");
-            let replicas = cluster.replicas_of(0, &key).try_into().expect("three homes");
+            let replicas = cluster.replicas_of(0, &key).try_into().expect("three replicas");
             scenario(&mut cluster, &key, replicas);
             cluster.network.heal();
             whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
@@ -155,7 +155,7 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
         let begun_us = cluster.now_us();
         assert_eq!(cluster.call(first, &format!("append {key} 0 0 1\r\nb")), Some(Response::Stored));
         let took_ms = (cluster.now_us() - begun_us) / 1000;
-        assert!(took_ms < 30, "it took {took_ms} ms to hear of a term that both other homes know");
+        assert!(took_ms < 30, "it took {took_ms} ms to hear of a term that both other replicas know");
     });
 }
 
@@ -190,7 +190,7 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
     let options = ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() };
     for_keys(&options, |cluster, key, replicas| {
         let [first, _, third] = replicas;
-        let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is no home");
+        let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is not a replica");
         assert_eq!(set(cluster, client, key, "0"), Some(Response::Stored));
         cluster.take_answers();
         // The first attempt is on its way for long; the second reaches the same replica, and is acknowledged.
@@ -228,7 +228,7 @@ fn leave_to_the_third(cluster: &mut Cluster, key: &str, [first, second, third]: 
     cluster.network.split(&[third], &[first, second]);
     cluster.start(second);
     let knows_the_ring = |cluster: &Cluster| cluster.view(second).is_some_and(|view| view.epoch > 0);
-    assert!(cluster.run_until(seconds(10), knows_the_ring), "the second home has not heard of the ring");
+    assert!(cluster.run_until(seconds(10), knows_the_ring), "the second replica has not heard of the ring");
     in_touch(cluster);
 }
 
@@ -237,7 +237,7 @@ fn a_recovering_replica_does_not_answer_reads() {
     for_keys(&without_hints(), |cluster, key, replicas| {
         leave_to_the_third(cluster, key, replicas);
         for node in &replicas[..2] {
-            assert_eq!(get(cluster, *node, key), Seen::Unread, "an empty home counts in a read through node {node}");
+            assert_eq!(get(cluster, *node, key), Seen::Unread, "an empty replica counts in a read through node {node}");
         }
     });
 }
@@ -283,7 +283,7 @@ fn a_recovering_replica_orders_nothing() {
         cluster.network.split(&[first], &[third]);
         cluster.start(first);
         let knows_the_ring = |cluster: &Cluster| cluster.view(first).is_some_and(|view| view.epoch > 0);
-        assert!(cluster.run_until(seconds(10), knows_the_ring), "the first home has not heard of the ring");
+        assert!(cluster.run_until(seconds(10), knows_the_ring), "the first replica has not heard of the ring");
         let stored = set(cluster, first, &key, "b") == Some(Response::Stored);
         cluster.network.heal();
         whole(cluster, &ALL);
@@ -432,7 +432,7 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
         in_touch(cluster);
         let alone = |cluster: &mut Cluster, node: usize| {
             let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaReply::parse(&answer));
-            answer.expect("a home answers by itself").value.is_some()
+            answer.expect("a replica answers by itself").value.is_some()
         };
         assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
         cluster.run_for(seconds(3));
@@ -488,7 +488,7 @@ fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
         let asleep = (seed % 3) as usize;
         let awake = [(asleep + 1) % 3, (asleep + 2) % 3];
         delete_while_asleep(&mut cluster, asleep, awake[0], MANY_KEYS, minutes(1));
-        assert!(cluster.stat(awake[0], "tombstones_dropped") > Some(0), "they had room");
+        assert!(cluster.stat(awake[0], "tombstones_dropped") > Some(0), "no tombstone was dropped");
         whole(&mut cluster, &ALL);
         assert!(cluster.stat(asleep, "partitions_emptied") > Some(0));
         for node in ALL {
@@ -539,7 +539,7 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
     for_keys(&ClusterOptions::default(), |cluster, key, _| {
         for prefix in ["", "fast:"] {
             let key = format!("{prefix}{key}");
-            let replicas: [usize; 3] = cluster.replicas_of(0, &key).try_into().expect("three homes");
+            let replicas: [usize; 3] = cluster.replicas_of(0, &key).try_into().expect("three replicas");
             assert_eq!(set(cluster, replicas[0], &key, "first"), Some(Response::Stored));
             let sets: Vec<String> = ["a", "b", "c"].iter().map(|value| format!("set {key} 0 0 1\r\n{value}")).collect();
             assert!(cluster.request_together(replicas[0], 0, &sets));
@@ -560,7 +560,7 @@ fn a_node_whose_clock_is_behind_orders_above_what_it_has_seen() {
         for prefix in ["", "fast:"] {
             let key = format!("{prefix}{key}");
             let replicas = cluster.replicas_of(viewer, &key);
-            let [behind, second, third] = replicas[..] else { panic!("three homes: {replicas:?}") };
+            let [behind, second, third] = replicas[..] else { panic!("three replicas: {replicas:?}") };
             cluster.crash(behind);
             cluster.skew_ms[behind] = -3_600_000;
             cluster.run_for(seconds(1));
@@ -775,7 +775,7 @@ fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
         let stored = set(&mut cluster, 3, &key, "b");
         let seen = get(&mut cluster, displaced, &key);
         if stored == Some(Response::Stored) {
-            assert!(seen != holds("a"), "{key}: a home of both placements has told the older value");
+            assert!(seen != holds("a"), "{key}: a replica of both placements has returned the older value");
         }
     }
 }

@@ -209,7 +209,7 @@ fn one_dead_and_one_restarting_wait_for_the_dead_and_then_do_without() {
         cluster.start(restarting);
         cluster.run_for(seconds(10));
         let synced = cluster.shared(restarting).is_some_and(|shared| shared.is_synced());
-        assert!(!synced, "synced from one home of two, while the other may still come back");
+        assert!(!synced, "synced from one replica of two, while the other may still come back");
         let served = |cluster: &Cluster| cluster.shared(restarting).is_some_and(|shared| shared.is_synced());
         assert!(cluster.run_until(seconds(40), served), "still waiting for the dead");
         assert_serves(&mut cluster, &[restarting, steady]);
@@ -611,7 +611,7 @@ fn commands_that_come_together_query_each_peer_once_and_are_answered_as_if_they_
         answers.sort_by_key(|answer| answer.operation);
         assert_eq!(answers.len(), lines.len());
         for (answer, line) in answers.into_iter().zip(&lines) {
-            assert_eq!(sent(Some(answer.response)), sent(cluster.call(0, line)), "{line} with a home less");
+            assert_eq!(sent(Some(answer.response)), sent(cluster.call(0, line)), "{line} with one replica less");
         }
     });
 }
@@ -640,6 +640,6 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
             Some(Response::Stats(lines)) => lines.iter().any(repaired),
             _ => false,
         });
-        assert!(differed, "reads met homes that differed");
+        assert!(differed, "reads met replicas that differed");
     });
 }

@@ -28,7 +28,7 @@ fn options(nodes: usize) -> ClusterOptions {
 }
 
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    cluster.stat(node, name).expect("a figure of a known name")
+    cluster.stat(node, name).expect("a statistic of a known name")
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str) {

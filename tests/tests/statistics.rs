@@ -56,7 +56,7 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, ..ClusterOptions::default() }, 13);
     cluster.run_for(Duration::from_secs(5));
     let reported = reported_ring(&mut cluster, 0);
-    assert_eq!(reported, reported_ring(&mut cluster, 4), "all tell the same while all are well");
+    assert_eq!(reported, reported_ring(&mut cluster, 4), "all report the same while all are well");
     assert_eq!(reported.config.members.len(), 5);
     assert!(reported.config.members.iter().all(|member| member.standing == MemberStatus::Active));
     assert!(
@@ -77,11 +77,11 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
             let before = forwarded(&mut cluster);
             assert!(matches!(cluster.call(node, &format!("get {name}")), Some(Response::Values { .. })));
             let is_replica = replicas.contains(&member.slot);
-            assert_eq!(forwarded(&mut cluster) - before, u64::from(!is_replica), "{name} asked of {}", member.name);
+            assert_eq!(forwarded(&mut cluster) - before, u64::from(!is_replica), "{name} sent to {}", member.name);
             strangers += u64::from(!is_replica);
         }
     }
-    assert_eq!(strangers, 200, "two of five are no homes");
+    assert_eq!(strangers, 200, "two of five are not replicas");
 
     cluster.crash(1);
     cluster.run_for(Duration::from_secs(30));

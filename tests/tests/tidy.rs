@@ -404,7 +404,7 @@ fn no_layer_of_the_engine_has_an_impl_of_anothers_type() {
             let Some(name) = implemented(line) else { continue };
             let mut owners = types.iter().filter(|(of, _)| of == name).map(|(_, owner)| *owner).peekable();
             if owners.peek().is_some() && owners.all(|owner| owner != layer) {
-                violations.push(format!("{}:{number}: an impl of {name}, which is another room's", source.path));
+                violations.push(format!("{}:{number}: an impl of {name}, which is another layer's", source.path));
             }
         }
     }
@@ -699,19 +699,73 @@ fn nothing_is_left_for_later() {
     assert_none(&violations);
 }
 
+/// Everyday words that once stood for technical terms here, each with the term to use.
+const NONSTANDARD_WORDS: [(&str, &str); 16] = [
+    ("home", "replica"),
+    ("patience", "timeout"),
+    ("lapse", "timeout"),
+    ("tell", "log, report or send"),
+    ("told", "logged, reported or sent"),
+    ("room", "capacity"),
+    ("door", "listener"),
+    ("seat", "registration"),
+    ("life", "incarnation"),
+    ("figure", "statistic"),
+    ("survey", "anti-entropy"),
+    ("whereabouts", "addresses"),
+    ("leftover", "unverified value"),
+    ("story", "scenario"),
+    ("scene", "scenario"),
+    ("surroundings", "context"),
+];
+
+/// Files that keep such a word because a release or a library has it in its API.
+const NONSTANDARD_WORDS_ALLOWED: [&str; 4] =
+    ["client/src/aliases.rs", "client/src/lib.rs", "protocol/src/ring/placement.rs", "cli/src/commands/top/events.rs"];
+
+/// Returns the words of the identifiers in a line of code, in lower case, each followed by a space.
+fn identifier_words(line: &str) -> String {
+    let (mut words, mut previous) = (String::new(), ' ');
+    for letter in line.split('"').step_by(2).flat_map(|code| code.chars().chain([' '])) {
+        if letter.is_ascii_uppercase() && previous.is_ascii_lowercase() {
+            words.push(' ');
+        }
+        words.push(if letter.is_ascii_alphabetic() { letter.to_ascii_lowercase() } else { ' ' });
+        previous = letter;
+    }
+    words
+}
+
+#[test]
+fn identifiers_use_the_standard_terms() {
+    assert_eq!(identifier_words("AdminDoor::SEAT_MAX(\"a home\")").trim_end(), "admin door  seat max");
+    let mut violations = Vec::new();
+    for source in rust_sources().iter().filter(|source| !NONSTANDARD_WORDS_ALLOWED.contains(&source.path.as_str())) {
+        for (number, line) in source.code_lines() {
+            for word in identifier_words(line).split_whitespace() {
+                let is_word = |(banned, _): &&(&str, &str)| matches!(word.strip_prefix(banned), Some("" | "s"));
+                if let Some((_, term)) = NONSTANDARD_WORDS.iter().find(is_word) {
+                    violations.push(format!("{}:{number}: `{word}` in a name: use {term}", source.path));
+                }
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
 #[test]
 fn a_module_is_named_for_what_is_inside() {
     let mut violations = Vec::new();
     for source in rust_sources() {
         let parts = source.path.trim_end_matches(".rs").split('/');
         if let Some(name) = parts.into_iter().find(|part| BANNED_MODULES.contains(part)) {
-            violations.push(format!("{}:1: `{name}` names a room for anything", source.path));
+            violations.push(format!("{}:1: `{name}` does not say what the module holds", source.path));
         }
         for (number, line) in source.code_lines() {
             let declared = line.trim_start().trim_start_matches("pub ").trim_start_matches("pub(crate) ");
             let name = declared.strip_prefix("mod ").map(|rest| rest.trim_end_matches([';', '{', ' ']));
             if let Some(name) = name.filter(|name| BANNED_MODULES.contains(name)) {
-                violations.push(format!("{}:{number}: `{name}` names a room for anything", source.path));
+                violations.push(format!("{}:{number}: `{name}` does not say what the module holds", source.path));
             }
         }
     }

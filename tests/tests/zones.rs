@@ -41,7 +41,7 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
             zones.sort_unstable();
             assert_eq!(zones, [0, 1, 2], "{key} lies on {replicas:?}");
             assert!(cluster.call(replicas[0], &format!("ms {key} 1 Lall\r\na")).is_some());
-            let reader = (0..NODES).find(|node| !replicas.contains(node)).expect("half of them are no homes");
+            let reader = (0..NODES).find(|node| !replicas.contains(node)).expect("half of them are not replicas");
             let begun_us = cluster.now_us();
             let answer = cluster.call(reader, &format!("mg {key} v Lone"));
             let took_us = cluster.now_us() - begun_us;

@@ -111,7 +111,7 @@ fn describe(error: &Error) -> String {
         Error::InvalidCertificate(CertificateError::Other(OtherError(why))) => why.to_string(),
         Error::NoCertificatesPresented => "it has shown no certificate".to_owned(),
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "the other side asks for a certificate".to_owned()
+            "the other side requires a certificate".to_owned()
         }
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
             "the other side does not know the CA of our certificate".to_owned()

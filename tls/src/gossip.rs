@@ -319,7 +319,7 @@ mod tests {
                 assert!(answer.len() <= question.len());
                 match to.open(0, at(1), &answer)? {
                     OpenedPacket::Gossip(gossip) => Ok(gossip),
-                    OpenedPacket::Reply(_) => panic!("asked again"),
+                    OpenedPacket::Reply(_) => panic!("queried again"),
                 }
             }
         }
@@ -422,7 +422,7 @@ mod tests {
             if sequence % 2 == 0 {
                 assert_eq!(send(&mut other, &mut node), Ok(Some(PACKET.to_vec())));
             } else {
-                node.open(0, at(1), &other.seal(PACKET)).expect("asked");
+                node.open(0, at(1), &other.seal(PACKET)).expect("it opens");
             }
         }
         assert!(node.senders.len() <= SENDERS_MAX && node.held.len() <= HELD_MAX);

@@ -215,7 +215,7 @@ fn a_client_and_a_server_refuse_those_they_do_not_trust() {
         (failure(client(folder.client(Some(own)), "localhost"), server(Verify::Require)), "established"),
         (
             failure(client(folder.client(None), "localhost"), server(Verify::Require)),
-            "it has shown no certificate; the other side asks for a certificate",
+            "it has shown no certificate; the other side requires a certificate",
         ),
         (
             failure(client(folder.client(Some(strange)), "localhost"), server(Verify::Request)),

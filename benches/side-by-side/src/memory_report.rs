@@ -70,10 +70,7 @@ struct Tables<'a> {
 
 impl Tables<'_> {
     fn print(&self) {
-        println!(
-            "Key and value bytes held, as a share of the cap (-m {}), by asking for every key\n",
-            self.plan.cap_mib
-        );
+        println!("Key and value bytes held, as a share of the cap (-m {}), by reading every key\n", self.plan.cap_mib);
         println!("{}", self.shares());
         println!("Resident memory at that moment (VmRSS), and its growth from idle as a share of the cap\n");
         println!("{}", self.resident());

@@ -352,7 +352,8 @@ mod tests {
         (0..9).for_each(|key| assert!(!read(&mut policy, key), "{key}"));
         assert!(policy.get(0), "used, so it outlives 1");
         (30..40).for_each(|key| assert!(!read(&mut policy, key)));
-        (30..32).for_each(|key| assert!(!read(&mut policy, key), "ghosts: main takes small's room, then gives up one"));
+        (30..32)
+            .for_each(|key| assert!(!read(&mut policy, key), "ghosts: main takes small's space, then gives up one"));
         assert!(policy.get(0));
         assert!(policy.known[1].location == Location::Nowhere);
     }

@@ -148,7 +148,7 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
         ),
         (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.6)]),
     ];
-    let mut names = vec![CLUSTER.to_owned(), format!("{} asked directly", contestants[1].name)];
+    let mut names = vec![CLUSTER.to_owned(), format!("{} queried directly", contestants[1].name)];
     let mut seen = Vec::new();
     for (nodes, more, is_proxied, rows) in settings {
         let rows = request.wanted(rows);

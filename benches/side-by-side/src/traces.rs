@@ -80,7 +80,7 @@ fn scans(scale: Scale) -> Trace {
     let requests = (0..scale.requests).map(draw).collect();
     let recipe = format!(
         "zipf {EXPONENT} over {keys} keys of 1 KB, mixed with {SHARE} % of requests that walk runs of {RUN} neighbours from \
-         random places of {scanned} other keys"
+         random positions of {scanned} other keys"
     );
     Trace { name: "scans".to_owned(), recipe, seed, keys: keys + scanned, sizes: KILOBYTE, requests }
 }

@@ -177,7 +177,7 @@ impl Client {
                 match requested.next() {
                     Some(key) if u64::from(*key) == found => break,
                     Some(key) => miss(*key, missed),
-                    None => return Err(Error::other(format!("key {found} was not asked for, or not there"))),
+                    None => return Err(Error::other(format!("key {found} was not requested, or not there"))),
                 }
             }
             if bytes != sizes.of(found) {
@@ -319,7 +319,7 @@ mod tests {
             scope.spawn(|| {
                 let (mut stream, _) = listener.accept().expect("the client comes");
                 let mut found = vec![0; request.len()];
-                stream.read_exact(&mut found).expect("the client asks");
+                stream.read_exact(&mut found).expect("the client sends a request");
                 assert_eq!(String::from_utf8_lossy(&found), request);
                 stream.write_all(answer.as_bytes()).expect("the client listens");
             });

@@ -58,7 +58,7 @@ pub(crate) fn get(store: &Store, now: UnixMillis, key: &Key, reply: &mut Vec<u8>
 /// A client's write, as its leader makes it.
 pub(crate) fn set(store: &Store, now: UnixMillis, key: &Key, entry: Entry) {
     let (updated, ()) = store.update(now, key, |_| (EntryChange::Put(entry), ()));
-    assert_eq!(updated, UpdateOutcome::Put, "a store that evicts has room");
+    assert_eq!(updated, UpdateOutcome::Put, "a store that evicts has space");
 }
 
 fn slot() -> Slot {

@@ -1,7 +1,7 @@
 //! What criterion does not show of the store: how two threads share it, and what minutes of overwrites do to its memory
 //! and its slowest calls. `make bench-store` runs it: `memring-store-soak <minutes> [<MiB>]`; 0 minutes leave the soak out.
 //!
-//! Must not know the cluster. Prints what it measured beside its bar, and fails when a bar is missed.
+//! Prints what it measured beside its bar, and fails when a bar is missed.
 //!
 //! ```text
 //! soak      a full store, overwritten for minutes            load      keys, sizes, reads and writes by number

@@ -20,7 +20,7 @@ pub(crate) fn moment() -> Instant {
 
 /// The process's resident memory, in bytes.
 pub(crate) fn resident_bytes() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux tells a process of itself");
+    let status = fs::read_to_string("/proc/self/status").expect("Linux has /proc/self/status");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it is among the lines");
     let kib: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number of kB");
     kib * 1024

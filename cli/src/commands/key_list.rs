@@ -41,7 +41,7 @@ pub(crate) fn command() -> Command {
             "Print one JSON object per key: size in bytes, time to live in seconds, and last access as a Unix time",
         ))
         .after_help(
-            "The command asks all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
+            "The command queries all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
              includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
              answer. The header is printed only to a terminal.\n\n\
              Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \

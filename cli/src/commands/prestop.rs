@@ -82,7 +82,7 @@ pub(crate) fn command() -> Command {
                 .help("The pod's Role is deleted with the StatefulSet, so a refused request is no failure"),
         )
         .after_help(
-            "The command asks the API server how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
+            "The command queries the API server for how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
              command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended.\n\
              Nothing is drained if the StatefulSet is deleted or scaled to 0, or if the request fails.\n\n\
              The result is in the log of the node. The exit code is 1 if the request or the drain failed. Kubernetes then\n\
@@ -100,7 +100,7 @@ fn node_files() -> [Arg; 3] {
         file(
             "tls-cert",
             "MEMRING_TLS_CERT",
-            "Certificate of the node, if it has one; then its admin port is asked by TLS",
+            "Certificate of the node, if it has one; then its admin port is queried over TLS",
         ),
         file(
             "tls-key",

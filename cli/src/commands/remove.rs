@@ -156,7 +156,7 @@ impl Removal {
             (_, Ok(RemovalPlan { error: Some(error), .. })) => Err(error),
             (200 | 202, Ok(plan)) => Ok(plan),
             (401, _) => Err(failed(TOKEN_HINT)),
-            (404, _) => Err(failed("this release cannot remove members: ask a member of a later release")),
+            (404, _) => Err(failed("this release cannot remove members: use a member of a later release")),
             _ => Err(failed(&describe_status(status, &body))),
         }
     }

@@ -16,7 +16,7 @@ pub(crate) fn command() -> Command {
         .about("Show the members of a cluster")
         .args(servers::arguments())
         .arg(json::argument("Print the JSON of /api/cluster, with the items and operations of each node"))
-        .arg(Arg::new("admin").long("admin").value_name("HOST:PORT").help("Ask this admin port instead: it answers while a node restores its items"))
+        .arg(Arg::new("admin").long("admin").value_name("HOST:PORT").help("Query this admin port instead: it answers while a node restores its items"))
         .after_help(
             "SYNCED is how much of its share of the data a node holds. HIT RATE is the share of gets that found a value.\n\
              OPERATIONS is the number of client requests since the node started. DISK is the use of its --disk files.\n\

@@ -50,7 +50,7 @@ pub(crate) fn arguments() -> [Arg; 5] {
             .value_parser(FalseyValueParser::new())
             .help("Use TLS, and trust the CAs of this system; not needed with --ca or --cert"),
         option(CA, "ca", "MEMRING_CA", "Use TLS, and trust the CAs in this file (PEM)"),
-        option(CERT, "cert", "MEMRING_CERT", "Use TLS, and show this certificate (PEM) to servers that ask for one"),
+        option(CERT, "cert", "MEMRING_CERT", "Use TLS, and show this certificate (PEM) to servers that request one"),
         option(KEY, "key", "MEMRING_KEY", "Private key of --cert (PEM) [the file of --cert]"),
         option(
             SERVER_NAME,

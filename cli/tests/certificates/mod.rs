@@ -1,4 +1,4 @@
-//! A CA for tests, with a folder of what it has signed. Must not know who uses it.
+//! A CA for tests, with a folder of what it has signed.
 
 use std::fs;
 use std::path::PathBuf;

@@ -88,7 +88,7 @@ impl Simulation {
             self.step();
             is_so(&self.nodes)
         });
-        assert!(is_so, "the play has no end");
+        assert!(is_so, "the scenario does not end");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The files of the repository that the tests compare with the program. Must not know what is in them.
+//! The files of the repository that the tests compare with the program.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,4 @@
 //! A terminal with a program in it: what it shows, what is typed, and whether it is left as it was found.
-//!
-//! Must not know the program.
 
 use std::cell::RefCell;
 use std::fs::File;

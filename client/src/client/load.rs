@@ -217,7 +217,7 @@ mod tests {
         let first = loads.enter(&key).expect("nobody leads");
         assert!(loads.enter(&key).is_err());
         first.publish(&Bytes::from_static(b"old"), true);
-        let second = loads.enter(&key).expect("the first one has told");
+        let second = loads.enter(&key).expect("the first one has finished");
         first.publish(&Bytes::from_static(b"new"), true);
         drop(first);
         assert!(loads.enter(&key).is_err(), "the second one leads still");

@@ -252,7 +252,7 @@ mod tests {
         queue.on_answered(1);
         assert!(!has_capacity(&queue, 1) && has_capacity(&queue, 0));
         queue.take(60, &mut taken);
-        assert_eq!(taken.len(), 2, "no more than was asked for");
+        assert_eq!(taken.len(), 2, "no more than was requested");
     }
 
     #[test]

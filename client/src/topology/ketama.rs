@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn servers_have_forty_digests_or_one_less() {
-        // Held against libmemcached by the keys' places, at 3, 7, 25, 47, 50 and 55 servers.
+        // Held against libmemcached by the keys' positions, at 3, 7, 25, 47, 50 and 55 servers.
         let fewer: Vec<usize> = (1..=100).filter(|&servers| digests(servers) != 40).collect();
         assert_eq!(fewer, [25, 47, 50, 55, 61, 71, 94, 100]);
         assert!(fewer.into_iter().all(|servers| digests(servers) == 39));
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_key_belongs_to_the_next_point_and_behind_the_last_to_the_first() {
         let ketama = Ketama { points: vec![(10, 0), (word(&Md5::digest("key"), 0), 1), (u32::MAX - 1, 2)] };
-        assert_eq!(ketama.server_of(b"key"), Some(1), "a point's own place is its server's");
+        assert_eq!(ketama.server_of(b"key"), Some(1), "a point's own position is its server's");
         let low = Ketama { points: vec![(0, 7), (1, 8)] };
         assert_eq!(low.server_of(b"key"), Some(7));
     }

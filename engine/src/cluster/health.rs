@@ -206,7 +206,7 @@ mod tests {
         assert!(!health.is_responsive());
         health.on_ping(at(401));
         health.on_pong(at(402), at(401));
-        assert_eq!(health.evaluate(at(402), None, at(0)), Trust::Doubted, "it lives");
+        assert_eq!(health.evaluate(at(402), None, at(0)), Trust::Doubted, "it is alive");
         assert!(!health.is_awaited() && health.is_responsive());
 
         let mut health = PeerHealth::default();

@@ -422,7 +422,7 @@ mod tests {
         let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
         let mut op = op.with_successors(&[slot(1)]);
         steps(&mut op);
-        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Confirm], "while it answers it is asked as ever");
+        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Confirm], "while it answers it is queried as before");
     }
 
     #[test]
@@ -446,7 +446,7 @@ mod tests {
             let (mut op, _) = read(1);
             assert_eq!(answer(&mut op, 0, first), [ReadStep::Query(slot(1), ReadMode::Value)]);
             assert!(op.has_missed());
-            assert_eq!(answer(&mut op, 1, second), [answered], "a third is not asked");
+            assert_eq!(answer(&mut op, 1, second), [answered], "a third is not queried");
         }
         let (mut op, _) = read(1);
         answer(&mut op, 0, ReadResult::Absent);
@@ -481,7 +481,7 @@ mod tests {
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
         assert_eq!(op.spare(), Some(slot(2)));
         assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), ReadMode::Value)));
-        assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other home");
+        assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other replica");
         assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), AccessInfo::default())))]);
     }
 

@@ -412,8 +412,8 @@ mod tests {
     fn three_replicas_need_two_sources() {
         assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
-        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one home a partition at a time");
-        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request a home at a time");
+        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one source per partition at a time");
+        assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request per source at a time");
         page(&mut recovery, 1, Ok(()), Some(9));
         assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [(slot(1), vec![(partition(), 9)])]);
         page(&mut recovery, 1, Ok(()), None);
@@ -441,8 +441,8 @@ mod tests {
         let mut recovery = Recovery::default();
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.take_recovered(false, reachable), [], "the only home is about to know what it has");
-        assert_eq!(recovery.next_fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is asked again");
+        assert_eq!(recovery.take_recovered(false, reachable), [], "the only replica is about to know what it has");
+        assert_eq!(recovery.next_fetches(Mono(2).after(RETRY_AFTER), [slot(1)]).len(), 1, "it is queried again");
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
@@ -535,6 +535,6 @@ mod tests {
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         page(&mut recovery, 2, Err(Refusal::NotReplica), None);
         assert_eq!(recovery.take_recovered(false, reachable), []);
-        assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [], "asked again only after a while");
+        assert_eq!(recovery.next_fetches(Mono(2), [slot(1), slot(2)]), [], "queried again only after a while");
     }
 }

@@ -34,7 +34,7 @@ pub struct RemovalPlan {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RemovalError {
     /// Only a member can change the ring.
-    #[error("this node is not a member of a ring: ask a member that is up")]
+    #[error("this node is not a member of a ring: use a member that is up")]
     NoRing,
     /// Nobody has this name.
     #[error("{0} is not a member of the ring: memring status lists the members")]
@@ -130,7 +130,7 @@ impl Control {
     /// Starts a drain that a client has requested, or takes the next step of a stop or drain.
     pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.shared.lifecycle.drain_requested.swap(false, Ordering::Relaxed) {
-            tracing::info!("a client has asked this node to leave the ring");
+            tracing::info!("a client has requested that this node leave the ring");
             return self.drain(now, effects);
         }
         if !self.departure.is_active() {

@@ -53,7 +53,7 @@ mod tests {
     fn what_was_wanted_counts_less_and_less() {
         let (wanted, partition) = (PartitionDemand::new(), Partition::new(7).unwrap());
         wanted.note(partition);
-        assert_eq!(wanted.sample()[7], 0, "nobody asks for it");
+        assert_eq!(wanted.sample()[7], 0, "nobody requests it");
         wanted.set_counting(true);
         (0..4).for_each(|_| wanted.note(partition));
         assert_eq!([0; 4].map(|_| wanted.sample()[7]), [4, 2, 1, 0]);

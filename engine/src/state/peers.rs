@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(
             peers.waiting_since(slot),
             Some(Mono(400)),
-            "what was asked before an answered one was lost on its way"
+            "what was sent before an answered one was lost on its way"
         );
         one.on_abandoned(slot);
         assert_eq!(peers.waiting_since(slot), Some(Mono(400)));

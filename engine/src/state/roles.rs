@@ -197,7 +197,7 @@ mod tests {
         roles.set_term(partition, Term { ballot: first, digests_match: true });
         roles.end_takeover(partition);
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
-        assert!(roles.claim_takeover(partition, first), "a later term is asked for");
+        assert!(roles.claim_takeover(partition, first), "a later term is requested");
         roles.end_takeover(partition);
         roles.end_term(partition, first);
         assert!(roles.claim_takeover(partition, later));

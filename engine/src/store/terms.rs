@@ -158,7 +158,8 @@ mod tests {
     #[test]
     fn a_ballot_has_one_number_while_it_is_used_and_the_number_is_used_again() {
         let mut terms = TermTable::new();
-        let (one, two) = (terms.acquire(Ballot(1)).expect("room"), terms.acquire(Ballot(2)).expect("room"));
+        let (one, two) =
+            (terms.acquire(Ballot(1)).expect("below the limit"), terms.acquire(Ballot(2)).expect("below the limit"));
         assert_ne!(one, two);
         assert_eq!((terms.acquire(Ballot(1)), terms.acquire(Ballot(2))), (Some(one), Some(two)));
         terms.release(one);
@@ -171,11 +172,12 @@ mod tests {
     #[test]
     fn the_ballot_entered_last_is_not_taken_for_used_when_all_have_left() {
         let mut terms = TermTable::new();
-        let number = terms.acquire(Ballot(1)).expect("room");
+        let number = terms.acquire(Ballot(1)).expect("below the limit");
         terms.release(number);
-        let again = terms.acquire(Ballot(1)).expect("room");
+        let again = terms.acquire(Ballot(1)).expect("below the limit");
         terms.release(again);
-        let (two, one) = (terms.acquire(Ballot(2)).expect("room"), terms.acquire(Ballot(1)).expect("room"));
+        let (two, one) =
+            (terms.acquire(Ballot(2)).expect("below the limit"), terms.acquire(Ballot(1)).expect("below the limit"));
         assert_ne!(one, two);
         assert_eq!((terms.ballot(one), terms.ballot(two)), (Ballot(1), Ballot(2)));
     }

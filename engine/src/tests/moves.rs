@@ -54,7 +54,7 @@ fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has
     let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };
     let mut effects = Vec::new();
     node.on_request_after(now, || adopt(&shared, config), &command, &mut effects);
-    assert_eq!(effects, [], "one home by the old view, and that is not enough");
+    assert_eq!(effects, [], "one replica by the old view, and that is not enough");
     now.mono = now.mono.after(Duration::from_millis(50));
     node.on_timer(now, &mut effects);
     let is_sent =

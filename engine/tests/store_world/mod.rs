@@ -1,7 +1,7 @@
 //! A tiny store, always full, beside a plain map with a clock: every call is made of both, and what they say is compared.
 //!
 //! The store says what it evicts, so the map is exact: what was not evicted must be there, with every byte. Shared by
-//! the property test of tiny stores and by the fuzz target of the same; must not know how a store lies in memory.
+//! the property test of tiny stores and by the fuzz target of the same.
 
 mod check;
 mod flow;
@@ -151,7 +151,7 @@ impl World {
             Op::Newest { size, items_max } => self.check_newest(size, items_max),
             Op::Scan { first, count, what } => (first..first + count).for_each(|key| self.apply(key, None, 1, 0, what)),
             Op::Hold { key } => self.hold(key),
-            _ => unreachable!("not told the time: {op:?}"),
+            _ => unreachable!("this operation takes no time: {op:?}"),
         }
     }
 

@@ -32,7 +32,7 @@ impl Record {
             return AccessInfo::default();
         }
         let idle_s = now.seconds().saturating_sub(self.accessed_s);
-        AccessInfo { fetched: self.fetched, idle_s: u32::try_from(idle_s).expect("a story is short") }
+        AccessInfo { fetched: self.fetched, idle_s: u32::try_from(idle_s).expect("a scenario is short") }
     }
 
     pub(crate) fn notice(&mut self, now: UnixMillis) {

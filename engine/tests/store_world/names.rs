@@ -42,5 +42,5 @@ pub(crate) fn partition_of(number: u16) -> Partition {
 
 /// The number of a key that the store returned.
 pub(crate) fn number_of(name: &[u8]) -> u16 {
-    *NUMBERS.get(name).expect("the store tells of a key that it was never given")
+    *NUMBERS.get(name).expect("the store reports a key that it was never given")
 }

@@ -113,7 +113,7 @@ impl World {
                 End::Dropped
             }
             ApplyOutcome::OutOfMemory => {
-                assert!(!is_late && !self.is_sure(key, &entry), "key {key}: no room for {} bytes", entry.value_len());
+                assert!(!is_late && !self.is_sure(key, &entry), "key {key}: no space for {} bytes", entry.value_len());
                 End::Dropped
             }
         };
@@ -169,7 +169,7 @@ impl World {
                 End::Kept
             }
             UpdateOutcome::OutOfMemory => {
-                assert!(!self.is_sure(key, &entry), "key {key}: no room for {} bytes", entry.value_len());
+                assert!(!self.is_sure(key, &entry), "key {key}: no space for {} bytes", entry.value_len());
                 End::Kept
             }
             UpdateOutcome::Kept => panic!("key {key}: {entry:?} was kept out"),

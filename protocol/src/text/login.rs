@@ -162,8 +162,8 @@ mod tests {
             };
             for arrived in 0..consumed {
                 let step = parse_login(&buffer.as_bytes()[..arrived]);
-                let is_patient = matches!(step, LoginStep::Incomplete { needed } if needed > arrived);
-                assert!(is_patient || step == expected, "{buffer:?} up to {arrived}: {step:?}");
+                let is_waiting = matches!(step, LoginStep::Incomplete { needed } if needed > arrived);
+                assert!(is_waiting || step == expected, "{buffer:?} up to {arrived}: {step:?}");
             }
         }
     }

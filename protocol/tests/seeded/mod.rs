@@ -1,7 +1,6 @@
 //! Random streams that can be made again: a seeded generator, and the loop that runs one case a seed.
 //!
-//! Not proptest, whose cases cost too much for a million of them in every test run. Must not know what the streams are
-//! for.
+//! Not proptest, whose cases cost too much for a million of them in every test run.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,7 +1,7 @@
 //! A connection's read loop without the connection: feeds bytes in pieces and writes down what the parser saw.
 //!
 //! Holds what every use of the parser may rely on (see `Feed::take_step`), so that tables and random streams check it
-//! alike. It must not know what any particular stream should give.
+//! alike.
 
 use std::fmt::Write;
 
@@ -67,7 +67,7 @@ impl Feed {
             ParseStep::Incomplete { needed } => {
                 assert!(needed > front.len(), "{needed} is no more than the {} there are", front.len());
                 let bound = front.len() + self.limits.item_bytes_max + 2;
-                assert!(needed <= bound, "{needed} bytes are too much to ask for");
+                assert!(needed <= bound, "{needed} bytes are too much to wait for");
                 return 0;
             }
             ParseStep::Command { consumed, command } => {

@@ -199,7 +199,7 @@ mod tests {
         let mut input = Input::default();
         client.write_all(&bytes[..5000]).expect("sent");
         assert_eq!(input.read(&mut socket, 1, &pool).expect("read"), ReadResult::Bytes(5000));
-        let permit = large.try_reserve_receive(99_991).expect("there is room");
+        let permit = large.try_reserve_receive(99_991).expect("there is capacity");
         assert!(input.start_block(Mono(0), frame.len(), permit, &pool));
         let at = input.block.as_ref().expect("a block").partial_frame.as_ptr();
         client.write_all(&bytes[5000..]).expect("sent");
@@ -223,7 +223,12 @@ mod tests {
     fn the_budget_of_an_aborted_block_is_released() {
         let (large, pool) = (LargeValueBudget::new(1 << 20, 0), BufferPool::new(SPARE_INPUT_BYTES_MAX));
         let mut input = Input::default();
-        assert!(input.start_block(Mono(0), 100_000, large.try_reserve_receive(99_980).expect("there is room"), &pool));
+        assert!(input.start_block(
+            Mono(0),
+            100_000,
+            large.try_reserve_receive(99_980).expect("there is capacity"),
+            &pool
+        ));
         input.drop_block();
         assert_eq!(large.received_bytes(), 0);
     }

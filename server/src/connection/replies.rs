@@ -642,10 +642,10 @@ mod tests {
         let mut replies = replies(100);
         let large = Arc::clone(&replies.large);
         replies.push_immediate(ReplyPart::Whole, &Response::Stored);
-        replies.hold_permit(0, large.try_reserve_receive(60).expect("there is room"));
+        replies.hold_permit(0, large.try_reserve_receive(60).expect("there is capacity"));
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);
         replies.start(pending(ReplyPart::Whole), Footprint::Nothing);
-        replies.hold_permit(1, large.try_reserve_receive(60).expect("there is room"));
+        replies.hold_permit(1, large.try_reserve_receive(60).expect("there is capacity"));
         assert!(!replies.permits.is_empty() && large.received_bytes() == 60);
         replies.answer(1, Response::Stored);
         assert!(replies.permits.is_empty() && large.received_bytes() == 0);

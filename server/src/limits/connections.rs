@@ -227,7 +227,7 @@ mod tests {
             let end = Endpoint::Unix("/run/m.sock".into());
             connections.admit(1, end.clone(), end, Mono(0))
         };
-        let first = admit().expect("there is room");
+        let first = admit().expect("there is capacity");
         assert!(admit().is_none());
         assert_eq!(connections.registry.lines(Mono(0)).len(), 4);
         drop(first);
@@ -244,7 +244,7 @@ mod tests {
             connections.admit(5, end(from), end("127.0.0.1:11211"), Mono(0))
         };
         let first = admit("10.0.0.1:1");
-        let _second = admit("10.0.0.1:2").expect("there is room");
+        let _second = admit("10.0.0.1:2").expect("there is capacity");
         assert!(admit("10.0.0.1:3").is_none() && admit("10.0.0.2:1").is_some());
         let unix = Endpoint::Unix("/run/m.sock".into());
         let _local = [(); 3].map(|()| connections.admit(5, unix.clone(), unix.clone(), Mono(0)).expect("not counted"));

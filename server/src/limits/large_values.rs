@@ -186,11 +186,11 @@ mod tests {
         let most = 10 * UNIT_BYTES;
         for (item, memory) in [(most, 7 * most), (UNIT_BYTES, 8 * most)] {
             let large = LargeValueBudget::new(item, memory);
-            let first = large.try_reserve_receive(most - UNIT_BYTES).expect("there is room");
+            let first = large.try_reserve_receive(most - UNIT_BYTES).expect("there is capacity");
             assert!(
                 large.try_reserve_receive(UNIT_BYTES + 1).is_none() && large.try_reserve_receive(usize::MAX).is_none()
             );
-            let second = large.try_reserve_receive(1).expect("there is room");
+            let second = large.try_reserve_receive(1).expect("there is capacity");
             assert_eq!(large.received_bytes(), most - UNIT_BYTES + 1);
             drop(first);
             assert_eq!(large.received_bytes(), 1);
@@ -208,7 +208,7 @@ mod tests {
         assert!(first.is_some() && waiting.as_mut().poll(&mut cx).is_pending() && large.has_waiters());
         assert!(large.try_reserve_receive(1).is_none(), "what is free is kept for whoever came first");
         drop(first);
-        let Poll::Ready(Some(permit)) = waiting.as_mut().poll(&mut cx) else { panic!("there is room") };
+        let Poll::Ready(Some(permit)) = waiting.as_mut().poll(&mut cx) else { panic!("there is capacity") };
         assert!(!large.has_waiters() && large.received_bytes() == 8 * UNIT_BYTES);
         assert!(
             large.try_reserve_receive(2 * UNIT_BYTES).is_some() && large.try_reserve_receive(3 * UNIT_BYTES).is_none()
@@ -231,7 +231,7 @@ mod tests {
     fn a_value_that_many_are_sent_counts_once() {
         let large = LargeValueBudget::new(100, 0);
         let (one, other) = (Bytes::from(vec![1; 60]), Bytes::from(vec![2; 60]));
-        let pins: Vec<_> = (0..3).map(|_| large.try_reserve_send(&one).expect("there is room")).collect();
+        let pins: Vec<_> = (0..3).map(|_| large.try_reserve_send(&one).expect("there is capacity")).collect();
         assert_eq!(large.sent_bytes(), 60);
         assert!(large.try_reserve_send(&other).is_none());
         for pin in pins {

@@ -64,7 +64,7 @@ mod tests {
         }
         assert!(failures.must_delay(Mono(5), guesser));
         assert!(!failures.must_delay(Mono(5), other) && !failures.must_delay(Mono(5), None));
-        assert!(!failures.record_failure(Mono(5), guesser), "told once");
+        assert!(!failures.record_failure(Mono(5), guesser), "reported once");
         // It is forgotten in time, however many there were.
         for _ in 0..100_000 {
             failures.record_failure(Mono(5), guesser);

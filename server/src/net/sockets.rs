@@ -377,8 +377,11 @@ mod tests {
             let _client = std::net::TcpStream::connect(advertised).expect("it listens");
             let (accepted, _from) = listener.accept().await.expect("a client");
             let socket = socket2::SockRef::from(&accepted);
-            assert!(socket.keepalive().expect("told") && socket.tcp_nodelay().expect("told"));
-            assert_eq!(socket.tcp_keepalive_time().expect("told"), KEEPALIVE_IDLE);
+            assert!(
+                socket.keepalive().expect("the option can be read")
+                    && socket.tcp_nodelay().expect("the option can be read")
+            );
+            assert_eq!(socket.tcp_keepalive_time().expect("the option can be read"), KEEPALIVE_IDLE);
         });
     }
 

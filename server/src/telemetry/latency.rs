@@ -394,7 +394,7 @@ mod tests {
         watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(1050));
         watch.begin_slice(Mono(11_001_001));
         watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(11_001_001));
-        watch.end_slice(|| panic!("nothing of this turn was answered"));
+        watch.end_slice(|| panic!("nothing of this iteration was answered"));
         let expected = [("delete none unmet".to_owned(), counts(&[(0, 1), (17, 1)]), 11_000_051)];
         assert_eq!(summaries(&latencies), expected);
     }

@@ -72,10 +72,10 @@ pub(crate) fn start(config: &Config) {
 pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
-        for (place, CallsiteCount { lines, first_suppressed }) in CALLSITES.begin_window() {
+        for (callsite, CallsiteCount { lines, first_suppressed }) in CALLSITES.begin_window() {
             let (lines, seconds) = (lines - LINES_PER_WINDOW, WINDOW.as_secs());
             tracing::warn!(
-                place,
+                callsite,
                 lines,
                 "suppressed repeated log lines in the last {seconds} s, such as: {first_suppressed}"
             );
@@ -213,13 +213,13 @@ mod tests {
             let storm = |lines: u64| {
                 for _ in 0..lines {
                     tracing::warn!(peer = 1, "storm");
-                    tracing::debug!("asked for");
+                    tracing::debug!("requested");
                 }
             };
             storm(LINES_PER_WINDOW + 7);
             tracing::warn!("other");
             assert_eq!(
-                (count("storm"), count("asked for"), count("other")),
+                (count("storm"), count("requested"), count("other")),
                 (LINES_PER_WINDOW, LINES_PER_WINDOW + 7, 1)
             );
             assert!(suppressed_lines() >= before + 7);

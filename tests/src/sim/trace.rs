@@ -48,7 +48,7 @@ impl TraceFilter {
             }
             let Some(request) = request else { return false };
             // Request ids are reused.
-            if line.contains(" asks ") || line.contains(" asks: ") {
+            if line.contains(" requests") {
                 requests.remove(&request);
             }
             requests.contains(&request)

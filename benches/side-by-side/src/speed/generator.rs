@@ -212,7 +212,7 @@ impl Generator {
             };
             if !connection.is_active {
                 let bytes = self.scratch[..read].escape_ascii();
-                return Err(Error::other(format!("a reply that nobody asked for: {bytes}")));
+                return Err(Error::other(format!("a reply that nobody requested: {bytes}")));
             }
             if self.layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
                 connection.is_active = false;
@@ -304,7 +304,7 @@ mod tests {
                 let (mut stream, _) = listener.accept().expect("the generator comes");
                 let mut received = vec![0; replies.len() * 2 * set(0).len()];
                 for (received, reply) in received.chunks_mut(2 * set(0).len()).zip(replies) {
-                    stream.read_exact(received).expect("the generator asks");
+                    stream.read_exact(received).expect("the generator sends a request");
                     stream.write_all(reply.as_bytes()).expect("the generator listens");
                 }
                 String::from_utf8(received).expect("requests are text")

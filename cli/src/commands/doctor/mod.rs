@@ -21,7 +21,7 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON array of objects with node, finding and remedy"))
         .after_help(
-            "Asks all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
+            "Queries all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
              The exit code is 1 if there are findings.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
@@ -48,7 +48,7 @@ fn as_json(found: &[DoctorFinding]) -> String {
 
 fn as_text(found: &[DoctorFinding], nodes: usize) -> String {
     if found.is_empty() {
-        return format!("{nodes} {} asked, nothing found\n", if nodes == 1 { "node" } else { "nodes" });
+        return format!("{nodes} {} checked, nothing found\n", if nodes == 1 { "node" } else { "nodes" });
     }
     let lines = |DoctorFinding { finding, remedy, .. }: &DoctorFinding| {
         format!("{}\n  {}\n", outcome::one_line(finding), outcome::one_line(&remedy.to_string()))

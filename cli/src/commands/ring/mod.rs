@@ -106,7 +106,7 @@ mod tests {
     pub(super) const PLAIN: Painter = Painter { on: false };
     pub(super) const COLOURED: Painter = Painter { on: true };
 
-    /// A ring of members as `name zone weight standing state synced`, with so many copies.
+    /// A ring of members as `name zone weight status state synced`, with so many copies.
     pub(super) fn ring(replicas: usize, members: &[&str]) -> Ring {
         let mut text = format!("1\nring id=00000000000000ab epoch=7 replicas={replicas} vnodes=256 cluster=memring\n");
         for (number, member) in members.iter().enumerate() {

@@ -35,7 +35,7 @@ the part. Up and Down scroll.
 OPS/S    commands for keys a second
 HIT%     share of gets with a value
 P99      99th percentile of latency
-EVICT/S  items removed to make room
+EVICT/S  items evicted to free memory
 DISK     values on disk, of its size
 
 silent       no answer for two seconds

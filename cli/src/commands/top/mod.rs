@@ -77,8 +77,8 @@ pub(crate) fn command() -> Command {
         )
         .arg(json::argument("Measure for one interval and print one JSON object"))
         .after_help(
-            "Press ? for the keys and columns, and q to leave. The servers in --server are the first to be asked. If they are\n\
-             gone, the other nodes are asked.\n\n\
+            "Press ? for the keys and columns, and q to leave. The servers in --server are the first to be queried. If they are\n\
+             gone, the other nodes are queried.\n\n\
              Examples:\n  memring top\n  memring top --server memring-0:11211,memring-1:11211 --interval 5s\n  \
              memring top --once --interval 10s\n  memring top --usage",
         )

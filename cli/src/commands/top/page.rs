@@ -32,7 +32,7 @@ impl Tab {
             Self::Statistics => (StatsGroup::Counts, "     VALUE PER S NAME", statistics),
         };
         if let Some(why) = node.error() {
-            return ("", vec![format!("The node cannot be asked: {why}")]);
+            return ("", vec![format!("The node cannot be queried: {why}")]);
         }
         match node.answer(group) {
             None => (head, vec![WAITING.to_owned()]),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::ring::{Epoch, MemberStatus as MemberStanding, NodeName, RingConfig, RingId, RingMember, Share};
+use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::{Ballot, Stamp};
 use proptest::prelude::*;
 
@@ -99,7 +99,7 @@ fn ring(id: u64, members: u16) -> RingConfig {
         name: NodeName::new(&format!("n{number}")).unwrap(),
         slot: slot(number),
         share: Share { zone: String::new(), weight: 100 },
-        standing: MemberStanding::Active,
+        standing: MemberStatus::Active,
     };
     let members = (0..members).map(member).collect();
     RingConfig { ring_id: RingId(id), epoch: Epoch(1), cluster: "test".to_owned(), replicas: 3, vnodes: 64, members }

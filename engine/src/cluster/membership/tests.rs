@@ -217,7 +217,7 @@ fn detection(count: usize, seed: u64, loss: f64) -> Duration {
     for (node, of) in pairs(count).filter(|(node, of)| *node != victim && *of != victim) {
         assert_eq!(world.verdicts(node, of), 0, "node {node} judged the healthy {of}, seed {seed}");
     }
-    all.expect("some node lives").since(crash)
+    all.expect("some node runs").since(crash)
 }
 
 fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
@@ -379,12 +379,12 @@ fn a_restart_at_another_address_replaces_the_old_process() {
             let moved = address(100 + restart as u16);
             world.start(2, generation, moved);
             world.run_until(world.now.after(Duration::from_secs(10)));
-            assert!(world.is_whole(), "life {restart}, seed {seed}");
+            assert!(world.is_whole(), "incarnation {restart}, seed {seed}");
             let machine = world.nodes[2].machine.as_ref().expect("started");
             for node in 0..2 {
-                let members = world.nodes[node].machine.as_ref().expect("lives").members();
+                let members = world.nodes[node].machine.as_ref().expect("it runs").members();
                 let seen = members.map(|member| member.id).find(|id| id.name == name(2));
-                assert_eq!(seen.as_ref(), Some(machine.me()), "life {restart}, seed {seed}");
+                assert_eq!(seen.as_ref(), Some(machine.me()), "incarnation {restart}, seed {seed}");
             }
         }
     }
@@ -498,7 +498,7 @@ fn a_failed_member_is_forgotten_in_the_end_or_on_request() {
 }
 
 /// How many hostile packets to try.
-#[expect(clippy::disallowed_methods, reason = "a test may be asked to try harder")]
+#[expect(clippy::disallowed_methods, reason = "a test may take its number of cases from the environment")]
 fn cases(default: u64) -> u64 {
     std::env::var("MEMRING_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(default)
 }

@@ -131,7 +131,7 @@ mod tests {
     fn the_newer_version_goes_to_where_the_older_one_is() {
         assert_eq!(found(&[at(1, 20), at(2, 21)], &[at(1, 20), at(2, 21)]), (vec![], vec![], 0));
         assert_eq!(found(&[at(1, 20), at(2, 31)], &[at(1, 30), at(2, 21)]), (vec![2], vec![1], 0));
-        assert_eq!(found(&[at(1, 9)], &[at(1, 3)]), (vec![1], vec![], 0), "stale is mended, however old");
+        assert_eq!(found(&[at(1, 9)], &[at(1, 3)]), (vec![1], vec![], 0), "stale is repaired, however old");
     }
 
     #[test]

@@ -115,7 +115,7 @@ impl Evidence<'_> {
     fn likely_loss(&self) -> Option<MissReason> {
         let evicting = self.evicting_replicas();
         if !evicting.is_empty() {
-            let summary = format!("The item was probably evicted to make room on {}.", evicting.join(", "));
+            let summary = format!("The item was probably evicted to free memory on {}.", evicting.join(", "));
             return Some((Some("probably_evicted"), summary));
         }
         // A replica that has lost nothing, or that cannot answer, may contradict the others.

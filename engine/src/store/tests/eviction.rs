@@ -156,7 +156,7 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory(
     // Items without an expiry cost less, so a few of them may still fit.
     assert!((0..10).any(|n| put(at(1), &format!("e{n}")) == UpdateOutcome::OutOfMemory));
     assert_eq!(put(at(1), "new"), UpdateOutcome::OutOfMemory);
-    assert_eq!(put(at(1), "0"), UpdateOutcome::Put, "an overwrite of the same size needs no room");
+    assert_eq!(put(at(1), "0"), UpdateOutcome::Put, "an overwrite of the same size needs no space");
     // Deleting some items among others frees memory segment by segment.
     for name in ["1", "2", "4"] {
         assert_eq!(store.apply(at(2), &key(name), None, &tombstone(at(2))), ApplyOutcome::Stored);

@@ -298,7 +298,7 @@ fn step_at(store: &Store, model: &mut Model, now: UnixMillis, call: &Call) -> Re
             }
             prop_assert_eq!(paged, model.partition(now, partition));
         }
-        _ => unreachable!("not told the time"),
+        _ => unreachable!("this operation takes no time"),
     }
     Ok(())
 }

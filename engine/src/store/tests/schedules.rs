@@ -233,7 +233,7 @@ fn every_eviction_is_reported_once_while_others_evict() {
         let mut keys: Vec<_> = reported.iter().map(|listing| listing.key.clone()).collect();
         keys.sort();
         keys.dedup();
-        assert_eq!(keys.len(), reported.len(), "none is told twice");
+        assert_eq!(keys.len(), reported.len(), "none is reported twice");
         assert_eq!(stats.curr_items + stats.evictions, stats.total_items, "{stats:?}");
     });
 }

@@ -298,7 +298,7 @@ fn a_node_that_is_no_member_is_one_node_more_in_the_sum() {
     let mut effects = Vec::new();
     alone.node.on_request(alone.now, ticket, &command, &mut effects);
     let [Effect::Send(to, Message::Request(id, Request::Control(ControlRequest::Stats)))] = effects[..] else {
-        panic!("the member is asked: {effects:?}")
+        panic!("the member is queried: {effects:?}")
     };
     assert_eq!(to, address);
     effects.clear();

@@ -55,7 +55,7 @@ fn check(lines: &[(String, String)], expected: &str, prefix: &str) {
     }
     for name in &reported[expected.len()..] {
         assert!(!prefix.is_empty() || !name.contains(':'), "an exporter takes {name} for a slab");
-        assert_eq!(reported.iter().filter(|other| other == &name).count(), 1, "{name} is told once");
+        assert_eq!(reported.iter().filter(|other| other == &name).count(), 1, "{name} is reported once");
     }
 }
 
@@ -63,7 +63,7 @@ fn check(lines: &[(String, String)], expected: &str, prefix: &str) {
 fn every_name_of_memcached_is_there_in_its_order_and_form() {
     let mut alone = Alone::with(|settings| {
         settings.listen = "127.0.0.1, ::1".to_owned();
-        settings.socket = Some("/run/a place".to_owned());
+        settings.socket = Some("/run/a socket".to_owned());
     });
     alone.request(b"set k 0 0 1\r\n1\r\n");
     let (general, settings) = (alone.lines("stats"), alone.lines("stats settings"));

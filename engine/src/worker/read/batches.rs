@@ -136,7 +136,7 @@ mod tests {
             KeyReadId { gather: 2, index: 0 },
             &key,
         );
-        assert_eq!(sizes(&queries)[2..], [(1, 1), (1, 1)], "others are asked otherwise");
+        assert_eq!(sizes(&queries)[2..], [(1, 1), (1, 1)], "other reads go into other messages");
         for index in 0..READ_KEYS_MAX as u32 {
             queries.push(slot(2), options(ReadMode::Digest, true), KeyReadId { gather: 3, index }, &key);
         }

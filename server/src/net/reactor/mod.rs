@@ -10,7 +10,7 @@
 //! others.
 //!
 //! The reactor waits with epoll or with io_uring. In the latter case io_uring also receives and sends, and epoll
-//! handles only wake-ups from other threads. Must not know what tasks do.
+//! handles only wake-ups from other threads.
 
 mod registration;
 mod socket;

@@ -3,7 +3,7 @@
 //! Each thread has its own links, so a reply arrives at the worker that sent the request. The side that dials sends
 //! requests, and the other side replies. When an outgoing link closes, its requests in flight are lost, and the state
 //! machine is notified once. A long message is sent in fragments: the receiver reserves memory after the first one, and
-//! then grants credit for the rest. Must not know what messages mean.
+//! then grants credit for the rest.
 //!
 //! ```text
 //! outgoing   dials, sends requests         outbox      the bounded send queue

@@ -335,7 +335,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
             assert!(value.iter().all(|byte| u64::from(*byte) == id.0), "the bytes of {id:?} are its own");
         }
         assert!(notes.lost == 0 && notes.refused == 0 && notes.moves > 2 * ITEM_MAX / (256 * 1024));
-        assert!(budget.try_acquire(ITEM_MAX).is_some(), "the room is given back");
+        assert!(budget.try_acquire(ITEM_MAX).is_some(), "the capacity is released");
     });
 }
 

@@ -22,7 +22,7 @@
 //! version 2, only while a prefix flush is delayed: one more page, with the exported table of prefix flushes
 //! ```
 //!
-//! All numbers are little-endian. Must not know the content of a page.
+//! All numbers are little-endian.
 
 mod header;
 mod read;

@@ -1,7 +1,6 @@
 //! The files for values that do not fit in memory, and the threads that read and write them.
 //!
-//! Workers never wait for a disk: they queue a read, and are woken when its result is in their inbox. Must not know the
-//! format of the files.
+//! Workers never wait for a disk: they queue a read, and are woken when its result is in their inbox.
 
 mod file;
 mod queue;

@@ -1,6 +1,6 @@
 //! Recent history for diagnosing a node: latency over time, slow requests, hot keys, and state changes of members.
 //!
-//! All of it is bounded and always recorded, so it is available after an incident. Must not know who displays it.
+//! All of it is bounded and always recorded, so it is available after an incident.
 
 mod history;
 pub(crate) mod lines;

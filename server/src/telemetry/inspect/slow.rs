@@ -129,7 +129,7 @@ mod tests {
         let ticket = |connection, sequence| Ticket { connection, sequence };
         let begin = |at: u64, ticket, key| suspects.on_start(Mono(at), ticket, || Some(Bytes::from_static(key)));
         begin(0, ticket(1, 1), b"a");
-        suspects.on_start(Mono(0), ticket(1, 2), || panic!("one of a turn is enough"));
+        suspects.on_start(Mono(0), ticket(1, 2), || panic!("one per iteration is enough"));
         begin(5, ticket(2, 1), b"b");
         begin(6, ticket(3, 1), b"c");
         suspects.forget(3);

@@ -1,6 +1,6 @@
 //! CPU profiling by stack sampling, rendered as a flame graph or in the pprof format.
 //!
-//! The timer and its signal exist only while a profile is recorded. Must not know who may request one.
+//! The timer and its signal exist only while a profile is recorded.
 
 #[cfg_attr(
     not(all(target_os = "linux", target_env = "gnu", any(target_arch = "x86_64", target_arch = "aarch64"))),

@@ -1,7 +1,7 @@
 //! Distributed tracing of requests, exported as OpenTelemetry spans. It is off unless a receiver is configured.
 //!
 //! Few requests are traced, and the others cost one comparison. A node propagates the trace context to a peer in a
-//! frame that precedes the request, and each node exports its own spans. Must not know how a request is answered.
+//! frame that precedes the request, and each node exports its own spans.
 
 mod exemplars;
 mod export;

@@ -1,7 +1,7 @@
 //! The `watch` command: an event on any thread becomes a line in the buffer of each watcher that subscribes to it.
 //!
 //! Without watchers, no event is created: the engine and the connections check an atomic first. A watcher that reads
-//! too slowly misses lines, and gets their count. The lock is held for one line. Must not know sockets.
+//! too slowly misses lines, and gets their count. The lock is held for one line.
 
 mod line;
 

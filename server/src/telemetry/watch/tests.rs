@@ -50,9 +50,10 @@ fn drain(watching: &WatchHandle) -> String {
 fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
     let (shared, watchers) = watchers();
     assert_eq!(shared.watched(), WatchKinds::NONE);
-    let fetchers = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
-    let evictions =
-        watchers.register(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone()).expect("room");
+    let fetchers = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("below the limit");
+    let evictions = watchers
+        .register(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone())
+        .expect("below the limit");
     let all = WatchKinds::FETCHERS.with(WatchKinds::EVICTIONS).with(WatchKinds::DELETIONS);
     assert_eq!(shared.watched(), all);
     watchers.publish(&lookup(b"a b"));
@@ -78,7 +79,7 @@ fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
 fn a_watcher_that_does_not_read_costs_its_buffer_and_learns_what_it_missed() {
     const EVENTS: usize = 10_000;
     let (_shared, watchers) = watchers();
-    let watching = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("room");
+    let watching = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("below the limit");
     for _ in 0..EVENTS {
         watchers.publish(&lookup(&[b'k'; 250]));
     }

@@ -177,7 +177,7 @@ fn describe<T: std::fmt::Debug>(answer: Result<Option<T>, Error>) -> String {
 
 async fn found_token(client: &mut Client, name: &str) -> Result<u64, Broken> {
     let found = client.meta_get(name, false, None, Some(&["c"])).await?;
-    Ok(found.and_then(|one| one.cas).ok_or("mg c tells no token")?)
+    Ok(found.and_then(|one| one.cas).ok_or("mg c returns no token")?)
 }
 
 /// One reader wins a stale value and the next does not, through any node.

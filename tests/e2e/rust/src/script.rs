@@ -34,7 +34,7 @@ impl Script {
         for at in 0..self.addresses.len() {
             self.at = at;
             if let Err(error) = scenario(self) {
-                self.fail(&format!("the story ends: {error}"));
+                self.fail(&format!("the scenario failed: {error}"));
             }
         }
     }

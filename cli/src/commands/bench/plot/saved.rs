@@ -67,7 +67,7 @@ fn parse(text: &[u8]) -> Result<BenchReport, String> {
         return Err("an older memring wrote it, without what a picture needs: run the benchmark again".to_owned());
     };
     if !is_in_range(&report) || !is_valid_heat_map(map) || !is_valid_curve(&report.percentiles) {
-        return Err("damaged: its figures cannot be drawn".to_owned());
+        return Err("damaged: its measurements cannot be drawn".to_owned());
     }
     Ok(report)
 }
@@ -148,7 +148,7 @@ mod tests {
         ] {
             assert!(good.contains(value), "{value} in {good}");
             let why = parse(good.replace(value, other).as_bytes()).map(|_| ());
-            assert_eq!(why, Err("damaged: its figures cannot be drawn".to_owned()), "{other}");
+            assert_eq!(why, Err("damaged: its measurements cannot be drawn".to_owned()), "{other}");
         }
     }
 }

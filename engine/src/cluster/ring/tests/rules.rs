@@ -81,7 +81,8 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
     assert_eq!(recovery.recovered_state(&others, &generations), None, "n4 has forgotten itself");
     let mut all = recovery.clone();
     all.record(name("n5"), VoterReply { generation: 1, acceptor: None });
-    let rest = all.recovered_state(&others, &generations).expect("nobody else can be asked: what is left is the truth");
+    let rest =
+        all.recovered_state(&others, &generations).expect("nobody else can be queried: what is left is the truth");
     assert_eq!(rest.promised, ballot(7));
     recovery.record(name("n5"), remembers(5));
     assert_eq!(recovery.recovered_state(&others, &generations).map(|acceptor| acceptor.promised), Some(ballot(7)));
@@ -157,7 +158,7 @@ fn a_founder_drops_its_attempt_when_it_consents_to_another() {
         RingEffect::Send { message: RingMessage::FoundProposal { ring, .. }, .. } => Some(*ring),
         _ => None,
     });
-    let (ring, share) = (requested.expect("n5 asks n6"), share(100));
+    let (ring, share) = (requested.expect("n5 sends a request to n6"), share(100));
     let proposal = RingMessage::FoundProposal { cluster: "memring".to_owned(), ring: RingId(1) };
     assert_eq!(answers(&mut keeper, SECOND, "n3", proposal).len(), 1);
     answers(&mut keeper, SECOND, "n6", RingMessage::FoundConsent { ring, generation: 1, share });
