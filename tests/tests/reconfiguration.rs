@@ -122,6 +122,12 @@ fn two_nodes_that_cannot_hear_each_other_do_not_stop_together() {
 }
 
 #[test]
+fn a_node_of_a_large_ring_stops_within_a_second() {
+    let mut cluster = Cluster::started(options(8, 3), 11);
+    stop(&mut cluster, 0, seconds(1));
+}
+
+#[test]
 fn a_node_that_missed_a_failure_has_that_member_removed_before_it_stops() {
     let mut cluster = Cluster::started(options(5, 3), 10);
     cluster.network.split(&[1], &[0, 2, 3, 4]);

@@ -252,6 +252,7 @@ fn a_stop_waits_no_longer_than_its_timeout() {
 fn nodes_that_all_stop_do_not_wait_for_each_other() {
     for_seeds(|seed| {
         let mut cluster = with_one_behind(seed);
+        cluster.network.heal();
         cluster.terminate(2, STOP_WAIT);
         until_ended(&mut cluster, 2, seconds(3));
         cluster.terminate(0, STOP_WAIT);

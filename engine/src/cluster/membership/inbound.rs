@@ -41,7 +41,10 @@ impl Membership {
         let is_accepted = match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
             Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
-            Packet::Welcome { from, known_as: yours } => self.on_welcome(now, from, yours, PacketFlags::of(bytes), out),
+            Packet::Welcome { from, known_as } => {
+                self.roster.lock().note_heard(now, &from);
+                self.on_welcome(now, from, known_as, PacketFlags::of(bytes), out)
+            }
             Packet::Suspicion { of, incarnation } => self.on_doubt(now, of, incarnation, out),
             // These are valid only with a tag.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
