@@ -271,7 +271,7 @@ mod tests {
             bytes_encoded(&mut flight, vec![encode("incr a 1\r\n"), encode("incr b 1\r\n"), read("c")]);
         assert_eq!(words.find("incr b"), Some(10));
         assert_eq!(flight.fail(11, &Error::Closed), 3);
-        let unsent = "nothing was sent: the connection ended while it was queued";
+        let unsent = "nothing was sent: the connection closed before the request was written";
         assert_eq!(outcomes(waiting), ["the server closed the connection", "the server closed the connection", unsent]);
     }
 }

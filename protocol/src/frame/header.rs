@@ -265,9 +265,9 @@ mod tests {
     fn kinds_know_their_side() {
         for kind in FrameKind::ALL {
             let name = format!("{kind:?}");
-            let is_reply = name.ends_with("Reply") || name == "Acknowledgement";
+            let is_reply = name.contains("Reply") || name == "Acknowledgement";
             assert_eq!(kind as u8 & REPLY_BIT != 0, is_reply, "{name}");
-            assert_eq!(kind.has_millis(), name.starts_with("Exact"), "{name}");
+            assert_eq!(kind.has_millis(), name.ends_with("Ms"), "{name}");
             let with_millis = kind.with_millis();
             assert!(with_millis == kind || with_millis as u8 == kind as u8 | MILLIS_BIT, "{name}");
             assert_ne!(kind as u8, PREAMBLE_KIND, "{name}");

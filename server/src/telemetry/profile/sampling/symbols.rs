@@ -86,7 +86,7 @@ mod tests {
     fn functions_of_the_program_and_of_libraries_have_names() {
         let ours = resolve as fn(&BTreeSet<u64>) -> BTreeMap<u64, Arc<str>> as usize as u64;
         let names = resolve(&BTreeSet::from([ours, 1]));
-        assert!(names.get(&ours).is_some_and(|name| name.ends_with("::names::of_functions")), "{names:?}");
+        assert!(names.get(&ours).is_some_and(|name| name.ends_with("::symbols::resolve")), "{names:?}");
         assert_eq!(names.get(&1), None);
     }
 }
