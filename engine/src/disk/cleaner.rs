@@ -1,7 +1,7 @@
-//! Segment cleaning: frees a segment of a disk, and rewrites the values in it that are worth keeping.
+//! Cleaning: frees a *segment* (a fixed-size part of a disk's file), and rewrites its values that are worth keeping.
 //!
-//! A value is kept if it was read since it was written, or if its segment is mostly garbage. `DiskSpace` chooses the
-//! segment.
+//! A value is kept if it was read since it was written, or if its segment is *sparse*: mostly garbage. `DiskSpace`
+//! chooses the segment, the *victim*. Its *footer* lists the keys and metadata (*stubs*) of its values.
 
 use super::file;
 use super::writer::DiskWriter;
@@ -9,7 +9,7 @@ use crate::now::Now;
 use crate::store::LoadOutcome;
 use crate::store::disk::Victim;
 
-/// Cleaning rewrites at most 1/N of the admitted bytes, which bounds the wear of the disk.
+/// Cleaning rewrites at most the admitted bytes divided by this, which bounds the wear of the disk.
 const MOVE_BUDGET_DIVISOR: u64 = 4;
 
 impl DiskWriter {

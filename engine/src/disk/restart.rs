@@ -1,9 +1,11 @@
 //! Keeps the values on a disk across a restart.
 //!
-//! A planned stop rewrites each footer with only the live items. A node that was alone records the stop in the header,
-//! and its next run trusts the footers, because no key can have changed meanwhile. In all other cases the values are
-//! *unverified*: one is used only if recovery receives exactly its version from another replica, or if the member's
-//! snapshot lists it.
+//! The file consists of *slots*, each with one *segment* of values and a *footer* that lists their keys and metadata
+//! (*stubs*). A *run* is one lifetime of the process. A planned stop rewrites each footer with only the live items.
+//!
+//! A node that was alone also records the stop in the header (`closed`), and its next run trusts the footers, because
+//! no key can have changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery
+//! receives exactly its version from another replica, or if the member's snapshot lists it.
 
 use std::io;
 use std::time::Duration;
@@ -74,14 +76,14 @@ impl DiskWriter {
                 .then_some(())?;
             let mut footer = self.read_footer(slot);
             scan.damaged += u64::from(footer.is_damaged);
-            let SegmentLabel { segment, closed_by, promoted: proven } = footer.label;
+            let SegmentLabel { segment, closed_by, promoted } = footer.label;
+            // After a recorded stop, only the footers that this stop rewrote are free of outdated items.
             footer.stubs.truncate(match closed {
                 Some(closed) if closed.run == closed_by => usize::MAX,
                 Some(_) => 0,
                 None => store.unverified_max(&self.tier) - scan.count,
             });
-            let stream =
-                footer.stubs.first().map(|stub| WriteStream { pool: store.pool_of(&stub.key), promoted: proven });
+            let stream = footer.stubs.first().map(|stub| WriteStream { pool: store.pool_of(&stub.key), promoted });
             let now_s = now.cluster.seconds() as u32;
             if !stream.is_some_and(|stream| self.tier.lock().space.inherit(segment, slot, stream, now_s)) {
                 self.erase_footer(slot);

@@ -1,6 +1,7 @@
 //! Writes a disk's pending values with their footers, and handles write failures.
 //!
-//! Values are not synced: checksums detect what a power failure lost.
+//! The file consists of *slots*, each with one *segment* of values. Its *footer* lists their keys and metadata
+//! (*stubs*) in a *chain* of blocks. Values are not synced: checksums detect what a power failure lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -114,7 +115,6 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Returns the state of an empty footer.
     pub(super) fn new_chain(&self, slot: u32) -> FooterChain {
         FooterChain::new(self.identity.seed(slot))
     }

@@ -12,7 +12,7 @@ use memring_protocol::version::Version;
 /// Bits of an offset in a segment.
 pub(super) const OFFSET_BITS: u32 = 26;
 
-/// Bits of a segment's number: five years of the smallest segments at a gigabyte a second, and forty of the largest.
+/// Bits of a segment's number. At 1 GB/s they last five years with the smallest segments, and forty with the largest.
 const SEGMENT_BITS: u32 = 34;
 
 /// Bytes of the trailer that follows each value.
@@ -43,7 +43,6 @@ impl DiskAddr {
     }
 }
 
-/// The address and length of a value on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Extent {
     pub(crate) addr: DiskAddr,

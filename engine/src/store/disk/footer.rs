@@ -1,8 +1,8 @@
-//! A segment's footer: the stubs of its values.
+//! The footer of a segment (a fixed-size part of a disk's file): the *stubs*, or keys and metadata, of its values.
 //!
 //! It grows from the segment's end towards the values, by one block for each write, so a crash loses only the last
 //! write and not the open segment. Each checksum continues the previous one. The first starts from a seed derived from
-//! node, format and slot, so data from any other writer fails the check.
+//! node, format and the segment's position in the file, so data from any other writer fails the check.
 //!
 //! ```text
 //! footer  [ zeros, as long as a block's end | … | second block | first block ]
@@ -30,7 +30,7 @@ const STUB_BYTES: usize = 46;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SegmentLabel {
     pub(crate) segment: u64,
-    /// The run that rewrote the footer at its planned stop with exactly the live items, or 0.
+    /// The id of the process run that rewrote the footer at its planned stop with exactly the live items, or 0.
     pub(crate) closed_by: u64,
     pub(crate) promoted: bool,
 }
@@ -43,7 +43,6 @@ pub(crate) struct FooterChain {
     crc: u32,
 }
 
-/// The result of reading the next block of a footer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FooterRead {
     Block(SegmentLabel, Vec<Stub>),

@@ -1,8 +1,12 @@
 //! Space management of one disk: where the next value is written, and which segment is freed next.
 //!
-//! Each pool writes two streams: values that were read (*promoted*), and the others. A segment holds one stream, so the
-//! choice of the victim segment enforces the pools' shares without rewriting anything. Segments of unread values are
-//! freed first. When only promoted ones are left, unread values are not admitted.
+//! The file consists of equal *slots*. A *segment* is one filling of a slot, with a number that is never reused. To
+//! make room, one segment, the *victim*, is *cleaned*: its values are moved or evicted, and its slot becomes free.
+//!
+//! A *pool* holds the items of one namespace, which may have a minimum and a maximum (its *share*). Each pool writes
+//! two *streams*: values that were read (*promoted*), and the others. A segment holds one stream, so the choice of the
+//! victim enforces the shares without rewriting anything. Segments of unread values are freed first. When only promoted
+//! ones are left, unread values are not admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +40,6 @@ pub(crate) struct DiskSegment {
     pub(super) used_at_s: u32,
 }
 
-/// A segment that values are appended to.
 #[derive(Clone, Copy)]
 struct OpenSegment {
     number: u64,
@@ -44,7 +47,6 @@ struct OpenSegment {
     remaining: usize,
 }
 
-/// A segment that was chosen to be freed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Victim {
     pub(crate) number: u64,
@@ -53,7 +55,6 @@ pub(crate) struct Victim {
     pub(crate) is_sparse: bool,
 }
 
-/// The segments and free slots of one disk.
 pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By segment number, so the oldest comes first.
@@ -134,12 +135,10 @@ impl DiskSpace {
         self.cleaning != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
-    /// Adds a reference to a value.
     pub(crate) fn retain(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
 
-    /// Drops a reference to a value.
     pub(crate) fn release(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live -= at.len());
     }
@@ -159,7 +158,7 @@ impl DiskSpace {
         // The victim pool is the one furthest above its maximum, or else furthest above its minimum.
         let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
         let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
-        // A pool that would have to free a hot segment for them admits no unread values.
+        // A pool admits no unread values if it would have to free a recently read, promoted (*hot*) segment for them.
         let is_promoted_only = |pool: &usize| {
             let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
                 || excess(*pool, self.segment_bytes) > 0;
@@ -170,7 +169,7 @@ impl DiskSpace {
         let number = match victim_pool {
             Some(pool) if excess(pool, 0) > 0 => candidate,
             _ if free >= FREE_MIN => None,
-            // With more streams than segments all may be open.
+            // With more streams than slots, all segments may be open. Then the oldest is freed.
             _ => sparse.or(candidate).or(self.segments.keys().next().copied().filter(|_| free == 0)),
         }?;
         self.seal(number);
@@ -178,7 +177,6 @@ impl DiskSpace {
         Some(Victim { number, slot: self.segments[&number].slot, is_sparse: sparse == Some(number) })
     }
 
-    /// Frees the victim's slot.
     pub(crate) fn remove(&mut self, victim: Victim) {
         self.segments.remove(&victim.number);
         self.free.insert(victim.slot);

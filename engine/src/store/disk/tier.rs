@@ -1,7 +1,8 @@
-//! The state of one disk that the shards and the disk's threads share: admission, and the queue of pending writes.
+//! The state of one disk (a *tier*) that the shards and the disk's threads share: admission, and the pending writes.
 //!
-//! Its lock is taken under a shard's, never the other way round, and is not held during I/O. A pending value is read
-//! from memory. If the disk cannot keep up, values are refused.
+//! The disk's lock is taken under a shard's, never the other way round, and is not held during I/O. A value is queued
+//! with its key and metadata (its *stub*), and is read from memory until it is written. If the disk cannot keep up,
+//! values are refused.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -16,13 +17,13 @@ use super::stats::DiskStats;
 use super::unverified::UnverifiedValues;
 use crate::store::sync::{Mutex, MutexGuard};
 
-/// The writer is woken when 1/N of the limit of pending bytes is reached: 1 MiB.
+/// The writer is woken when the pending bytes reach their limit divided by this: 1 MiB.
 const WRITE_BATCH_DIVISOR: usize = 32;
 
 /// The number of segments in a file, unless they would be too small or too large. About four are free or not full.
 const SEGMENTS: u64 = 128;
 
-/// The smallest segment fits the values of Loki's chart (5 MiB).
+/// The smallest segment fits the 5 MiB values that the Helm chart of Grafana Loki allows.
 const SEGMENT_BYTES_MIN: u64 = 8 << 20;
 
 /// The parameters of a disk.
@@ -62,13 +63,11 @@ impl DiskConfig {
 pub(crate) enum ValueLocation {
     /// In memory, waiting to be written.
     Pending(Bytes),
-    /// On the disk.
     Written,
     /// Its segment was freed.
     Lost,
 }
 
-/// Why a value is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteReason {
     /// It is evicted from memory.
@@ -141,7 +140,7 @@ impl DiskTier {
         let Some((segment, offset)) =
             space.allocate(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
         else {
-            // A full disk is not a slow one.
+            // `refused` counts slowness, so do not count a value that a full file system turns away.
             stats.refused += u64::from(stats.full == 0);
             return None;
         };
@@ -168,10 +167,8 @@ impl DiskTier {
         let mut state = self.lock();
         let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
         segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        state
-            .pending
-            .get(&at.addr)
-            .map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
+        let pending = state.pending.get(&at.addr);
+        pending.map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
     }
 
     /// Returns the statistics, except for [`DiskStats::items`].
@@ -211,7 +208,6 @@ impl TierState {
     }
 }
 
-/// All disks of a store.
 pub(crate) struct Disks {
     pub(crate) tiers: Vec<Arc<DiskTier>>,
     pub(crate) unverified: Mutex<UnverifiedValues>,
@@ -232,7 +228,6 @@ impl Disks {
         Self { tiers: (0..).zip(configs).map(tier).collect(), unverified: Mutex::new(UnverifiedValues::default()) }
     }
 
-    /// Returns the disk that a value is on.
     pub(crate) fn tier_at(&self, at: Extent) -> &DiskTier {
         &self.tiers[at.addr.disk()]
     }

@@ -1,7 +1,7 @@
 //! Values found on disk at startup, until recovery confirms or discards them.
 //!
-//! They are in no index and no digest, so a value that was overwritten or deleted meanwhile cannot be read. Keys are
-//! not kept: the replica that confirms a version sends the key with it.
+//! They may have been overwritten or deleted while this node was down, so they are in no index and cannot be read. A
+//! replica confirms one by sending its key and version. So only the *token*, the key's hash, is kept here.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ use memring_protocol::version::Version;
 
 use super::address::Extent;
 
-/// A value found on disk at startup that no replica has confirmed yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct UnverifiedValue {
     pub(crate) token: Token,
@@ -18,7 +17,6 @@ pub(crate) struct UnverifiedValue {
     pub(crate) at: Extent,
 }
 
-/// The unverified values of a store, by partition.
 #[derive(Default)]
 pub(crate) struct UnverifiedValues {
     /// Each list is sorted once [`UnverifiedValues::sort`] has been called.
