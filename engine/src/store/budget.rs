@@ -1,4 +1,5 @@
-//! How shards divide the memory limit: each takes its budget from a shared pool, and returns what it does not need.
+//! How shards divide the memory limit. Each takes its *budget*, the bytes that it may use, from a shared pool, and
+//! returns what it does not need. Its *share* is the limit divided by the number of shards.
 //!
 //! A budget grows with the shard's contents. Small values spread evenly over the shards. Large values are few, so one
 //! shard may hold three times as much as another. A shard may therefore exceed its equal share by the size of its large
@@ -19,7 +20,6 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Creates an empty budget.
     pub(super) fn new(pool: &Arc<SharedPool>, share: usize) -> Self {
         Self { pool: Arc::clone(pool), bytes: 0, share, has_debt: false }
     }
@@ -28,7 +28,6 @@ impl Budget {
         &self.pool
     }
 
-    /// Returns the bytes that the shard may use now.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -55,7 +54,6 @@ impl Budget {
         }
     }
 
-    /// Returns everything above `bytes` to the pool.
     pub(super) fn lower_to(&mut self, bytes: usize) {
         if bytes < self.bytes {
             self.pool.give(self.bytes - bytes);
@@ -147,12 +145,10 @@ impl SharedPool {
         self.balance.lock().give(bytes);
     }
 
-    /// Returns the bytes by which the pool is overdrawn.
     pub(super) fn debt(&self) -> usize {
         self.balance.lock().debt
     }
 
-    /// Returns the bytes by which the budgets still exceed a lowered limit.
     pub(super) fn excess(&self) -> usize {
         self.balance.lock().excess
     }

@@ -10,7 +10,7 @@ pub enum ApplyOutcome {
     Stored,
     /// The same or a newer version is stored, or the entry is flushed. Nothing changed.
     Superseded,
-    /// The partition has promised this ballot, which is above the fence. Nothing changed.
+    /// The partition refuses the sender, because it has promised to follow this higher ballot. Nothing changed.
     Fenced(Ballot),
     /// Key and value exceed the item limit. Any older version was removed, because it would be stale.
     TooLarge,
@@ -32,8 +32,8 @@ pub enum EntryChange<'a> {
         /// Whether to record a read as well.
         bump: bool,
     },
-    /// Stores this entry. Its version must be above [`Held::version`](super::Held::version) (asserted), and its stamp
-    /// above the flush floor (otherwise it is absent at once).
+    /// Stores this entry. Its version must be above [`CurrentEntry::version`](super::CurrentEntry::version) (asserted).
+    /// If a flush covers its stamp, it is absent at once.
     Put(Entry),
     /// Like [`EntryChange::Put`], for a borrowed entry whose value is copied.
     Write(EntryRef<'a>),
@@ -52,7 +52,7 @@ pub enum UpdateOutcome {
     OutOfMemory,
 }
 
-/// The result of [`Store::lookup`](super::Store::look).
+/// The result of [`Store::lookup`](super::Store::lookup).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ItemLookup<R> {
     /// There is no live item.

@@ -76,7 +76,6 @@ stats_struct! {
     }
 }
 
-/// The class statistics of one shard.
 #[derive(Debug)]
 pub(super) struct Classes([ClassStats; CLASSES as usize]);
 
@@ -85,7 +84,6 @@ impl Classes {
         Self([ClassStats::default(); CLASSES as usize])
     }
 
-    /// Returns the statistics of the class of an item size.
     pub(super) fn of_size(&mut self, item_size: usize) -> &mut ClassStats {
         &mut self.0[class_of(item_size) as usize - 1]
     }

@@ -12,7 +12,6 @@ use super::record::Record;
 pub(super) struct AccessContext<'a> {
     /// Cluster time.
     pub(super) now: UnixMillis,
-    /// What is flushed.
     pub(super) floors: Floors<'a>,
     /// Whether evicted items are recorded for a watcher.
     pub(super) watches_evictions: bool,
@@ -24,7 +23,6 @@ impl AccessContext<'_> {
         record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
     }
 
-    /// Whether an entry with this key and stamp is flushed.
     #[inline]
     pub(super) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
         stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)

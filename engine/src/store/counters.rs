@@ -1,4 +1,5 @@
-//! Updates a shard's statistics as items are stored, read, moved and removed.
+//! Updates a shard's statistics as items are stored, read, moved and removed. *Gauges* describe what is stored now, and
+//! *counters* count events. Items start in the *small* queue, and reads promote them to the *main* queue.
 
 use memring_protocol::entry::UnixMillis;
 
@@ -9,8 +10,7 @@ use super::queue::Queue;
 use super::stats::StoreStats;
 use super::table::RecordTable;
 
-/// How many items at the tail of each queue are sampled for their age. The oldest items are there, and the lock is
-/// held.
+/// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
 const AGES_MAX: usize = 64;
 
 /// The statistics of one shard: in total, by size class and by namespace.
@@ -25,7 +25,6 @@ impl ShardCounters {
         Self { stats: StoreStats::default(), classes: Classes::new(), namespaces: None }
     }
 
-    /// Starts to count items by namespace.
     pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
         self.namespaces = Some(Box::new(namespaces));
     }
@@ -42,7 +41,6 @@ impl ShardCounters {
         self.stats.get_hits
     }
 
-    /// Returns the totals of a shard that uses `used_bytes`.
     pub(super) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
         StoreStats {
             curr_items: table.keys() as u64,
@@ -103,7 +101,6 @@ impl ShardCounters {
         self.stats.get_misses += u64::from(is_miss);
     }
 
-    /// Counts a recorded read of an item of this size.
     #[inline]
     pub(super) fn count_bump(&mut self, size: usize, is_main: bool) {
         let class = self.classes.of_size(size);
@@ -157,7 +154,6 @@ impl ShardCounters {
         }
     }
 
-    /// Adds a newly written record to the gauges.
     #[inline]
     pub(super) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
         let Some(footprint) = footprint(table, addr) else { return };
@@ -228,7 +224,6 @@ impl ShardCounters {
         }
     }
 
-    /// Counts a live item that is about to be evicted.
     #[inline]
     pub(super) fn count_eviction(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32, queue: Queue) {
         let record = table.record(addr);
@@ -275,7 +270,6 @@ impl ShardCounters {
         is_reclaimed
     }
 
-    /// Updates the statistics of a record's namespace.
     #[cold]
     fn update_namespace(&mut self, table: &RecordTable, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
         if let Some(namespaces) = &mut self.namespaces {

@@ -43,7 +43,7 @@ impl CurrentEntry<'_> {
         record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
     }
 
-    /// See [`Store::eviction_mark`](super::Store::eviction_mark).
+    /// Returns a mark that covers every version that was evicted from the key's partition.
     pub fn eviction_mark(&self) -> EvictionMark {
         self.shard.watermarks.eviction_mark(self.partition)
     }
@@ -58,7 +58,7 @@ impl CurrentEntry<'_> {
         self.addr.map_or(AccessInfo::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
     }
 
-    /// The ballot that the key's partition has promised.
+    /// Returns the ballot of the newest leader that the key's partition has promised to follow.
     pub fn promised(&self) -> Ballot {
         self.shard.table.index().promised(self.partition)
     }

@@ -6,14 +6,19 @@
 //!
 //! Three things are not in the paper. An item that was read once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
-//! reads right after a write do not count (see `Log`).
+//! reads right after a write do not raise an item's *frequency*, its count of up to three reads.
 //!
-//! The queues are logs, so memory is freed only at their tails. While there is too much garbage, a queue is
-//! *compacted*: live records at its tail move to its head, and none is evicted. Without this, one queue evicted while
-//! the other was full of garbage: with items that expire, live data fell at times from 91 % to 69 % of the memory.
+//! The queues are logs of equal blocks of memory (*segments*), so memory is freed only at their tails. Until the tail
+//! passes a removed record, its bytes are *garbage*. While there is too much garbage, a queue is *compacted*: live
+//! records at its tail move to its head, and none is evicted. Without this, one queue evicted while the other was full
+//! of garbage: with items that expire, live data fell at times from 91 % to 69 % of the memory.
 //!
-//! Each write frees some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free.
-//! Compaction recovers the first missing segment, and eviction the others.
+//! Each write frees some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free (the
+//! *slack*). Compaction recovers the first missing segment, and eviction the others.
+//!
+//! A shard may use as many bytes as its *budget*. It takes them from the store's *shared pool*, and is entitled to an
+//! equal *share* of the limit. A *pool* of items is a different thing: the small and main queue of one namespace. A
+//! *stub* is the record of an item whose value is only on disk. To *map* a segment is to allocate its memory.
 
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
@@ -26,8 +31,8 @@ use super::segments::EXPIRIES_BYTES;
 use super::shard::Shard;
 use super::shares::DEFAULT_NAMESPACE;
 
-/// The small queue gets 1/N of the memory. The paper uses a tenth, but evicts items that were read once. Here they are
-/// reinserted, so half of that is enough.
+/// The small queue gets the memory divided by this. The paper uses a tenth, but evicts items that were read once. Here
+/// they are reinserted, so half of that is enough.
 const SMALL_QUEUE_DIVISOR: usize = 20;
 
 /// The frequency above which an item of the small queue is promoted.
@@ -42,7 +47,7 @@ const EXAMINE_COST_BYTES: usize = 32;
 /// Skipping a byte of garbage is this many times cheaper than copying a live one.
 const GARBAGE_DISCOUNT: usize = 16;
 
-/// Queues are compacted while garbage exceeds 1/N of the memory.
+/// Queues are compacted while their garbage exceeds the shard's share divided by this.
 const GARBAGE_DIVISOR: usize = 16;
 
 /// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
@@ -85,7 +90,6 @@ pub(super) struct SpaceRequest {
     pub(super) amends: bool,
 }
 
-/// The purpose of a step at a queue's tail.
 #[derive(Clone, Copy)]
 enum TailGoal {
     /// Evict a live item.
@@ -94,14 +98,11 @@ enum TailGoal {
     Compact,
 }
 
-/// The result of one step at a queue's tail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TailStep {
-    /// The step made progress.
     Done,
     /// The oldest record must stay where it is for now.
     Stuck,
-    /// The queue is empty.
     Empty,
 }
 
@@ -114,7 +115,6 @@ struct EvictionWork {
     quota: usize,
     /// Bytes that the write needs in the log.
     needed: usize,
-    /// Records moved.
     moves: u32,
     /// Whether anything was moved or dropped.
     changed: bool,
@@ -140,7 +140,7 @@ impl Shard {
         let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
         let outside_log = need.extra + need.large;
         let items = self.table.keys() + 1;
-        let extra = outside_log + self.ghost.growth(items);
+        let extra = outside_log + self.ghost.growth_bytes(items);
         self.grow_budget_for(need, extra);
         // Do not evict everything for a write that can never fit.
         if self.fixed_bytes + outside_log + need.len + RESERVE_SEGMENTS * self.unit() + self.table.segments().size()
@@ -163,6 +163,7 @@ impl Shard {
             self.enforce_pool_maximum(ctx, &mut work, need);
         }
         loop {
+            // Allocate, deallocate and evict until the write has its segments and the shard is within its budget.
             let missing = self.log(need.queue).segments_for(self.table.segments(), need.head_len, need.len) + reserve;
             // If the allocation fails, continue with the segments that exist.
             while self.table.segments().free() < missing
@@ -349,8 +350,8 @@ impl Shard {
             return self.compact_pools(ctx, work);
         }
         let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
-        let share = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
-        let is_main_first = share(main, small) > share(small, main);
+        let garbage_ratio = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
+        let is_main_first = garbage_ratio(main, small) > garbage_ratio(small, main);
         let queues = if is_main_first { [Queue::MAIN, Queue::SMALL] } else { [Queue::SMALL, Queue::MAIN] };
         queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
@@ -438,7 +439,6 @@ impl Shard {
         true
     }
 
-    /// Returns the main queue of an item's pool.
     fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
@@ -507,7 +507,6 @@ impl Shard {
         true
     }
 
-    /// The pool in which an item of this key belongs.
     #[inline]
     pub(super) fn pool_of(&self, key: &[u8]) -> usize {
         if self.table.has_one_pool() { DEFAULT_NAMESPACE } else { self.pool_among_many(key) }
@@ -529,12 +528,10 @@ impl Shard {
         pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
     }
 
-    /// The logs of a pool.
     fn pool(&self, pool: usize) -> [&Log; 2] {
         [self.log(Queue::small(pool)), self.log(Queue::main(pool))]
     }
 
-    /// Bytes of the items in a pool.
     fn pool_weight(&self, pool: usize) -> usize {
         self.pool(pool).iter().map(|log| log.weight()).sum()
     }
@@ -545,7 +542,6 @@ impl Shard {
         self.counters.namespaces().map_or(0, |namespaces| namespaces.shares().excess(pool, more))
     }
 
-    /// Reports a pool's size to the shares.
     fn report_pool_usage(&mut self, pool: usize) {
         let weight = self.pool_weight(pool);
         if let Some(namespaces) = self.counters.namespaces_mut() {
@@ -553,7 +549,6 @@ impl Shard {
         }
     }
 
-    /// Reports the sizes of all pools to the shares.
     pub(super) fn report_usage(&mut self) {
         if !self.table.has_one_pool() {
             (0..self.table.logs().pools()).for_each(|pool| self.report_pool_usage(pool));
@@ -586,6 +581,8 @@ impl Shard {
         needed <= self.budget.bytes()
     }
 
+    /// Grows the budget towards `needed` bytes. If the shared pool has too little, overdraws it by what the shard is
+    /// entitled to. Other shards then shrink to repay that debt.
     #[cold]
     fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
         let needed = needed + STEP_SEGMENTS * self.table.segments().size();
@@ -596,7 +593,7 @@ impl Shard {
         }
         let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
         let limit = self.budget.pool().limit_bytes();
-        let own = if self.budget.share() == limit || minimum > limit / 2 {
+        let entitled = if self.budget.share() == limit || minimum > limit / 2 {
             self.budget.share()
         } else if need.large > 0 && self.budget.pool().flag_shortage() {
             // Overdraw once, which makes all shards return their unused budget before this one evicts.
@@ -605,7 +602,7 @@ impl Shard {
             // A large value is stored even if the share has become smaller than it.
             self.budget.share().max(minimum)
         };
-        self.budget.overdraw_to(limit_here.min(own));
+        self.budget.overdraw_to(limit_here.min(entitled));
     }
 
     /// Returns the large values that were removed, for the caller to drop after it has released the lock.
@@ -627,7 +624,6 @@ impl Shard {
         }
     }
 
-    /// Lowers the budget, but not below what is in use.
     pub(super) fn lower_budget(&mut self, budget: usize) {
         self.budget.lower_to(budget.max(self.used()));
     }

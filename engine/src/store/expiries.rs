@@ -1,17 +1,16 @@
-//! A small histogram of when the bytes of one segment expire, so that a sweep visits only the segments where it pays.
-//!
-//! Seconds are cluster time.
+//! A small histogram of when the bytes of one segment (a block of records) expire, so that background work scans only
+//! the segments with many expired items. Seconds are cluster time.
 //!
 //! ```text
 //! bucket      0      1      2      3      4       5        …  31               32
 //! seconds     0…2    3      4…5    6…7    8…11    12…15    …  98,304…131,071   131,072… (beyond)
 //! ```
 //!
-//! There are two buckets per octave, counted from the base: the time of [`ExpiryHistogram::clear`]. Bytes are assumed
-//! to expire evenly within a bucket, so the error of [`ExpiryHistogram::due`] is at most the bytes of the bucket that
-//! `now` is in, plus 64 for each non-empty bucket. That is coarse when the base is long ago. After scanning a segment,
-//! the caller should therefore clear the histogram and add the remaining records again, and must do so if
-//! [`ExpiryHistogram::needs_rebuild`].
+//! There are two buckets per *octave* (a doubling of the time), counted from the *base*: the time of the last
+//! [`ExpiryHistogram::clear`]. Bytes are assumed to expire evenly within a bucket, so the error of
+//! [`ExpiryHistogram::due`] is at most the bytes of the bucket that `now` is in, plus 64 for each non-empty bucket.
+//! That is coarse when the base is long ago. After scanning a segment, the caller should therefore clear the histogram
+//! and add the remaining records again, and must do so if [`ExpiryHistogram::needs_rebuild`].
 
 /// Octaves from 2 seconds on, up to 2^17: a day and a half.
 const OCTAVES: u32 = 16;
@@ -25,13 +24,12 @@ const BEYOND: usize = BUCKETS - 1;
 /// Bytes per count. A count of 16 bits then covers 4 MiB, which is more than a segment holds.
 const UNIT: i32 = 64;
 
-/// A histogram of the bytes of a segment by their time of expiry, with logarithmic buckets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ExpiryHistogram {
     base_s: u32,
     /// The rounding remainder: bytes added but not counted yet. Negative if the counts were rounded up.
     rest: i16,
-    /// Saturating.
+    /// The bytes of each bucket, in units of [`UNIT`]. Counts saturate.
     counts: [u16; BUCKETS],
 }
 

@@ -1,6 +1,12 @@
-//! The flush register: the flush floor, the pending delayed flush, the running paced flush, and the flushed prefixes.
+//! The flush register, which decides whether an entry is flushed.
 //!
-//! Every access to the store consults it, so reading it takes only a few atomic loads.
+//! A flush removes nothing. It sets a *floor*: entries whose *stamp* (the logical time of their write) is not above it
+//! count as absent. A plain flush raises the floor of all keys. A *pending* flush does so at a set time; its *identity*
+//! is the stamp of its request. A *paced* flush applies its stamp to one partition after another, and has so far
+//! *reached* the lowest-numbered ones. A *prefix* flush is a floor for the keys with one prefix.
+//!
+//! Every access to the store consults the register, so changes are made under a lock and then published to atomics.
+//! There is no timer: the first access after a scheduled step is due applies that step.
 
 use std::sync::Arc;
 
@@ -17,7 +23,6 @@ use super::sync::{AtomicU64, Mutex, Ordering};
 /// The value of `due` when nothing is scheduled.
 const NEVER: u64 = u64::MAX;
 
-/// A snapshot of which stamps are flushed.
 #[derive(Clone, Copy)]
 pub(super) struct Floors<'a> {
     /// No stamp above this is flushed. This one comparison is all that a read pays for flushes of any kind.
@@ -81,7 +86,7 @@ impl FlushRegister {
 
     /// Returns the highest stamp that a flush of any kind covers for this key.
     pub(super) fn floor_of(&self, partition: Partition, key: &[u8]) -> Stamp {
-        // In the order opposite to that of `publish`.
+        // Load in the reverse order of the stores in `publish`, so that a concurrent change hides no flush.
         let by_prefix = self.prefixes.load().floor_of(key);
         let paced = Stamp(self.paced.load(Ordering::Acquire));
         let is_reached = partition.index() < self.reached.load(Ordering::Acquire) as usize;
@@ -111,8 +116,8 @@ impl FlushRegister {
         has_space
     }
 
-    /// Returns the next of the index's `tables` to search for flushed prefixes. One thread calls this, and searches
-    /// each table before it requests the next.
+    /// Returns the next of the index's `tables` hash tables to search for entries of flushed prefixes. One thread calls
+    /// this, and searches each table before it requests the next. Ended flushes are forgotten after a full pass.
     pub(super) fn next_table(&self, tables: u64) -> Option<u64> {
         let mut state = self.state.lock();
         if state.passes.take_last_complete(tables) {
@@ -127,6 +132,8 @@ impl FlushRegister {
         self.state.lock().passes.is_running()
     }
 
+    /// Installs a new table of prefix flushes, and begins a pass over the index to remove their entries. Flushes that
+    /// have left the table keep applying, as *ending* ones, until that pass is complete.
     fn replace_table(&self, state: &mut RegisterState, table: &PrefixTable) {
         let (before, table) = (self.prefixes(), table.above(state.flush.floor));
         if table == **before.table() {
@@ -182,9 +189,9 @@ impl FlushRegister {
 
     fn publish(&self, state: &RegisterState) {
         let (floor, running) = (state.flush.floor, state.running());
-        // The order of these stores matters. A reader that sees a higher paced stamp also sees how far it reaches. One
-        // that sees the reach restart also sees the floor of the replaced flush. One that sees that nothing is due also
-        // sees the result.
+        // The order of these stores matters. A reader that sees a higher `paced` also sees its `reached`. A reader that
+        // sees `reached` restart also sees the floor of the replaced paced flush in `everywhere`. A reader that sees
+        // that nothing is `due` also sees the result of the last step.
         let has_risen = self.everywhere.swap(floor.0, Ordering::Release) < floor.0;
         self.reached.store(state.reached.into(), Ordering::Release);
         let paced = running.map_or(floor, |paced| paced.stamp);
@@ -202,12 +209,10 @@ impl FlushRegister {
 }
 
 impl RegisterState {
-    /// Returns the delayed flush that has not taken effect yet.
     fn pending(&self) -> Option<(Stamp, UnixMillis)> {
         self.flush.pending.filter(|(identity, _)| self.applied != Some(*identity))
     }
 
-    /// Returns the paced flush that is in progress.
     fn running(&self) -> Option<PacedFlush> {
         self.flush.paced.filter(|paced| paced.stamp > self.flush.floor)
     }

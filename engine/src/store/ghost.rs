@@ -1,18 +1,18 @@
-//! The ghost queue of S3-FIFO: fingerprints of evicted keys. A key that returns while it is remembered goes straight to
-//! the main queue.
+//! The ghost queue of the S3-FIFO eviction policy: fingerprints of evicted keys. A key that returns while it is
+//! remembered skips the small queue of new items and is *promoted*: it goes straight to the main queue.
 //!
-//! It is a bucketed FIFO: the hash chooses a bucket of eight, which forgets its oldest. That takes 2 bytes per
-//! fingerprint, without links or a separate table. The false positive rate is at most 8 in 32,768.
+//! A key's hash chooses a *bucket* of eight fingerprints, which drops its oldest for each new one. That takes 2 bytes
+//! per fingerprint, without links or a separate table. The false positive rate is at most 8 in 32,768.
 //!
-//! Its size follows the number of items incrementally: every [`GhostQueue::fit`] migrates a few buckets, so no write
-//! waits for a copy of millions. Buckets are ordered by hash, so the old and the new size share the same memory.
-//! Growing fills it from the last bucket down, shrinking from the first bucket up, and a frontier decides which size
-//! applies to a hash.
+//! The number of buckets follows the number of items. Each [`GhostQueue::fit`] migrates only a few buckets, so no write
+//! waits for a copy of millions. A hash maps to its bucket proportionally, so growing moves it only to a higher index,
+//! and shrinking to a lower one. A resize can therefore work in place: growing fills the buckets from the last one
+//! down, and shrinking from the first one up. The *frontier* separates the migrated buckets from the others.
 
 use super::accounting::allocation;
 
-/// Eight fingerprints of 16 bits, the newest lowest; 0 is empty. The lowest bit of each is set if its item was
-/// promoted.
+/// Eight slots of 16 bits, with the newest in the lowest bits. A slot is 0 if it is empty. Otherwise its upper 15 bits
+/// are the fingerprint, and its lowest bit is set if the item was promoted.
 type Bucket = u128;
 
 const BUCKET_LEN: usize = 8;
@@ -22,24 +22,23 @@ const FINGERPRINT_BITS: u32 = 16;
 /// Buckets that even an empty store has: 64 fingerprints.
 const BUCKETS_MIN: usize = 8;
 
-/// Buckets that are allocated together: 16 KiB, the most that one call clears or copies; of the list of chunks it may
-/// copy 16 bytes for each, which is 20 KB when ten million keys are remembered.
+/// Buckets per *chunk*, the unit of allocation. A chunk has 16 KiB, which bounds what one call clears or copies. A call
+/// may also copy the list of chunks: 16 bytes for each, or 20 KB when ten million keys are remembered.
 const CHUNK_BUCKETS: usize = 1024;
 
-/// There are 1/N more slots than items, because the slots of keys that returned stay empty.
+/// There are a quarter more slots than items, because the slots of keys that have returned stay empty.
 const HEADROOM_DIVISOR: usize = 4;
 
-/// A size is kept while the items differ from it by less than an eighth.
+/// There is no resize while the number of slots is within an eighth of what the items need.
 const SLACK_DIVISOR: usize = 8;
 
-/// Buckets that one [`GhostQueue::fit`] migrates. A write adds one item, and growth by an eighth is one item per
-/// bucket. At four buckets per write, a resize completes before the items have grown by another thirtieth.
+/// Buckets that one [`GhostQueue::fit`] migrates. Each write calls it once and adds at most one item, and a bucket has
+/// eight slots. So a resize completes before the items have grown by another thirtieth.
 const BUCKETS_PER_FIT: usize = 4;
 
 /// 1.0 in fixed point with 32 fractional bits.
 const ONE: u64 = 1 << 32;
 
-/// An approximate FIFO set of the hashes of recently evicted keys.
 #[derive(Debug)]
 pub(super) struct GhostQueue {
     /// Each has [`CHUNK_BUCKETS`], except the last. A chunk is empty until growth reaches it.
@@ -62,14 +61,13 @@ impl GhostQueue {
         ghost
     }
 
-    /// Bytes of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the most bytes that [`GhostQueue::fit`] for up to `items` items would allocate. It grows by one chunk at
     /// a time.
-    pub(super) fn growth(&self, items: usize) -> usize {
+    pub(super) fn growth_bytes(&self, items: usize) -> usize {
         if self.target > self.buckets {
             let next = (self.frontier - 1) / CHUNK_BUCKETS;
             return if self.chunks[next].is_empty() { chunk_bytes(chunk_len(next, self.target)) } else { 0 };
@@ -102,8 +100,9 @@ impl GhostQueue {
         const LOWEST_BITS: u64 = u64::MAX / 0xffff;
         const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
         let bucket = self.bucket(hash);
-        // The lowest zero among the differences is found without a loop: subtracting 1 from each borrows no further than
-        // from there upwards. In halves, as the processor has 64 bits.
+        // Search four slots at once in each 64-bit half (a SWAR zero-lane search). XOR with `pattern` makes a matching
+        // slot zero, and `(x - 1) & !x` sets the highest bit of a zero slot. The borrow may also mark slots above that
+        // one, so only the lowest hit is used.
         let pattern = LOWEST_BITS * u64::from(fingerprint(hash));
         let zeros = |differences: u64| differences.wrapping_sub(LOWEST_BITS) & !differences;
         let [low, high] = [*bucket as u64, (*bucket >> 64) as u64].map(|half| zeros(half & !LOWEST_BITS ^ pattern));
@@ -118,7 +117,6 @@ impl GhostQueue {
         Some(was_promoted)
     }
 
-    /// Whether the key is remembered. Unlike [`GhostQueue::take`], it changes nothing.
     #[cold]
     pub(super) fn contains(&self, hash: u64) -> bool {
         let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
@@ -178,7 +176,7 @@ impl GhostQueue {
         let width = self.buckets as u64 * ONE / self.target as u64;
         for _ in 0..BUCKETS_PER_FIT {
             let at = if grows { self.frontier - 1 } else { self.frontier };
-            self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS] = self.merged(at as u64 * width, width);
+            self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS] = self.merge_old_buckets(at as u64 * width, width);
             self.frontier = if grows { at } else { at + 1 };
             if self.frontier == if grows { 0 } else { self.target } {
                 return self.finish_resize();
@@ -206,13 +204,13 @@ impl GhostQueue {
     /// Builds a new bucket from the old buckets in `from..from + width` (in fixed point), taking the newest
     /// fingerprints of each in proportion to its overlap. A fingerprint does not reveal where in its bucket the hash
     /// fell, so both halves of a split bucket get the newest.
-    fn merged(&self, from: u64, width: u64) -> Bucket {
+    fn merge_old_buckets(&self, from: u64, width: u64) -> Bucket {
         let to = from + width;
         let (first, last) = (from / ONE, ((to - 1) / ONE).min(self.buckets as u64 - 1));
         let bucket = |at: u64| self.chunks[at as usize / CHUNK_BUCKETS][at as usize % CHUNK_BUCKETS];
         let mut merged = bucket(first);
         for at in first + 1..=last {
-            // So far from `from` to `at`, and now up to the end of this bucket.
+            // `merged` covers `from..at`. Mix in bucket `at`, weighted by the length of its overlap with the range.
             merged = interleaved(merged, at * ONE - from, bucket(at), to.min((at + 1) * ONE) - at * ONE);
         }
         merged
@@ -240,7 +238,8 @@ fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64)
     if one | other == 0 {
         return 0;
     }
-    // Start with half the credit, so that a small share is rounded and not always last.
+    // `one` earns `share` in each step, and supplies a fingerprint whenever its credit reaches `all`. Start with half
+    // of that, so that a small share is rounded and not always last.
     let (mut merged, all) = (0, share + other_share);
     let mut credit = all / 2;
     for _ in 0..BUCKET_LEN {
@@ -248,14 +247,14 @@ fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64)
         let is_due = credit >= all;
         credit -= if is_due { all } else { 0 };
         let from = if (is_due || other == 0) && one != 0 { &mut one } else { &mut other };
-        // The first one in is the lowest when eight have followed.
+        // Shift in from the top. After eight steps the first fingerprint taken, the newest, is in the lowest slot.
         merged = merged >> FINGERPRINT_BITS | *from << (Bucket::BITS - FINGERPRINT_BITS);
         *from >>= FINGERPRINT_BITS;
     }
     merged
 }
 
-/// The low bits; the high ones choose the bucket.
+/// Returns the low 15 bits of a hash as a slot's upper bits, and never 0. The hash's high bits choose the bucket.
 fn fingerprint(hash: u64) -> u16 {
     ((hash as u16) << 1).max(2)
 }
@@ -294,7 +293,7 @@ mod tests {
     /// Fits until nothing changes any more, and checks every step; the number of steps.
     fn settle(ghost: &mut GhostQueue, items: usize) -> usize {
         for step in 0.. {
-            let (bytes, growth) = (ghost.bytes(), ghost.growth(items));
+            let (bytes, growth) = (ghost.bytes(), ghost.growth_bytes(items));
             assert!(growth <= chunk_bytes(CHUNK_BUCKETS) + list_bytes(ghost.target * 2 / CHUNK_BUCKETS));
             let before = (ghost.buckets, ghost.target, ghost.frontier);
             ghost.fit(items);

@@ -1,5 +1,9 @@
-//! Exports a store for the next run of its process: every live item with its eviction state, so that the eviction order
-//! survives the restart.
+//! Exports a store for the next run of its process, and imports it there. Each live item carries its access history, so
+//! that the eviction order survives the restart.
+//!
+//! The export makes four passes over the *segments*, the blocks of memory that hold the records. The first visits the
+//! *promoted* items, which reads have moved to the main queue. The others visit the small queue of new items by *heat*:
+//! read twice or more, once, and never.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
@@ -14,7 +18,7 @@ use super::record::{AccessHistory, set_history};
 use super::segments::NONE;
 use super::table::{ItemView, RecordTable};
 
-/// The order of export, most valuable first: promoted items, then those of the small queue by their heat.
+/// The passes of an export, as `(promoted, heat)`. The most valuable items come first.
 const PASSES: [(bool, Heat); 4] = [(true, Heat::Hot), (false, Heat::Hot), (false, Heat::Warm), (false, Heat::Cold)];
 
 /// The access history of a stored item, as eviction uses it.
@@ -48,7 +52,7 @@ pub struct HandoverItem<'a> {
 /// visited twice.
 #[derive(Debug, Default)]
 pub struct Handover {
-    /// Passes begun.
+    /// How many of the passes have begun.
     begun: usize,
     /// Each shard's remaining segments in this pass, the newest last.
     remaining: Vec<Vec<u32>>,

@@ -1,4 +1,5 @@
-//! Two hashes of a key's token: a keyed one for hash tables, and one that is the same on every node for digests.
+//! Two hashes of a key's token (the first 64 bits of its SHA-1): a keyed one for hash tables, and one that is the same
+//! on every node, for the digests by which replicas compare their copies.
 
 use memring_protocol::version::Version;
 

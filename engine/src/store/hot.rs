@@ -49,7 +49,7 @@ impl HotKeys {
         Self { counters: Vec::with_capacity(HOT_KEYS_MAX), keys, reads_until_sample: HOT_SAMPLE, age_at_s: 0 }
     }
 
-    /// Bytes of its memory; they never change.
+    /// Returns the bytes of its memory, which never change.
     pub(super) fn bytes(&self) -> usize {
         allocation(self.counters.capacity() * size_of::<Counter>()) + allocation(self.keys.len())
     }
@@ -77,7 +77,6 @@ impl HotKeys {
         }
     }
 
-    /// Counts a read of a key.
     fn record(&mut self, key: &[u8]) {
         let hash = hash(key);
         let is_key = |at: &usize| self.counters[*at].hash == hash && self.key(*at) == key;
@@ -145,7 +144,7 @@ impl HotKeys {
     }
 }
 
-/// Eight bytes at a time.
+/// Hashes a key, eight bytes at a time.
 fn hash(key: &[u8]) -> u64 {
     let (words, rest) = key.as_chunks::<8>();
     let mut last = [0; 8];

@@ -1,4 +1,6 @@
-//! A shard's index: small hash tables of record addresses, and each partition's digest and promised ballot.
+//! A shard's index: small hash tables from a key's *token* (the first 64 bits of its SHA-1) to its record's address.
+//! For each partition it also keeps the *digest*, an XOR of hashes of all entries by which replicas compare their
+//! copies, and the *promised ballot*, the number of the newest leader's term that this replica has accepted.
 //!
 //! Tables are small, so that none takes long to grow. A large store has several for each partition. In a small store,
 //! neighbouring partitions share a table, because thousands of nearly empty ones would fill a megabyte.
@@ -14,8 +16,8 @@ use super::accounting::allocation;
 use super::hash::{entry_digest, table_hash};
 use super::segments::Segments;
 
-/// Store memory per table, until every partition has its own (from 1 GiB on): some hundred small items, or dozens of 1
-/// KB. With fewer, the fixed overhead of a table would matter.
+/// The least store memory per table, until every partition has its own table (from 1 GiB on). That is some hundred
+/// small items, or dozens of 1 KB. With fewer, the fixed overhead of a table would matter.
 const BYTES_PER_TABLE_MIN: usize = 64 << 10;
 
 /// The most store memory per table: some thousand small items, which rehash in less than a millisecond.
@@ -31,7 +33,6 @@ struct PartitionSummary {
     promised: Ballot,
 }
 
-/// Maps the keys of one shard to the addresses of their records.
 pub(super) struct Index {
     tables: Box<[HashTable<u32>]>,
     partitions: Box<[PartitionSummary]>,
@@ -63,7 +64,6 @@ impl Index {
         }
     }
 
-    /// Bytes of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.fixed_bytes() + self.tables_bytes
     }
@@ -73,13 +73,12 @@ impl Index {
         allocation(size_of_val(&*self.tables)) + allocation(size_of_val(&*self.partitions))
     }
 
-    /// Returns the bytes that grow with the number of entries.
     pub(super) fn tables_bytes(&self) -> usize {
         self.tables_bytes
     }
 
     /// Returns the most bytes that inserting a token adds to [`Index::bytes`]. A table at most doubles.
-    pub(super) fn growth(&self, token: Token) -> usize {
+    pub(super) fn growth_bytes(&self, token: Token) -> usize {
         let table = &self.tables[self.table_of(token)];
         if table.len() < table.capacity() {
             return 0;
@@ -87,7 +86,6 @@ impl Index {
         allocation(table.allocation_size() * 2 + 64) - allocation(table.allocation_size())
     }
 
-    /// The keyed hash of a token.
     pub(super) fn hash(&self, token: Token) -> u64 {
         table_hash(token.0, self.seed)
     }
@@ -104,14 +102,12 @@ impl Index {
         Self::find_colliding(table, hash, segments, key)
     }
 
-    /// A record with this token, if there is one.
     pub(super) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
         self.tables[self.table_of(token)]
             .find(self.hash(token), |&addr| segments.record(addr).token() == token)
             .copied()
     }
 
-    /// Returns the number of entries in a token's table.
     pub(super) fn table_len(&self, token: Token) -> usize {
         self.tables[self.table_of(token)].len()
     }

@@ -1,6 +1,6 @@
 //! Reports on the store: statistics, hot keys, listings of items and evictions, and the state of one key.
 //!
-//! A report counts no read, raises no frequency, reclaims no dead record and copies no value.
+//! A report changes nothing: it counts no read, removes no expired or flushed (*dead*) record, and copies no value.
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
@@ -170,7 +170,8 @@ impl Store {
         let remembered = shard.removals.find(token);
         let was_evicted = shard.ghost.contains(shard.table.index().hash(token));
         let Some(addr) = shard.find(&key.into()) else {
-            // A write clears the key in the ghost queue, so an eviction that is still there came after any other removal.
+            // The ghost queue remembers evicted keys until they are written again. So an eviction that it still knows
+            // came after any other removal.
             let removal = remembered.filter(|_| !was_evicted);
             return KeyReport { removal, was_evicted, untracked: untracked_loss(&shard, ctx), ..KeyReport::default() };
         };
@@ -211,6 +212,7 @@ fn newest_of_class(table: &RecordTable, ctx: AccessContext, class: u32, items_ma
     listed
 }
 
+/// Returns the likely reason why a key of which no trace is left is missing: evictions, or a recent flush.
 fn untracked_loss(shard: &Shard, ctx: AccessContext) -> Option<UntrackedLoss> {
     if shard.watermarks.evicted_upto() > ctx.floors.everywhere {
         return Some(UntrackedLoss::Evictions);

@@ -19,7 +19,6 @@ const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must not be
 /// What an allocation of this size is rounded to by the system.
 const PAGE_BYTES: usize = 4096;
 
-/// The large values of one shard, by number.
 #[derive(Debug)]
 pub(super) struct LargeValues {
     values: Vec<Option<Bytes>>,
@@ -35,7 +34,6 @@ impl LargeValues {
         Self { values: Vec::new(), free: Vec::new(), freed: Vec::new(), bytes: 0 }
     }
 
-    /// Returns the bytes of the values and the lists.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
             + allocation(self.values.capacity() * size_of::<Option<Bytes>>())

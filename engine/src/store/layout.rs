@@ -1,4 +1,5 @@
-//! Computes the size of a record and encodes its head. `Record` decodes it.
+//! Computes the size of a *record* (an entry in memory) and encodes its *head*: the fixed fields, the optional fields
+//! and the key. The *tag* is the head's first field, with one bit for each optional field. `Record` decodes it.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
@@ -13,7 +14,6 @@ use super::record::{
 /// Where a record's value is stored in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueStorage {
-    /// In the log, after the head.
     Log,
     /// Among the large values, under this number.
     Large(u32),
@@ -40,7 +40,7 @@ impl RecordLayout {
                 let set = |bit: u16, is_set: bool| if is_set { bit } else { 0 };
                 value_len = if is_large { 0 } else { item.value.len() };
                 tag |= set(HAS_FLAGS, item.flags != 0)
-                    // Every write but a touch makes the token equal to the stamp.
+                    // Every write but a touch makes the cas token equal to the stamp, and then it is not stored.
                     | set(HAS_CAS, item.cas != entry.version.stamp.0)
                     | set(HAS_EXPIRY, item.expiry != Expiry::NEVER)
                     | set(HAS_MARKS, item.marks != ItemMarks::NONE)
@@ -64,12 +64,10 @@ impl RecordLayout {
         self.tag & (TOMBSTONE | DISK_ONLY) == 0
     }
 
-    /// Whether it has an expiry.
     pub(super) fn expires(&self) -> bool {
         self.tag & HAS_EXPIRY != 0
     }
 
-    /// Returns the total bytes in the log.
     pub(super) fn len(&self) -> usize {
         self.head_len + self.value_len
     }

@@ -1,7 +1,10 @@
 //! A queue of records stored as a log: records are written at its head, and segments are freed at its tail.
 //!
-//! A record's head is within one segment. Its value can continue in the next ones, so their ends are not wasted. A
-//! removed record remains as *garbage* until the tail passes it.
+//! A *segment* is a block of memory, and a *record* is an entry in it: a header with the key (also called its head),
+//! and then the value. The header is within one segment. The value can continue in the next ones, so their ends are not
+//! wasted. A removed record remains as *garbage* until the tail passes it. A record that is overwritten by a shorter
+//! one leaves a gap, which is marked as a *filler*. `floor`, the stamp up to which entries are flushed, is only passed
+//! on to new segments.
 //!
 //! Why a log and not size classes: both were measured in 64 MiB. With values of mixed sizes, live keys and values took
 //! 97 % of the memory in the log and 91 % in classes. Classes held 4 % more when items were overwritten with ever new
@@ -22,7 +25,7 @@ use super::segments::{NONE, Segments};
 /// Bytes of a filler that includes its length.
 const FILLER_BYTES: usize = 5;
 
-/// Reads in this many of the newest segments, about a hundredth of the memory, do not raise the frequency. Reads right
+/// Reads in this many of the newest segments, about a hundredth of the memory, do not count for eviction. Reads right
 /// after a write mostly belong to the same job and predict little: the "correlated references" of LRU-K and 2Q.
 const FRESH_SEGMENTS: usize = 8;
 
@@ -32,7 +35,6 @@ const LONG_SEGMENTS: usize = 4 * FRESH_SEGMENTS;
 /// A FIFO queue of records in a doubly linked list of segments.
 #[derive(Debug)]
 pub(super) struct Log {
-    /// Which of the shard's queues it is.
     queue: Queue,
     oldest: u32,
     newest: u32,
@@ -52,10 +54,8 @@ pub(super) struct Log {
     pub(super) large: usize,
 }
 
-/// What is at the tail of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tail {
-    /// The log is empty.
     Empty,
     /// This many bytes of garbage, which were skipped and freed.
     Garbage(usize),
@@ -86,12 +86,10 @@ impl Log {
         self.len
     }
 
-    /// Segments it holds.
     pub(super) fn segments(&self) -> usize {
         self.segments
     }
 
-    /// Returns the number of records, including removed ones.
     pub(super) fn records(&self) -> usize {
         self.records
     }
@@ -101,7 +99,6 @@ impl Log {
         self.written - self.live
     }
 
-    /// Bytes of live records.
     pub(super) fn live(&self) -> usize {
         self.live
     }
@@ -216,7 +213,6 @@ impl Log {
         self.live -= old_len - new_len;
     }
 
-    /// Marks a record as removed.
     pub(super) fn remove(&mut self, segments: &mut Segments, addr: u32) {
         self.live -= segments.record(addr).len();
         self.len -= 1;
@@ -310,6 +306,7 @@ impl Log {
         ((self.newest, at), taken)
     }
 
+    /// Adds a free segment at the head. Reads begin to count in the segment that is no longer among the fresh ones.
     fn open(&mut self, segments: &mut Segments, floor: Stamp) {
         let number = segments.take(self.queue, floor);
         segments.get_mut(number).older = self.newest;

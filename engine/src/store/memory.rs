@@ -1,5 +1,8 @@
-//! The store's memory limit and namespace shares, and the shrinking of shards: for a lowered limit, or after one has
-//! overdrawn the shared pool. Two shards are never locked at once.
+//! The store's memory limit and namespace shares, and the shrinking of shards. Two shards are never locked at once.
+//!
+//! Each shard takes its *budget*, the bytes that it may use, from a shared pool, and is entitled to an equal *share* of
+//! the limit. Shards must shrink when their budgets exceed a lowered limit (the *excess*), and when a shard has claimed
+//! its share although the pool was empty (the *debt*).
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
@@ -73,8 +76,8 @@ impl Store {
         });
     }
 
-    /// Sets the share of each namespace, in the order of their prefixes. Once a namespace has had a share, its items
-    /// enter a pool of their own as they are written or moved.
+    /// Sets the minimum and maximum of each namespace, in the order of their prefixes. Once a namespace has had either,
+    /// its items enter a *pool* (a pair of eviction queues) of their own as they are written or moved.
     ///
     /// # Panics
     ///

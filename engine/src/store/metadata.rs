@@ -100,7 +100,7 @@ impl EvictionWatch {
         }
     }
 
-    /// Sets the flag if a shard has recorded evictions. It must still be locked, so that a later one sets it again.
+    /// Sets the flag if a shard has recorded evictions. Call it under the shard's lock, so that none goes unflagged.
     #[inline]
     pub(super) fn flag(&self, evictions: &Evictions) {
         if !evictions.items.is_empty() || evictions.missed > 0 {
@@ -108,7 +108,6 @@ impl EvictionWatch {
         }
     }
 
-    /// Clears the flag and returns whether it was set.
     pub(super) fn take_flag(&self) -> bool {
         self.has_evictions.swap(false, Ordering::Relaxed)
     }

@@ -1,6 +1,6 @@
-//! The store: a node's items. It is bounded, sharded, evicts by S3-FIFO, and is the same for one node and for many.
+//! The store: a node's items in bounded memory, divided into shards and evicted by S3-FIFO.
 //!
-//! Must not know the wire, the cluster, clocks or threads: `now` is an argument, and all work is done when a call
+//! It must not know the wire, the cluster, clocks or threads: `now` is an argument, and all work is done when a call
 //! returns. The memory layout of records is private to this module.
 //!
 //! ```text
@@ -20,10 +20,11 @@
 //!        └─ ghost       fingerprints of evicted keys
 //! ```
 //!
-//! A *record* is an entry as it is laid out in memory, and an *address* (`addr`) locates it within its shard. An entry
-//! is *dead* when it has expired or is flushed: no reader sees it, but it stays until an access, eviction or scan
-//! *reclaims* it. The bytes of a removed record are *garbage* until the tail of its log passes them. To *bump* an item
-//! is to record a read of it for eviction.
+//! An *entry* is an item or a tombstone (a deleted item). Its *version* orders the writes of its key: by *ballot*, the
+//! number of the term of the leader that wrote it, and then by *stamp*, a logical time. A *record* is an entry as it is
+//! laid out in memory, and an *address* (`addr`) locates it within its shard. An entry is *dead* when it has expired or
+//! is flushed: no reader sees it, but it stays until an access, eviction or scan *reclaims* it. To *bump* an item is to
+//! record a read of it for eviction. A *stub* is the record of an item whose value is only on disk.
 
 mod accounting;
 mod budget;
@@ -119,7 +120,7 @@ const LARGEST_ITEMS: usize = 2;
 /// Shards per thread. There are few, so that the keys of a multi-get share shards ([`Store::prefetch`]).
 const SHARDS_PER_THREAD: usize = 8;
 
-/// More shards than threads could ever wait for.
+/// The most shards. More would not reduce the contention for their locks.
 const SHARDS_MAX: usize = 256;
 
 /// A shard on cache lines of its own, so that two threads on two shards do not slow each other down.
@@ -349,9 +350,10 @@ impl Store {
 
     /// Stores an entry that another node ordered, if it is newer than the stored one and its term is still current.
     ///
-    /// With a fence, the entry is refused if the partition has promised a higher ballot. Otherwise the promise is
-    /// raised to the fence, even if the entry is superseded. Without a fence the version alone decides. An entry at or
-    /// below the [eviction mark](Store::eviction_mark) counts as superseded if its key is absent.
+    /// `fence` is the sender's ballot. The entry is refused if the partition has *promised* a higher ballot, which
+    /// means that a newer leader exists. Otherwise the promise is raised to the fence, even if the entry is superseded.
+    /// Without a fence the version alone decides. An entry at or below the [eviction mark](Store::eviction_mark) counts
+    /// as superseded if its key is absent, because a newer version may have been evicted.
     pub fn apply<'a>(
         &self,
         now: UnixMillis,
@@ -363,8 +365,8 @@ impl Store {
         self.apply_as_of(now, key.into(), fence, &entry, entry.version.stamp)
     }
 
-    /// Like [`Store::apply`], for an entry that was the newest of its key until the stamp `as_of`. Only an eviction
-    /// from that stamp on supersedes it.
+    /// Like [`Store::apply`], for an entry that is known to have been the newest of its key until the stamp `as_of`.
+    /// The eviction mark is compared with `as_of` instead of the entry's stamp.
     #[inline]
     pub fn apply_as_of(
         &self,
@@ -443,10 +445,11 @@ impl Store {
         self.flush.state()
     }
 
-    /// Merges a flush state: the higher floor, and the pending flush with the later identity. When the `now` of any
-    /// call reaches the time of that flush, the floor rises to the end of that millisecond. An immediate flush that
-    /// must also cancel a pending one passes its floor, and a pending flush with that floor as its identity and a time
-    /// in the past. Of two paced flushes the later one continues, and the floor rises to the other one's stamp.
+    /// Merges a flush state. The higher *floor*, the stamp up to which all entries are flushed, wins. So does the
+    /// pending (delayed) flush that was requested later. Once a call's `now` reaches the time of that flush, the floor
+    /// rises to the end of that millisecond. To cancel a pending flush as well, an immediate flush passes both its
+    /// floor and a pending flush with that floor as its request stamp and a time in the past. Of two paced flushes,
+    /// which proceed partition by partition, the later one continues, and the floor rises to the other one's stamp.
     pub fn merge_flush(&self, other: FlushState) {
         self.flush.merge(other);
     }

@@ -1,4 +1,5 @@
-//! A shard's statistics by namespace, and its reports to the namespaces' shares.
+//! A shard's statistics by *namespace* (the keys with one prefix). The shard also reports the size of each *pool*, the
+//! queues of one namespace, to the store-wide accounts of the namespaces' memory shares.
 
 use std::sync::Arc;
 
@@ -27,7 +28,6 @@ stats_struct! {
     }
 }
 
-/// One shard's state for namespaces.
 pub(super) struct ShardNamespaces {
     shares: Arc<NamespaceShares>,
     stats: Box<[NamespaceStats]>,
@@ -55,17 +55,14 @@ impl ShardNamespaces {
         &self.shares
     }
 
-    /// Returns the statistics by namespace index.
     pub(super) fn stats(&self) -> &[NamespaceStats] {
         &self.stats
     }
 
-    /// Returns the statistics of a key's namespace.
     pub(super) fn stats_mut(&mut self, key: &[u8]) -> &mut NamespaceStats {
         &mut self.stats[self.shares.namespace_of(key)]
     }
 
-    /// Raises the number of pools to `pools`.
     pub(super) fn grow_pools(&mut self, pools: usize) {
         self.reported.resize(pools, 0);
     }

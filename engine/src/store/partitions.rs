@@ -1,5 +1,12 @@
-//! The store's operations for replication: promised ballots, digests, pages of entries, eviction marks, settled stamps
-//! and popularity.
+//! The store's operations for replication. Each concerns one partition, the unit in which keys are placed on replicas.
+//!
+//! - An entry's *version* is a *ballot*, which numbers the term of the leader that wrote it, and a *stamp*, a logical
+//!   time. A replica that has *promised* a ballot refuses writes of lower ones, which shuts out replaced leaders.
+//! - Replicas compare *digests* (hashes of their entries), and copy entries in *pages*. Pages are ordered by *token*,
+//!   the first 64 bits of a key's SHA-1. *Dead* entries, which are expired or flushed, are removed first.
+//! - The *eviction mark* covers every version that this replica has evicted. An absent key never had a higher one.
+//! - Every replica has all writes up to the *settled* stamp, so tombstones up to it may be forgotten.
+//! - Replicas tell each other the *popularity* of items, so that an item that is read on one stays on the others.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
@@ -66,7 +73,6 @@ pub struct KnownEntries<'a> {
 /// One page of a partition's entries, with keys that are not hashed yet.
 struct RawPage {
     entries: Vec<(Bytes, Entry)>,
-    /// The cursor of the next page.
     next: Option<u64>,
     disk_reads: Vec<MissingValue>,
     popular: PopularItems,
@@ -90,7 +96,7 @@ impl Store {
 
     /// Raises a partition's promised ballot to one learned from the replica that it is copied from.
     pub fn raise_promised(&self, partition: Partition, ballot: Ballot) {
-        // A higher promise is fine too.
+        // This fails only if a higher ballot is promised already, which is as good.
         let _ = self.lock(partition).table.promise(partition, ballot);
     }
 
@@ -133,18 +139,15 @@ impl Store {
         with_keys(page)
     }
 
-    /// The holder of a partition's promised ballot, if anything was evicted from the partition.
+    /// Returns the member whose ballot the partition has promised, if anything was evicted from the partition.
     pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
         let shard = self.lock(partition);
-        shard
-            .table
-            .index()
-            .promised(partition)
-            .holder()
-            .filter(|_| shard.watermarks.eviction_mark(partition) != EvictionMark::NONE)
+        let leader = shard.table.index().promised(partition).holder();
+        leader.filter(|_| shard.watermarks.eviction_mark(partition) != EvictionMark::NONE)
     }
 
-    /// Takes over the mark of the replicas that a partition was copied from, and evicts the entries that `is_proven` rejects.
+    /// Adopts the eviction mark of the replicas that a partition was copied from. Evicts the entries that `is_proven`
+    /// rejects, because those replicas may have evicted a newer version of them.
     pub fn inherit_eviction_mark(
         &self,
         partition: Partition,
@@ -170,9 +173,8 @@ impl Store {
         shard.watermarks.clear_eviction_mark(partition);
     }
 
-    /// Returns the digest of each of a partition's [`BUCKETS`], which the six bits of a token after the partition's
-    /// select. Scans the partition and reclaims its dead entries first, so the XOR of the result equals
-    /// [`Store::digest`].
+    /// Returns the digest of each of a partition's [`BUCKETS`]. The six bits of a token that follow the partition's
+    /// bits select the bucket. Reclaims the dead entries first, so the XOR of the result equals [`Store::digest`].
     pub fn bucket_digests(&self, now: UnixMillis, partition: Partition) -> [u64; BUCKETS] {
         let ctx = self.context(now);
         let mut shard = self.lock(partition);
@@ -209,7 +211,7 @@ impl Store {
         listed.sort_unstable();
         let beyond = listed.get(entries_max).map(|(token, _)| *token);
         let end = beyond.map_or(listed.len(), |beyond| {
-            // Keys of one token are listed together, and one token at least.
+            // The next page starts at a token, so never split the keys of one token. List at least one token.
             let before = listed.partition_point(|(token, _)| *token < beyond);
             if before > 0 { before } else { listed.partition_point(|(token, _)| *token <= beyond) }
         });
@@ -287,8 +289,7 @@ impl Store {
         shard.watermarks.set_settled(partition, settled);
     }
 
-    /// Discards the settled stamp after the partition was copied anew. Agreements from before `now` do not cover its
-    /// contents.
+    /// Discards the settled stamp of a partition that was copied anew, and from then on ignores any below `now`.
     pub fn reset_settled(&self, partition: Partition, now: Stamp) {
         self.lock(partition).watermarks.reset_settled(partition, now);
     }
@@ -299,7 +300,7 @@ impl Store {
         self.lock(partition).watermarks.dropped(partition)
     }
 
-    /// The reports since the last call: at most [`memring_protocol::limits::POPULAR_ITEMS_MAX`].
+    /// Returns the items read since the last call: at most [`memring_protocol::limits::POPULAR_ITEMS_MAX`].
     pub fn take_popular(&self) -> PopularItems {
         let mut popular = Vec::new();
         for shard in &self.shards {
@@ -324,7 +325,6 @@ impl Store {
     }
 }
 
-/// Which of a partition's buckets a token is in.
 pub(crate) fn bucket_of(token: Token) -> usize {
     (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
 }

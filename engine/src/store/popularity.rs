@@ -1,8 +1,9 @@
 //! Popularity that replicas share, so that an item that is read on one of them is not evicted as unread on the others.
 //!
-//! Eviction counts up to three reads of an item. Only a read that changes this counter is reported, and a sample of the others in
-//! case a report was lost. So a hot item costs almost nothing. A receiver raises its counter to the reported one, which is idempotent:
-//! a quorum read that two replicas report counts once.
+//! Eviction counts up to three reads of an item (its *frequency*), and *promotes* often read items from the small queue
+//! to the main queue. Only a read that changes the frequency is reported, and a sample of the others in case a report
+//! was lost. So a hot item costs almost nothing. A receiver raises its frequency to the reported one, which is
+//! idempotent: a quorum read that two replicas report counts once.
 
 use memring_protocol::key::Token;
 use memring_protocol::limits::POPULAR_ITEMS_MAX;
@@ -51,7 +52,6 @@ impl PopularityReports {
         }
     }
 
-    /// Moves the waiting reports to the end of `into`.
     pub(super) fn drain_into(&mut self, into: &mut PopularItems) {
         into.append(&mut self.items);
     }

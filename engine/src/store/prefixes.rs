@@ -1,7 +1,10 @@
 //! The prefix flushes that a store applies, and the progress of removing their entries.
 //!
-//! A flush that has ended in the cluster's table still applies here until a full pass over the index, begun after its
-//! end, is complete. Only then is the store certain to hold none of its entries.
+//! A prefix flush hides the entries with one key prefix that were written up to its *stamp* (a logical time). Nodes
+//! share a table of these flushes, and remove the hidden entries in *passes* over the hash tables of the index.
+//!
+//! When a flush leaves the shared table, its remaining entries would become visible again. So it still applies here, as
+//! an *ending* flush, until a full pass that began afterwards is complete.
 
 use std::sync::Arc;
 
@@ -38,7 +41,7 @@ impl Prefixes {
         &self.ending
     }
 
-    /// No entry above this stamp is covered.
+    /// Returns the highest stamp that any of the flushes covers.
     pub(super) fn newest(&self) -> Stamp {
         self.newest
     }
@@ -49,7 +52,7 @@ impl Prefixes {
     }
 }
 
-/// The progress of passes over the tables of the index. They are circular, so a new pass begins at the current table.
+/// The progress of passes over the index's hash tables. A pass begins at the current table and wraps around.
 #[derive(Debug, Default)]
 pub(super) struct ReclaimPasses {
     /// The number of tables that were handed out.

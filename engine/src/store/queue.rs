@@ -9,18 +9,14 @@ use std::ops::{Index, IndexMut};
 use super::accounting::allocation;
 use super::log::Log;
 
-/// Identifies one of a shard's queues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Queue(u16);
 
 impl Queue {
-    /// The queue of tombstones.
     pub(super) const TOMBSTONES: Self = Self(0);
     /// The queue of stubs: the records of items whose values are only on disk.
     pub(super) const STUBS: Self = Self(1);
-    /// The small queue of the first pool.
     pub(super) const SMALL: Self = Self::small(0);
-    /// The main queue of the first pool.
     pub(super) const MAIN: Self = Self::main(0);
 
     /// The first number of a queue of items in memory.
@@ -44,13 +40,11 @@ impl Queue {
         self.0 & 1 == 1 && self.0 >= Self::ITEMS
     }
 
-    /// The pool of a queue of items.
     pub(super) fn pool(self) -> usize {
         usize::from(self.0 - Self::ITEMS) / 2
     }
 }
 
-/// The log of each queue.
 pub(super) struct Logs {
     /// The logs of tombstones, of stubs, and of the first pool.
     first: [Log; 4],
@@ -63,7 +57,6 @@ impl Logs {
         Self { first: [Queue::TOMBSTONES, Queue::STUBS, Queue::SMALL, Queue::MAIN].map(Log::new), more: Vec::new() }
     }
 
-    /// How many pools there are.
     pub(super) fn pools(&self) -> usize {
         1 + self.more.len() / 2
     }
@@ -73,7 +66,6 @@ impl Logs {
         self.more.is_empty()
     }
 
-    /// Raises the number of pools to `pools`.
     pub(super) fn grow_pools(&mut self, pools: usize) {
         for pool in self.pools()..pools {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
@@ -86,7 +78,6 @@ impl Logs {
         allocation(size_of_val(&*self.more))
     }
 
-    /// Returns all logs.
     pub(super) fn all(&self) -> impl Iterator<Item = &Log> {
         self.first.iter().chain(&self.more)
     }

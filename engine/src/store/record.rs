@@ -1,5 +1,8 @@
 //! The memory layout of an entry: a head (fixed fields, optional fields, the key), then the value.
 //!
+//! Records are packed into blocks of memory (*segments*), and a gap between two is a *filler*. The *token* is the key's
+//! hash. The *ballot* (the number of a leader's term) and the *stamp* (a logical time) form the entry's version.
+//!
 //! ```text
 //!  0  2  tag: kind, which optional fields follow, access bits
 //!  2  1  key length                       optional fields, in this order, each only when its bit is set:
@@ -51,7 +54,7 @@ pub(super) const DISK_ONLY: u16 = 1 << 14;
 pub(super) const OPTIONAL_BITS: u16 =
     HAS_BALLOT | HAS_FLAGS | HAS_CAS | HAS_EXPIRY | HAS_MARKS | HAS_LONG | HAS_LARGE | HAS_DISK;
 
-/// Milliseconds since 1970 fit for eight thousand years.
+/// Six bytes hold the milliseconds since 1970 for eight thousand years.
 pub(super) const EXPIRY_BYTES: usize = 6;
 
 const OPTIONAL: [(u16, u8); 8] = [
@@ -94,7 +97,6 @@ pub(super) struct AccessHistory {
 }
 
 impl AccessHistory {
-    /// Returns the history of an item that is stored at `now`.
     pub(super) fn fresh(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
     }
@@ -126,7 +128,6 @@ impl<'a> Record<'a> {
         Self { fixed: bytes.first_chunk().expect("a record has the fixed fields"), bytes }
     }
 
-    /// The bytes from its first one to the end of its segment.
     #[inline]
     pub(super) fn bytes(self) -> &'a [u8] {
         self.bytes
@@ -162,14 +163,12 @@ impl<'a> Record<'a> {
         &self.bytes[start..start + self.key_len()]
     }
 
-    /// Whether this is the key.
     #[inline(always)]
     pub(super) fn has_key(self, key: &[u8]) -> bool {
         let start = self.key_start();
         self.key_len() == key.len() && self.bytes.get(start..start + key.len()) == Some(key)
     }
 
-    /// Bytes of the head.
     #[inline]
     pub(super) fn head_len(self) -> usize {
         self.key_start() + self.key_len()
@@ -182,7 +181,6 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.u16_at(self.offset_of(HAS_LONG))) << 16 }
     }
 
-    /// Returns the record's total bytes in the log.
     #[inline]
     pub(super) fn len(self) -> usize {
         self.head_len() + self.value_len()
@@ -262,7 +260,6 @@ impl<'a> Record<'a> {
         Expiry::at_millis(u64::from_le_bytes(millis))
     }
 
-    /// Returns whether it is an item that has expired.
     #[inline]
     pub(super) fn is_expired(self, now: UnixMillis) -> bool {
         self.tag() & HAS_EXPIRY != 0 && self.expiry().is_past(now)
@@ -287,7 +284,6 @@ impl<'a> Record<'a> {
         ((self.tag() & FREQUENCY_BITS) >> FREQUENCY_SHIFT) as u8
     }
 
-    /// When it was last read or stored, in unix seconds.
     #[inline]
     pub(super) fn accessed_s(self) -> u32 {
         u32::from_le_bytes(self.fixed[ACCESS_AT..TOKEN_AT].try_into().expect("4 bytes"))
@@ -309,7 +305,6 @@ impl<'a> Record<'a> {
         u16::from_le_bytes(self.fixed[..2].try_into().expect("2 bytes"))
     }
 
-    /// Bytes of the key.
     #[inline]
     pub(super) fn key_len(self) -> usize {
         usize::from(self.fixed[KEY_LEN_AT])
@@ -363,7 +358,6 @@ pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {
     set_tag(bytes, Record::new(bytes).tag() & !FREQUENCY_BITS | u16::from(frequency) << FREQUENCY_SHIFT);
 }
 
-/// Sets the access history of the record at the start of `bytes`.
 pub(super) fn set_history(bytes: &mut [u8], history: AccessHistory) {
     let fetched = if history.fetched { FETCHED } else { 0 };
     set_tag(bytes, Record::new(bytes).tag() & !FETCHED | fetched);
@@ -377,7 +371,6 @@ pub(super) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
-/// Marks the record at the start of `bytes` as removed.
 pub(super) fn set_removed(bytes: &mut [u8]) {
     set_tag(bytes, Record::new(bytes).tag() | REMOVED);
 }
@@ -388,7 +381,7 @@ fn set_tag(bytes: &mut [u8], tag: u16) {
     bytes[..2].copy_from_slice(&tag.to_le_bytes());
 }
 
-/// Seconds fit until 2106.
+/// Returns the time in unix seconds, which fit into 32 bits until 2106.
 pub(super) fn second_of(now: UnixMillis) -> u32 {
     u32::try_from(now.seconds()).unwrap_or(u32::MAX)
 }

@@ -23,11 +23,10 @@ const FINGERPRINT_SHIFT: u32 = TIME_BITS + KIND_BITS;
 /// The kinds by their number in a slot, which starts at 1: 0 is an empty slot.
 const KINDS: [KeyEventKind; 3] = [KeyEventKind::Expired, KeyEventKind::Flushed, KeyEventKind::Deleted];
 
-/// The recent removals of one shard.
 #[derive(Debug)]
 pub(super) struct Removals {
     slots: Box<[u64]>,
-    /// The time of the latest flush of which a removal was overwritten.
+    /// The time of the latest flush that caused a removal which was later overwritten in the table.
     overflowed_flush_ms: Option<u64>,
 }
 
@@ -37,7 +36,6 @@ impl Removals {
         Self { slots: vec![0; slots].into(), overflowed_flush_ms: None }
     }
 
-    /// Bytes of its memory; they never change.
     pub(super) fn bytes(&self) -> usize {
         allocation(size_of_val(&*self.slots))
     }
@@ -58,13 +56,12 @@ impl Removals {
         self.slots[index] = fingerprint(token) << FINGERPRINT_SHIFT | (kind as u64 + 1) << TIME_BITS | time;
     }
 
-    /// The latest removal of a key. One of 500,000 other keys in the same slot is mistaken for it.
+    /// Returns the latest removal of a key. Another key in the same slot is mistaken for it with odds of 1 in 500,000.
     pub(super) fn find(&self, token: Token) -> Option<KeyEvent> {
         let slot = self.slots[self.index(token)];
         decode(slot).filter(|_| slot >> FINGERPRINT_SHIFT == fingerprint(token))
     }
 
-    /// The time of the latest flush that has removed keys which the table no longer has.
     pub(super) fn overflowed_flush_ms(&self) -> Option<u64> {
         self.overflowed_flush_ms
     }

@@ -1,6 +1,6 @@
-//! The memory of one shard: equal segments, allocated and freed one by one.
+//! The memory of one shard: equal blocks called *segments*, which are *mapped* (allocated) and freed one by one.
 //!
-//! Segments are small because some always stay free. With 64 of them in a share, a tenth of the memory was lost.
+//! Segments are small because some always stay free. With 64 of them in a shard, a tenth of the memory was lost.
 //!
 //! An address identifies a byte of this memory in 32 bits: the segment's number times its size, plus the offset. So a
 //! shard has at most 4 GiB, and a store with the most shards 1 TiB.
@@ -15,7 +15,7 @@ use super::record::{FILLER, FILLER_BYTE, Record};
 /// No segment.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// Segments in a shard's share. Five of them are slack: half a percent of the memory.
+/// Segments in a shard's share of the memory limit. Five of them are kept free: half a percent of the memory.
 const SEGMENTS_PER_SHARE: usize = 1024;
 
 /// The smallest segment: one page.
@@ -24,7 +24,6 @@ const SEGMENT_BYTES_MIN: usize = 4 << 10;
 /// The largest segment, which bounds what a sweep scans at once.
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes of one segment's expiry histogram.
 pub(super) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>());
 
 /// The list of descriptors grows by an eighth, but at least by this many.
@@ -45,11 +44,10 @@ pub(super) struct Segment {
     pub(super) first: u32,
     /// Incremented each time the segment is reused, which invalidates saved offsets.
     pub(super) generation: u32,
-    /// Which queue it belongs to.
     pub(super) queue: Queue,
     /// Whether reads of its records raise their frequency.
     pub(super) counts_reads: bool,
-    /// The flush floor when it was last scanned.
+    /// The stamp up to which entries were flushed when it was last scanned. A later flush requires another scan.
     pub(super) floor: Stamp,
     /// When its records expire, if any do.
     pub(super) expiries: Option<Box<ExpiryHistogram>>,
@@ -96,7 +94,6 @@ impl Segment {
         None
     }
 
-    /// Returns the record that starts at an offset.
     #[inline(always)]
     pub(super) fn record(&self, offset: u32) -> Record<'_> {
         Record::new(&self.bytes()[offset as usize..])
@@ -158,7 +155,6 @@ impl Segments {
         self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
     }
 
-    /// How many have memory and no queue.
     pub(super) fn free(&self) -> usize {
         self.free.len()
     }
@@ -254,7 +250,6 @@ impl Segments {
         (addr >> self.size_bits, addr & ((1 << self.size_bits) - 1))
     }
 
-    /// Returns the record at an address.
     #[inline(always)]
     pub(super) fn record(&self, addr: u32) -> Record<'_> {
         let (number, offset) = self.split(addr);
@@ -268,7 +263,6 @@ impl Segments {
         &mut self.get_mut(number).bytes_mut()[offset as usize..]
     }
 
-    /// Returns the queue that an address is in.
     #[inline]
     pub(super) fn queue(&self, addr: u32) -> Queue {
         self.get(self.split(addr).0).queue
@@ -285,7 +279,6 @@ impl Segments {
         self.get_mut(to.0).memory = Some(memory);
     }
 
-    /// Returns the number of descriptors after the next growth.
     fn next_descriptor_count(&self) -> usize {
         self.all.len() + (self.all.len() / 8).max(DESCRIPTORS_STEP_MIN)
     }

@@ -2,6 +2,11 @@
 //!
 //! The parts keep their own state and invariants. The shard's methods are the policy that spans them: here, and in
 //! `write` (storing), `evict` (freeing memory), `stubs` (values on disk) and `sweep` (background work).
+//!
+//! A *record* is an entry in memory, found by its address (`addr`). It is *dead* once it has expired or is flushed, and
+//! is *reclaimed* when it is next found. A *tombstone* stands for a deleted item, so that another replica's older copy
+//! cannot return. It is kept until it is *settled*: until every replica is known to have it. Dropping a live entry
+//! raises the *eviction mark*, which tells later readers that an absent key may have had a version up to the mark.
 
 use std::sync::Arc;
 
@@ -29,7 +34,7 @@ use super::sync::Mutex;
 use super::table::RecordTable;
 use super::watermarks::WatermarkTable;
 
-/// Values of up to 1/N of a shard's memory are stored in the log. Space for moving a few of them is kept free.
+/// Values up to a shard's memory divided by this are stored in the log. Space for moving a few of them is kept free.
 const LOG_VALUE_DIVISOR: usize = 256;
 
 /// The bounds of that size, in bytes. A small value outside the log has too much overhead, and a large one in it is
@@ -40,13 +45,12 @@ const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
 /// flight, so a late write cannot resurrect a deleted item.
 pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
-/// Tombstones may take 1/N of a shard's memory: 2 %.
+/// Tombstones may take a shard's memory divided by this: 2 %.
 const TOMBSTONES_DIVISOR: usize = 50;
 
 /// The most tombstones that one maintenance call examines.
 const OLD_TOMBSTONES_MAX: usize = 64;
 
-/// The position at which a sweep resumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct SweepCursor {
     pub(super) segment: u32,
@@ -65,9 +69,7 @@ pub(super) struct Shard {
     pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
     pub(super) hot: HotKeys,
-    /// Evictions that have not been reported yet.
     pub(super) evictions: Evictions,
-    /// Where the next sweep resumes.
     pub(super) sweep_from: SweepCursor,
     /// The segment at which the next maintenance resumes.
     pub(super) maintain_from: u32,
@@ -110,13 +112,11 @@ impl Shard {
         shard
     }
 
-    /// Starts to count items by namespace.
     pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
         self.fixed_bytes += namespaces.bytes();
         self.counters.set_namespaces(namespaces);
     }
 
-    /// Raises the number of pools to `pools`.
     pub(super) fn grow_pools(&mut self, pools: usize) {
         let Some(namespaces) = self.counters.namespaces_mut() else { return };
         if pools > self.table.logs().pools() {
@@ -269,7 +269,6 @@ impl Shard {
         self.watermarks.raise_eviction_mark(partition, EvictionMark::of(version));
     }
 
-    /// Removes a record of any kind.
     pub(super) fn remove(&mut self, addr: u32) {
         self.counters.count_remove(&self.table, addr);
         self.table.remove(addr);
@@ -359,7 +358,7 @@ impl Shard {
     }
 }
 
-/// Why a record that is no live item has no value, and since when.
+/// Returns why and when a tombstone, or an expired or flushed item, lost its value.
 pub(super) fn removal_of(record: Record<'_>, ctx: AccessContext) -> KeyEvent {
     let written_ms = record.stamp().unix_ms();
     if record.is_tombstone() {

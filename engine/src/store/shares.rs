@@ -53,17 +53,13 @@ impl NamespaceShares {
         Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
 
-    /// Returns the number of namespaces, including the default one.
     pub(super) fn count(&self) -> usize {
         self.accounts.len()
     }
 
-    /// Returns the index of a key's namespace.
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
-        self.prefixes
-            .iter()
-            .find(|(prefix, _)| key.starts_with(prefix))
-            .map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
+        let longest_match = self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix));
+        longest_match.map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
     }
 
     pub(super) fn of(&self, namespace: usize) -> MemoryShare {

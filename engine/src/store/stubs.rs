@@ -1,6 +1,9 @@
-//! A shard's items whose values are on disk: moving a value there, loading it again, and the queue of stubs.
+//! A shard's items whose values are on disk: moving (*demoting*) a value there, loading it again, and evicting stubs.
 //!
-//! A stub is an item's record without its value. So versions, digests and expiry never wait for a disk.
+//! A *stub* is an item's record without its value, so versions, digests and expiry never wait for a disk. It holds the
+//! value's *extent* (`at`): its address and length on a disk (a *tier*). Each record with an extent holds one reference
+//! to it, by which the disk knows its live bytes. Stubs have their own queue, a log in which a removed stub remains as
+//! *garbage* until the queue is compacted.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
@@ -15,11 +18,10 @@ use super::record::second_of;
 use super::shard::Shard;
 use super::table::{STUB_HEAD_BYTES_MAX, item_of};
 
-/// Stubs may take 1/N of a shard's memory.
+/// Stubs may take a shard's memory divided by this.
 pub(super) const STUBS_DIVISOR: usize = 2;
 
-/// The queue of stubs is compacted while its garbage exceeds 1/N of its live bytes. Each read from disk turns a stub
-/// into garbage.
+/// Stubs are compacted while their garbage exceeds their live bytes divided by this. Each disk read adds garbage.
 const STUB_GARBAGE_DIVISOR: usize = 32;
 
 /// The most stubs that move when one is added or removed: enough to pass two removed ones.
@@ -93,6 +95,7 @@ impl Shard {
         }
     }
 
+    /// Stores a record that refers to the value at `at`, in place of `current`. Returns false if it does not fit.
     fn put_on_disk(
         &mut self,
         ctx: AccessContext,
@@ -184,7 +187,6 @@ impl Shard {
         Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(addr), item, at }
     }
 
-    /// Compacts the queue of stubs, if it has too much garbage.
     pub(super) fn compact_stubs(&mut self, ctx: AccessContext) {
         for _ in 0..STUB_MOVES_MAX {
             let log = self.log(Queue::STUBS);
@@ -234,7 +236,6 @@ impl Shard {
             < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
     }
 
-    /// Evicts an item whose value is on disk.
     pub(super) fn drop_stub(&mut self, ctx: AccessContext, addr: u32) {
         if ctx.is_dead(self.record(addr)) {
             self.reclaim(ctx, addr);

@@ -1,4 +1,8 @@
-//! Background work: reclaims dead entries and compacts garbage, segment by segment, guided by the expiry histograms.
+//! Background work that removes (*reclaims*) expired and flushed (*dead*) entries, one segment of memory at a time.
+//!
+//! A *sweep* visits every segment that may hold a dead entry. *Maintenance* runs periodically, and scans only the
+//! segments that are worth it: those of which their expiry histogram says that enough has expired, and those not
+//! scanned since the last flush. It also compacts the queues. The entries of flushed prefixes are found by the index.
 
 use memring_protocol::entry::UnixMillis;
 
@@ -20,7 +24,7 @@ const MAINTAIN_SEGMENTS_MAX: usize = 4096;
 /// Searching a table of the index costs as much as this many of its entries, even if it is empty.
 const TABLE_COST_ENTRIES: usize = 4;
 
-/// Maintenance scans a segment once 1/N of it has expired.
+/// Maintenance scans a segment once its size divided by this has expired.
 const EXPIRED_DIVISOR: usize = 32;
 
 /// The most bytes of live records that one maintenance call moves for compaction: well under a millisecond.
@@ -46,24 +50,19 @@ impl SweepState {
     }
 }
 
-/// The result of one maintenance call on a shard.
 struct MaintainProgress {
-    /// Segments visited.
     segments: usize,
     /// Bytes of the segments that were scanned.
     bytes: usize,
-    /// Records removed.
     removed: usize,
     /// Whether it came past the last segment.
     finished: bool,
 }
 
-/// The result of one sweep of a shard.
 #[derive(Default)]
 struct SweepProgress {
     /// Segments and records examined.
     examined: usize,
-    /// Records removed.
     removed: usize,
     /// Whether it came past the last segment.
     finished: bool,
@@ -133,8 +132,8 @@ impl Store {
         removed
     }
 
-    /// Reclaims the entries of flushed prefixes, searching about `entries_max` entries. Returns whether more is to be searched.
-    /// Only one thread may call it.
+    /// Reclaims the entries of flushed prefixes, searching about `entries_max` entries. Returns whether more is to be
+    /// searched. Only one thread may call it.
     pub fn reclaim_prefixes(&self, now: UnixMillis, entries_max: usize) -> bool {
         if !self.flush.is_reclaiming() {
             return false;
@@ -181,8 +180,8 @@ impl Shard {
             }
             if self.is_in_use(number) && (offset > 0 || self.may_hold_dead(ctx, number)) {
                 let (from, left) = (offset, examined_max - swept.examined);
-                let end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
-                if !end {
+                let reached_end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
+                if !reached_end {
                     break;
                 }
                 if from == 0 {
@@ -241,10 +240,9 @@ impl Shard {
         let now_s = second_of(ctx.now);
         // A record that expires within this second may still be live.
         let expired_s = now_s.saturating_sub(1);
-        let is_due = segment
-            .expiries
-            .as_ref()
-            .is_some_and(|expiries| expiries.due(expired_s) as usize >= worth || expiries.needs_rebuild(now_s));
+        let expiries = segment.expiries.as_ref();
+        let is_due =
+            expiries.is_some_and(|expiries| expiries.due(expired_s) as usize >= worth || expiries.needs_rebuild(now_s));
         self.is_in_use(number) && (segment.floor < ctx.floors.everywhere || is_due)
     }
 

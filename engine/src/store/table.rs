@@ -1,9 +1,13 @@
 //! The records of one shard: where they are in memory, and how they are found.
 //!
+//! A *record* is an entry in memory, at an address (`addr`). Records are in *logs*, one per eviction queue, which are
+//! made of equal blocks (*segments*). A *stub* is a record whose value is only on disk. A *term* is an interned
+//! *ballot*, the part of a version that identifies the leader that wrote it.
+//!
 //! The table keeps four invariants. Every record that is not removed is in exactly one log, of a queue that suits its
-//! kind. The index has its address, and no other for its key. Its partition's digest includes its version. And it holds
-//! one reference to its term, to its large value and to its value on disk, as far as it has them. What to store or to
-//! evict is the shard's decision.
+//! kind. The index has its address, and no other for its key. Its partition's digest (the hash by which replicas
+//! compare their copies) includes its version. And it holds one reference to its term, to its large value and to its
+//! value on disk, as far as it has them. What to store or to evict is the shard's decision.
 
 use std::sync::Arc;
 
@@ -65,14 +69,12 @@ impl Draft<'_> {
     }
 }
 
-/// The records of a shard, with the logs that order them and the index that finds them.
 pub(super) struct RecordTable {
     segments: Segments,
     logs: Logs,
     larges: LargeValues,
     terms: TermTable,
     index: Index,
-    /// The disks that values may be on, if any.
     disks: Option<Arc<Disks>>,
 }
 
@@ -122,7 +124,6 @@ impl RecordTable {
         self.logs.has_one_pool()
     }
 
-    /// The queues of items.
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         (0..self.logs.pools()).flat_map(|pool| [Queue::small(pool), Queue::main(pool)])
     }
@@ -202,7 +203,6 @@ impl RecordTable {
         Some(Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() })
     }
 
-    /// The entry, its value as for [`RecordTable::item`].
     #[inline]
     pub(super) fn entry(&self, addr: u32) -> Entry {
         Entry { version: self.version(addr), body: self.item(addr).map_or(Body::Tombstone, Body::Item) }
@@ -304,13 +304,11 @@ impl RecordTable {
         self.logs.grow_pools(pools);
     }
 
-    /// Allocates one more free segment, if possible.
     #[inline]
     pub(super) fn map(&mut self) -> bool {
         self.segments.map()
     }
 
-    /// Deallocates a free segment, if there is one.
     #[inline]
     pub(super) fn unmap(&mut self) -> bool {
         self.segments.unmap()
@@ -322,7 +320,6 @@ impl RecordTable {
         self.logs[queue].tail(&mut self.segments)
     }
 
-    /// Returns the large values that were removed since the last call.
     #[inline]
     pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
         self.larges.take_freed()
@@ -450,7 +447,6 @@ impl RecordTable {
         stripped
     }
 
-    /// Removes a record of any kind.
     #[inline]
     pub(super) fn remove(&mut self, addr: u32) {
         self.index.toggle_in_digest(self.record(addr).token(), self.version(addr));

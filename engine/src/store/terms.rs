@@ -1,4 +1,4 @@
-//! Interns ballots, so that a record stores its ballot in two bytes.
+//! Interns *ballots*, the 64-bit numbers of leaders' terms, so that a record stores its ballot as a 16-bit number.
 //!
 //! Numbers are reference-counted, and reused when no record refers to them.
 
@@ -32,7 +32,6 @@ struct TermSlot {
     next_free: u16,
 }
 
-/// A shard's table of reference-counted ballots.
 #[derive(Debug)]
 pub(super) struct TermTable {
     /// By number.
@@ -77,14 +76,12 @@ impl TermTable {
         }
     }
 
-    /// The ballot of a number in use.
     pub(super) fn ballot(&self, number: u16) -> Ballot {
         let term = &self.terms[usize::from(number)];
         debug_assert!(term.references > 0, "a record holds a reference to its term");
         term.ballot
     }
 
-    /// Bytes of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -96,7 +93,7 @@ impl TermTable {
         let number = match found {
             Some(number) => number,
             None => {
-                let number = self.unused()?;
+                let number = self.allocate_number()?;
                 self.terms[usize::from(number)].ballot = ballot;
                 let terms = &self.terms;
                 self.numbers.insert_unique(hash, number, |&other| table_hash(terms[usize::from(other)].ballot.0, SEED));
@@ -109,8 +106,7 @@ impl TermTable {
         Some(number)
     }
 
-    /// A number that nobody uses.
-    fn unused(&mut self) -> Option<u16> {
+    fn allocate_number(&mut self) -> Option<u16> {
         if self.first_free != NO_TERM {
             let number = self.first_free;
             self.first_free = self.terms[usize::from(number)].next_free;
@@ -121,7 +117,7 @@ impl TermTable {
             return None;
         }
         if number == self.terms.capacity() {
-            self.terms.reserve_exact(grown(number) - number);
+            self.terms.reserve_exact(next_capacity(number) - number);
         }
         self.terms.push(TermSlot { ballot: Ballot::NONE, references: 0, next_free: NO_TERM });
         Some(number as u16)
@@ -137,8 +133,7 @@ impl TermTable {
     }
 }
 
-/// The capacity after `capacity`.
-fn grown(capacity: usize) -> usize {
+fn next_capacity(capacity: usize) -> usize {
     (capacity * 2).clamp(TERMS_MIN, TERMS_MAX)
 }
 

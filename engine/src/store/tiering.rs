@@ -1,7 +1,11 @@
 //! The store's operations on values that are on disk.
 //!
-//! A request loads such a value or changes its item without it, and an item whose value cannot be read is evicted. The
-//! threads of the disks check here which values are still referenced, and which ones of an earlier run are valid.
+//! Such an item keeps a *stub* in memory: its record without the value, but with the value's *extent* (`at`) on a disk
+//! (a *tier*). A request loads the value or changes the item without it. An item whose value cannot be read is evicted.
+//! The disks' threads ask here which of the values that a segment's *footer* lists are still in use.
+//!
+//! Values that an earlier run has left on disk may be outdated. They stay *unverified*, and invisible to reads, until
+//! another replica sends exactly their version.
 
 use std::sync::Arc;
 
@@ -80,7 +84,7 @@ impl Store {
             if let Some(Err(promised)) = fence.map(|ballot| shard.table.promise(key.partition(), ballot)) {
                 return ApplyOutcome::Fenced(promised);
             }
-            // A slice would keep the whole message in memory.
+            // Have the value copied: a shared slice of it would keep the whole received message in memory.
             let full = EntryRef::borrowed(entry);
             let (BodyRef::Item(item), Some(at)) = (full.body, shard.write_cold(ctx, &key, entry)) else {
                 return shard.apply(ctx, &key, None, &full, entry.version.stamp);
@@ -93,8 +97,8 @@ impl Store {
     }
 
     /// Changes the expiry of the live item with version `from` and gives it version `to`, without reading its value
-    /// from disk. `to`'s ballot is a fence as in [`Store::apply`]. Returns `None` if neither that item nor a newer
-    /// entry is stored.
+    /// from disk. Fails if the partition has promised a ballot above that of `to`, as [`Store::apply`] does. Returns
+    /// `None` if neither that item nor a newer entry is stored.
     pub fn touch(
         &self,
         now: UnixMillis,
@@ -144,11 +148,9 @@ impl Store {
         let ctx = self.context(now);
         for shard in &self.shards {
             let mut shard = shard.lock();
-            let addrs: Vec<u32> = shard
-                .table
-                .item_queues()
-                .flat_map(|queue| shard.log(queue).oldest_first(shard.table.segments()))
-                .collect();
+            let queues = shard.table.item_queues();
+            let addrs: Vec<u32> =
+                queues.flat_map(|queue| shard.log(queue).oldest_first(shard.table.segments())).collect();
             for addr in addrs {
                 if !shard.record(addr).is_removed() && !ctx.is_dead(shard.record(addr)) {
                     shard.demote(ctx, addr);
@@ -178,12 +180,11 @@ impl Store {
         (0..shares.count()).map(|namespace| shares.of(namespace).scaled(from, to)).collect()
     }
 
-    /// The pool that a key belongs in.
     pub(crate) fn pool_of(&self, key: &[u8]) -> usize {
         self.shards[0].lock().pool_of(key)
     }
 
-    /// Returns an up-to-date stub of the live item that has the value of a footer's stub, if there is one.
+    /// Returns the current stub of the live item whose value `stub` describes, or `None` if no item has that value.
     pub(crate) fn current_stub(&self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
         let (ctx, key) = (self.context(now), KeyRef::new(&stub.key).ok()?);
         let shard = self.lock(key.partition());
@@ -265,10 +266,8 @@ impl Store {
     pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
         let Some(disks) = self.disks.get() else { return Vec::new() };
         let unverified = disks.unverified.lock();
-        let kept = unverified
-            .starting_at(partition, first)
-            .iter()
-            .filter(|value| disks.tier_at(value.at).lock().space.contains(value.at));
+        let values = unverified.starting_at(partition, first).iter();
+        let kept = values.filter(|value| disks.tier_at(value.at).lock().space.contains(value.at));
         kept.take(count).map(|value| (value.token, value.version)).collect()
     }
 
@@ -283,7 +282,7 @@ impl Store {
         value.inspect(|value| self.restore_stub(now, &key.into(), entry, value.at)).is_some()
     }
 
-    /// Discards about `count` unverified values of partitions that are not awaited.
+    /// Discards about `count` unverified values, except in the partitions whose recovery `is_awaited`.
     pub(crate) fn drop_unverified(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
         let Some(disks) = self.disks.get() else { return };
         let (mut unverified, mut from, mut dropped) = (disks.unverified.lock(), Token(0).partition(), 0);

@@ -1,13 +1,14 @@
 //! What a replica may conclude from the absence of a key, and which tombstones it may forget.
 //!
-//! A partition's *eviction mark* covers every entry that the store has evicted. An absent key has never had a version
-//! above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a newer
-//! version of that key. So the version that it holds of a key is always the newest that it has ever stored.
+//! A *version* orders the writes of a key, and its *stamp* is the logical time of the write. A partition's *eviction
+//! mark* covers every version that the store has evicted, so an absent key has never had a version above the mark here.
+//! The store also refuses a late copy that the mark covers, because it may have evicted a newer version of that key. So
+//! the version that it holds of a key is always the newest that it has ever stored.
 //!
 //! A tombstone suppresses the older entry that a replica may still have if it missed the deletion. The version of an
-//! expired item does the same. Both are removed when they are old enough and no replica can have missed them. Under
-//! memory pressure they are dropped earlier, and that is recorded: the old copy of a replica that was down meanwhile
-//! must not be trusted.
+//! expired item does the same. Both are removed when they are old enough and *settled*: repair has found that all
+//! replicas *agree* up to their stamp. Under memory pressure they are dropped earlier, and that is recorded: the old
+//! copy of a replica that was down meanwhile must not be trusted.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, UnixMillis};
 use memring_protocol::key::{PARTITIONS, Partition};
@@ -16,17 +17,14 @@ use memring_protocol::version::{EvictionMark, Stamp, Version};
 use super::accounting::allocation;
 use super::record::Record;
 
-/// The replication watermarks of one partition.
 #[derive(Clone, Copy, Debug)]
 struct Watermarks {
     /// Every replica has all writes up to this stamp, or newer ones.
     settled: Stamp,
     /// The highest stamp above `settled` that was dropped for lack of memory.
     dropped: Stamp,
-    /// When an entry last arrived late, below `settled`. Agreements on earlier stamps did not cover it, and are
-    /// ignored.
+    /// When an entry below `settled` last arrived. Agreements on earlier stamps did not cover it, and are ignored.
     late: Stamp,
-    /// See [`Store::eviction_mark`](super::Store::eviction_mark).
     eviction_mark: EvictionMark,
 }
 
@@ -50,7 +48,6 @@ impl WatermarkTable {
         Self { partitions: Box::default(), bytes: 0, shard_bits: shards.trailing_zeros(), evicted_upto: Stamp::ZERO }
     }
 
-    /// Bytes of its memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,6 +1,8 @@
-//! Stores entries: in place if they fit, and otherwise at the head of a queue.
+//! Stores entries: in place if they fit, and otherwise at the head of a queue. Always appending would cost 1 % of the
+//! memory when items are overwritten.
 //!
-//! Always appending would cost 1 % of the memory when items are overwritten.
+//! A *record* is an entry in memory, at an address (`addr`). Its *version* is a *ballot*, which numbers the term of the
+//! leader that wrote it, and a *stamp*, a logical time. A write *amends* an item if it keeps the value, like a touch.
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;
@@ -19,12 +21,9 @@ use super::segments::EXPIRIES_BYTES;
 use super::shard::Shard;
 use super::table::Draft;
 
-/// Why an entry was not stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteError {
-    /// Key and value exceed the item limit.
     TooLarge,
-    /// Not enough memory can be freed for it.
     OutOfMemory,
 }
 
@@ -38,7 +37,8 @@ impl From<WriteError> for ApplyOutcome {
 }
 
 impl Shard {
-    /// Stores an entry if it is newer than the stored one and its term is still current.
+    /// Stores an entry if it is newer than the stored one. `fence` is the sender's ballot. If the partition has
+    /// promised a higher one, the sender no longer leads and is refused. Otherwise the partition promises `fence`.
     pub(super) fn apply(
         &mut self,
         ctx: AccessContext,
@@ -58,7 +58,7 @@ impl Shard {
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
-        // The same cas token: the same value.
+        // An unchanged cas token means that the value is unchanged.
         let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
         match self.put(ctx, key, current, entry, amends) {
             Ok(_) => ApplyOutcome::Stored,
@@ -186,7 +186,7 @@ impl Shard {
             head_len: draft.layout.head_len,
             len: draft.layout.len(),
             large: if draft.is_large { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
-            extra: self.table.index().growth(draft.key.digest().token()),
+            extra: self.table.index().growth_bytes(draft.key.digest().token()),
             amends: draft.amends,
         };
         if draft.layout.expires() {
@@ -207,8 +207,8 @@ impl Shard {
         Some(addr)
     }
 
-    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the small queue, unless the ghost
-    /// queue remembers its key.
+    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the small queue, or the main queue
+    /// if the ghost queue remembers that its key was recently evicted.
     fn queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Queue {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
@@ -220,7 +220,7 @@ impl Shard {
                 let Some(was_promoted) = self.ghost.take(self.table.index().hash(draft.key.digest().token())) else {
                     return Queue::small(pool);
                 };
-                // If one round of the main queue was too short for it, it now gets two.
+                // A key that was evicted from the main queue too early now survives one more round of that queue.
                 draft.history.frequency = draft.history.frequency.max(was_promoted.into());
                 Queue::main(pool)
             }
@@ -263,7 +263,6 @@ fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> Acc
     }
 }
 
-/// Returns whether an entry has the same value as the stored item.
 fn same_value(current: Record<'_>, entry: &EntryRef<'_>) -> bool {
     match &entry.body {
         BodyRef::Item(item) => current.cas() == Some(item.cas),
