@@ -1,26 +1,24 @@
 //! A voter's Paxos state: what it has promised and accepted for the next config.
 //!
-//! There is one instance of Paxos for each epoch (Lamport, "Paxos Made Simple", 2001, section 2.2). The state is not on
-//! disk, so after a restart the voter recovers it from the others. That recovery, and counting votes by generation,
-//! follow Michael et al., "Recovering Shared Objects Without Stable Storage" (2017).
+//! The members of a ring config (its *voters*) decide the next one by Paxos (Lamport, "Paxos Made Simple", 2001,
+//! section 2.2). The state is not on disk, so a restarted voter, which has a new *generation*, recovers it from the
+//! others. That recovery, and counting votes by generation, follow Michael et al., "Recovering Shared Objects Without
+//! Stable Storage" (2017).
 
 use std::collections::BTreeMap;
 
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
-/// A Paxos acceptor for the next config.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Acceptor {
     /// Lower proposals are refused.
     pub(super) promised: RingBallot,
-    /// The last accepted proposal.
     pub(super) accepted: Option<(RingBallot, RingConfig)>,
 }
 
 impl Acceptor {
-    /// Phase 1: promises `ballot`, and returns the last accepted proposal. `Err` has the higher ballot that was
-    /// promised.
+    /// Phase 1: promises `ballot`, and returns the last accepted proposal. `Err` has the higher promised ballot.
     pub(super) fn prepare(&mut self, ballot: RingBallot) -> Result<Option<(RingBallot, RingConfig)>, RingBallot> {
         if ballot < self.promised {
             return Err(self.promised);
@@ -48,18 +46,16 @@ impl Acceptor {
     }
 }
 
-/// Whether this node may vote.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum VotingRight {
     /// It is no voter of this config.
     None,
     /// An earlier generation may have voted. The node recovers its acceptor state from the others.
     Recovering(VoterRecovery),
-    /// It votes.
     Voting {
-        /// Whether no earlier generation can have voted on a later config either, so that a new config needs no
-        /// recovery. If any node has accepted a config, it may be decided, and an earlier generation may have voted on
-        /// the next one.
+        /// Whether the right carries over to later configs without a recovery. That is safe only if no earlier
+        /// generation can have voted on them. A config that any node has accepted may be decided, and an earlier
+        /// generation may then have voted on the next one.
         is_permanent: bool,
     },
 }
@@ -70,17 +66,14 @@ pub(super) struct VoterRecovery {
     replies: BTreeMap<NodeName, VoterReply>,
 }
 
-/// One other voter's answer.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct VoterReply {
-    /// The generation that answered.
     pub(super) generation: u64,
     /// Its acceptor state; `None` if it may not vote itself.
     pub(super) acceptor: Option<Acceptor>,
 }
 
 impl VoterRecovery {
-    /// Records a voter's reply.
     pub(super) fn record(&mut self, from: NodeName, reply: VoterReply) {
         self.replies.insert(from, reply);
     }
@@ -121,7 +114,6 @@ fn is_current(reply: &VoterReply, voter: &NodeName, generations: &BTreeMap<NodeN
     generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
 }
 
-/// The smallest number that is more than half of `voters`.
 pub(super) fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

@@ -1,9 +1,10 @@
 //! Agreement on the next ring config: who proposes a move and when, and the vote on it.
 //!
-//! The voters of a config decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). A proposer
-//! collects promises from a majority, and then proposes the accepted config with the highest ballot among them, or its
-//! own move if there is none. Any two majorities overlap, so each epoch has at most one config. A voter accepts only a
-//! config that is one move away from its own, and votes only while it remembers its earlier votes (`voter_recovery`).
+//! A *move* is one change of the ring, such as a join or a leave, and each config has a number, its *epoch*. The voters
+//! of a config decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). A proposer collects
+//! promises from a majority, and then proposes the accepted config with the highest ballot among them, or its own move
+//! if there is none. Any two majorities overlap, so each epoch has at most one config. A voter accepts only a config
+//! that is one move away from its own. A restart (a new *generation*) voids its votes until it has recovered them.
 
 use std::time::Duration;
 
@@ -39,7 +40,6 @@ const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
 /// The most join requests that one member keeps. Other newcomers retry.
 const JOIN_REQUESTS_MAX: usize = 64;
 
-/// A newcomer's request to join the ring.
 pub(super) struct JoinRequest {
     share: Share,
     received_at: Mono,
@@ -82,7 +82,6 @@ impl RingKeeper {
         }
     }
 
-    /// The newcomer to admit next.
     pub(super) fn next_join(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref()?;
         if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
@@ -239,7 +238,7 @@ impl RingKeeper {
             VoteStep::Promise { ballot, accepted, generations } => {
                 self.note_generations(&generations);
                 let accepted = accepted.filter(|(_, config)| self.is_next(config));
-                self.with_proposal(ballot, from, &generations, |proposal, generation| {
+                self.record_vote(ballot, from, &generations, |proposal, generation| {
                     if proposal.value.is_none() {
                         proposal.promise(from.clone(), generation, accepted);
                     }
@@ -247,7 +246,7 @@ impl RingKeeper {
             }
             VoteStep::Accepted { ballot, generations } => {
                 self.note_generations(&generations);
-                self.with_proposal(ballot, from, &generations, |proposal, generation| {
+                self.record_vote(ballot, from, &generations, |proposal, generation| {
                     proposal.accept(from.clone(), generation)
                 });
             }
@@ -302,7 +301,7 @@ impl RingKeeper {
     }
 
     /// Calls `take` with the current proposal and the voter's generation, if the vote is for that proposal.
-    fn with_proposal(
+    fn record_vote(
         &mut self,
         ballot: RingBallot,
         from: &NodeName,

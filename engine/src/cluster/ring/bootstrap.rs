@@ -44,7 +44,6 @@ const CONSENT_TIME: Duration = Duration::from_secs(6);
 
 /// The state of a node that is searching for a ring to join or found.
 pub(super) struct RingSearch {
-    /// The time of its next action.
     pub(super) tick_at: Mono,
     /// When it started, or when the last ring that it knew became silent.
     quiet_since: Mono,
@@ -53,11 +52,9 @@ pub(super) struct RingSearch {
     /// The founder that it has consented to, and until when.
     consent: Option<(NodeName, Mono)>,
     founding: Option<FoundingAttempt>,
-    /// Nodes of other clusters.
     foreign_nodes: BTreeSet<NodeName>,
 }
 
-/// An attempt to found a ring.
 struct FoundingAttempt {
     ring: RingId,
     give_up_at: Mono,
@@ -65,7 +62,6 @@ struct FoundingAttempt {
     consenters: BTreeMap<NodeName, Consenter>,
 }
 
-/// A joiner that has consented.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Consenter {
     pub(super) generation: u64,
@@ -118,8 +114,7 @@ impl KeeperConfig {
             || self.nodes_total.is_some_and(|total| present >= total)
     }
 
-    /// How many nodes may found a ring without the others: more than half of those expected, because two halves would
-    /// found two.
+    /// The fewest nodes that may found a ring: more than half of those expected, because two halves would found two.
     pub(super) fn founders_min(&self) -> usize {
         majority(self.expect.unwrap_or(EXPECTED))
     }
@@ -135,7 +130,7 @@ impl RingKeeper {
         }
     }
 
-    /// Leaves the ring without its consent, to join another one. The votes of this node are forgotten, so it counts as restarted.
+    /// Leaves the ring without a vote, to join another one. This node forgets its votes, so it counts as restarted.
     pub fn forget_ring(&mut self, now: Mono) {
         (self.ring, self.search) = (None, Some(RingSearch::new(now, now)));
         self.generation = self.generation.saturating_add(1);

@@ -1,22 +1,23 @@
 //! Cancels a member's leave, in a ring that may have members of earlier releases.
 //!
-//! Those releases know no such move. They would drop it from a promise, and could then decide a second config for the
-//! same epoch. So every vote about it is a [`RingMessage::CancelVote`], which they refuse; Paxos tolerates lost
-//! messages. If the leave cannot be cancelled, the others complete it, and the member joins again.
+//! Ring configs are decided by Paxos. Earlier releases do not know a config that takes a leave back. They would drop it
+//! from a promise, and could then decide a second config for the same epoch. So every vote about it is a
+//! [`RingMessage::CancelVote`], which they refuse; Paxos tolerates lost messages. If the leave cannot be cancelled, the
+//! others complete it, and the member joins again.
 
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig};
 use memring_protocol::ring_message::{RingMessage, VoteStep};
 
-/// Whether this member is leaving.
 pub(super) fn is_leaving(config: &RingConfig, name: &NodeName) -> bool {
     config.member_named(name).is_some_and(|member| member.standing == MemberStatus::Leaving)
 }
 
 /// Whether the leave in `config` may be taken back by a proposal that `promises` voters have promised.
 ///
-/// A reader may count a node that takes over a partition in place of the leaving member, which is wrong if that node has not heard
-/// of the cancellation. This release does so only with one copy, earlier ones with any number. So all voters must prove by their
-/// promise that they are of this release, unless nobody takes anything over.
+/// During a leave, a reader may use the node that takes a partition over in place of the leaving member. That is wrong
+/// if the leave is cancelled and that node has not heard of it. Earlier releases read this way with any number of
+/// replicas, and this release only with one. So a cancellation needs several replicas and a promise from every voter,
+/// which proves its release. It is also safe if every voter holds every partition, so that none is taken over.
 pub(super) fn is_allowed(config: &RingConfig, promises: usize) -> bool {
     let voters = config.voters().count();
     voters <= usize::from(config.replicas) || (config.replicas > 1 && promises == voters)

@@ -1,4 +1,7 @@
 //! Pure functions on ring configs: the config after one move, and whether one config may follow another.
+//!
+//! A change takes two configs: one begins it, so that data is copied, and the next completes or aborts it. A member's
+//! *share* is its weight and zone, and its *slot* is its number, which is part of the stamps of its writes.
 
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{SLOTS_MAX, Slot};
@@ -12,7 +15,7 @@ pub(super) enum RingMove {
     Change(NodeName, Share),
     /// Others begin to copy a member's share.
     Leave(NodeName),
-    /// The ring begins to change to this number of replicas, one more or one less than it has. The member leads the move.
+    /// The ring begins to change to this number of replicas, one more or one less. The member leads the move.
     Replicas(NodeName, u8),
     /// The move is complete: the newcomer is in, the leaving member is out, or the new share counts.
     Complete,
@@ -76,12 +79,12 @@ pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
         MemberStatus::ChangingReplicas(replicas) => Some(RingMove::Replicas(name.clone(), *replicas)),
         MemberStatus::Active => None,
     }));
+    // The newcomer's slot depends on the proposer's `freed`, so any slot is accepted.
     let same_but_for_slot = |mut candidate: RingConfig| {
-        if let Some((candidate, proposed)) = newcomer.and_then(|newcomer| {
-            let candidate = candidate.members.iter_mut().find(|member| member.name == newcomer.name)?;
-            Some((candidate, newcomer))
-        }) {
-            candidate.slot = proposed.slot;
+        if let Some(newcomer) = newcomer
+            && let Some(member) = candidate.members.iter_mut().find(|member| member.name == newcomer.name)
+        {
+            member.slot = newcomer.slot;
         }
         candidate == *next
     };

@@ -1,7 +1,8 @@
 //! The ring keeper: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
 //!
 //! It is a pure state machine: members, messages and time come in, [`RingEffect`]s go out, and one seed determines all
-//! its choices. It knows nothing of copies: its owner reports when this node holds its share.
+//! its choices. Configs are numbered by *epoch*. The ring makes one *move* at a time, such as a join or a leave. A move
+//! is complete when the members hold their new *shares* of the data, which the keeper's owner reports.
 //!
 //! ```text
 //! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
@@ -121,7 +122,6 @@ pub enum RingEffect {
     Warn(String),
 }
 
-/// What is kept of a [`VisibleNode`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct GossipState {
     generation: u64,
@@ -228,7 +228,7 @@ impl RingKeeper {
         match message {
             RingMessage::Query { cluster } => self.on_query(from, &cluster, out),
             RingMessage::Config(config) => self.on_config(now, from, config, out),
-            RingMessage::Position { ring, epoch, synced } => self.on_here(from, ring, epoch, synced, out),
+            RingMessage::Position { ring, epoch, synced } => self.on_position(from, ring, epoch, synced, out),
             RingMessage::Join { cluster, share } => self.on_join(now, from, &cluster, share, out),
             RingMessage::OtherCluster { cluster } => self.on_other_cluster(from, &cluster, out),
             RingMessage::FoundProposal { cluster, ring } => self.on_found_proposal(now, from, &cluster, ring, out),
@@ -304,7 +304,6 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// Whether this node is a member of the ring that it knows.
     fn is_member(&self) -> bool {
         self.own_member().is_some()
     }
@@ -339,7 +338,6 @@ impl RingKeeper {
     }
 }
 
-/// A message to one node.
 fn send(to: &NodeName, message: RingMessage) -> RingEffect {
     RingEffect::Send { to: to.clone(), message }
 }

@@ -1,6 +1,7 @@
 //! Chooses the move that this node proposes next.
 //!
-//! The move in progress comes first, because there is one at a time. Then come removals, a change of this node's share,
+//! A *move* is one change of the ring, for which members copy data; the *mover* is the member that it concerns. There
+//! is one move at a time, so ending the one in progress comes first. Then come removals, a change of this node's share,
 //! newcomers, and a change of the number of replicas.
 
 use std::collections::BTreeSet;
@@ -29,8 +30,7 @@ const REPLACE_STOPPED_AFTER: Duration = Duration::from_secs(3);
 const REPLACE_FAILED_AFTER: Duration = Duration::from_secs(30);
 
 impl RingKeeper {
-    /// Sets the number of replicas that this node was explicitly started with. The ring changes to it once all members
-    /// were.
+    /// Sets this node's explicit `--replicas`. The ring changes to that number once all members were started with it.
     pub fn want_replicas(&mut self, replicas: Option<u8>) {
         self.replica_count.set_own(replicas);
     }
@@ -80,14 +80,15 @@ impl RingKeeper {
         if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
             return Some(RingMove::Abort);
         }
-        // A stopped member compares all its copies when it returns. Waiting for it helps only if it would get copies from a member
-        // that is about to go.
+        // A stopped member compares all its copies when it returns. So the move waits for it only if it would get
+        // copies from a member that is about to go.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
             !is_needed(name) && (is_absent(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
         let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
+        // Only the collectors receive every member's report that its copies are complete.
         (is_done && self.collectors().contains(&self.own.name)).then_some(RingMove::Complete)
     }
 

@@ -27,8 +27,8 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// Whether this node's proposals keep failing. That happens with a majority up, too: a member that has restarted votes only
-    /// after it has heard enough of the others.
+    /// Whether this node's proposals keep failing. That happens with a majority up, too: a member that has restarted
+    /// votes only after it has heard enough of the others.
     pub fn cannot_agree(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| {
             let is_proposing = ring.proposal.is_some() || ring.propose_at.is_some();

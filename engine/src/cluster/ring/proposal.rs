@@ -1,7 +1,7 @@
 //! A Paxos proposer's attempt to get the next config decided: the votes so far, and whether they are a majority.
 //!
-//! See Lamport, "Paxos Made Simple" (2001), section 2.2. A vote counts only while the generation that cast it is the
-//! latest known, because a voter that has restarted has forgotten it.
+//! See Lamport, "Paxos Made Simple" (2001), section 2.2. A voter forgets its votes when it restarts, which raises its
+//! *generation*. So a vote counts only while the generation that cast it is the latest known.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,6 @@ use crate::now::Mono;
 /// One attempt to decide the next config, with one ballot.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Proposal {
-    /// The ballot of this attempt.
     pub(super) ballot: RingBallot,
     /// What is proposed; `None` in phase 1.
     pub(super) value: Option<RingConfig>,
@@ -39,7 +38,6 @@ impl Vote {
 }
 
 impl Proposal {
-    /// Starts phase 1.
     pub(super) fn new(ballot: RingBallot, resend_at: Mono, give_up_at: Mono) -> Self {
         let (promises, accepts) = (BTreeMap::new(), BTreeMap::new());
         Self { ballot, value: None, resend_at, give_up_at, promises, accepts }
@@ -50,7 +48,6 @@ impl Proposal {
         self.promises.insert(from, Vote { generation, accepted });
     }
 
-    /// Records that a voter has accepted the proposal.
     pub(super) fn accept(&mut self, from: NodeName, generation: u64) {
         self.accepts.insert(from, Vote { generation, accepted: None });
     }
@@ -60,7 +57,6 @@ impl Proposal {
         self.votes().get(voter).is_some_and(|vote| vote.counts(voter, generations))
     }
 
-    /// Whether this phase has its majority.
     pub(super) fn has_majority(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
         voters.iter().filter(|voter| self.has_voted(voter, generations)).count() >= majority(voters.len())
     }

@@ -1,11 +1,11 @@
 //! When the ring changes its number of replicas: once all members were started with the same other number.
 //!
-//! Each such member reports its number to the ring's first member, which proposes the move. A member with the default number, or of
-//! an earlier release, reports nothing, and so prevents the change.
+//! Each such member reports its number to the ring's first member, which proposes the move. A member with the default
+//! number, or of an earlier release, reports nothing, and so prevents the change.
 //!
-//! A move adds or drops one replica. A node may still read by the old placement when others have completed the move, and only
-//! for a step of one does every old majority overlap every new one. Unlike other moves it never completes without a member: the only
-//! replica that stays could be the absent one, with an outdated copy.
+//! Each change adds or drops one replica. A node may still read from the old replicas when others have completed the
+//! change, and only for a step of one does every old majority overlap every new one. Unlike other ring changes, this
+//! one waits for every member, because the only replica that stays could be an absent one with an outdated copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

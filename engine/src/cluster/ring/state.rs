@@ -1,7 +1,8 @@
 //! What a node knows of its ring, and how decided configs spread.
 //!
 //! A decided config is sent to all members, and again to those that do not confirm it. Members also advertise their
-//! epoch to a few others, and a node with an older one gets the newer config.
+//! *epoch* (the config's number) to a few others, and a node with an older one gets the newer config. During a *move*,
+//! such as a join, that message also says whether the sender is *synced*: it has copied its new share of the data.
 //!
 //! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier
 //! releases. A member then logs an error. With `--rejoin-empty` a node that is alone in its ring leaves it for the
@@ -37,7 +38,6 @@ pub(super) const WATCH_GAP_MAX: Duration = Duration::from_secs(5);
 /// How many members, besides the moving one, collect the reports that copies are complete: two, so that one may fail.
 const COLLECTORS: usize = 2;
 
-/// What a node knows of its ring.
 pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
     /// Slots that the last config had and this one has not.
@@ -61,7 +61,7 @@ pub(super) struct RingState {
     pub(super) synced: BTreeSet<NodeName>,
     /// Members that gossip does not have as alive, and since when.
     pub(super) absent: BTreeMap<NodeName, Mono>,
-    /// Whether this node has withdrawn its request to leave. It lasts until one leave has ended.
+    /// Whether this node has withdrawn its request to leave. It is reset when the leave is aborted or completed.
     pub(super) stays: bool,
     announcement: Option<Announcement>,
 }
@@ -102,7 +102,6 @@ impl RingState {
         [proposal, announcement, self.propose_at, self.recover_at].into_iter().flatten().min()
     }
 
-    /// The members' known generations, by slot.
     pub(super) fn generations_by_slot(&self) -> Generations {
         let slot = |(name, generation): (&NodeName, &u64)| Some((self.config.member_named(name)?.slot, *generation));
         self.generations.iter().filter_map(slot).collect()
@@ -159,7 +158,7 @@ impl RingKeeper {
         }
     }
 
-    pub(super) fn on_here(
+    pub(super) fn on_position(
         &mut self,
         from: &NodeName,
         ring_id: RingId,
@@ -263,8 +262,7 @@ impl RingKeeper {
         out.push(RingEffect::Adopted(config));
     }
 
-    /// Sends a config that this node has made or decided to all nodes, and schedules resends to the members that do not
-    /// confirm it.
+    /// Sends a config that this node has made or decided to all nodes, and schedules resends until members confirm it.
     pub(super) fn announce(&mut self, now: Mono, message: RingMessage, out: &mut Vec<RingEffect>) {
         let waiting: BTreeSet<NodeName> = self.visible.keys().cloned().chain(self.other_members()).collect();
         out.extend(waiting.iter().map(|name| send(name, message.clone())));
@@ -396,8 +394,8 @@ impl RingKeeper {
     }
 
     pub(super) fn on_other_cluster(&mut self, from: &NodeName, cluster: &str, out: &mut Vec<RingEffect>) {
-        if let Some(seek) = &mut self.search {
-            seek.note_foreign_node(from);
+        if let Some(search) = &mut self.search {
+            search.note_foreign_node(from);
         }
         if self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(from.clone()) {
             let theirs: String = cluster.chars().take(LABEL_BYTES_MAX).collect();

@@ -1,18 +1,18 @@
 //! The ring that a minority continues as after `memring remove --force`.
 //!
-//! It has a new id, because the removed members may only be cut off and go on with the old one. The upper half of the new id is a
-//! hash of the old id and the lower half. So the other survivors recognize the successor in any config or message, and the
-//! wire format needs nothing new. Earlier releases see an unrelated ring.
+//! This *successor* has a new id, because the removed members may only be cut off and go on with the old one. The lower
+//! half of the new id is a salt, and the upper half is a hash of the old id and that salt. So the other survivors
+//! recognize the successor by its id alone, and the wire format needs nothing new. Earlier releases see an unrelated
+//! ring.
 
 use memring_protocol::key::Token;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember};
 
-/// A successor starts at a multiple of this epoch, at least this far ahead. Requests between nodes carry the epoch but not the
-/// ring id, so the two rings must not use the same numbers.
+/// A successor starts at a multiple of this epoch, at least this far ahead. Requests between nodes carry the epoch but
+/// not the ring id, so the two rings must not use the same numbers.
 const EPOCH_GAP: u64 = 1000;
 
-/// The first config of the successor. `generation` returns that of each survivor, and `None` for the members that are
-/// removed.
+/// The successor's first config. `generation` identifies each survivor's process, and is `None` for removed members.
 ///
 /// A move that was under way ends: a joining survivor becomes a member, and a leaving one stays. Survivors that are
 /// forced at the same time, and see the same members, make the same config.
@@ -34,19 +34,19 @@ pub(super) fn is_successor(earlier: RingId, later: RingId) -> bool {
     successor_id(earlier, later.0 as u32) == later
 }
 
-/// Whether a node with config `own` changes to `other`: it is a survivor, or it was no member. A removed member does not,
-/// because its ring may have acknowledged writes since.
+/// Whether a node with config `own` changes to `other`: it is a survivor, or it was no member. A removed member does
+/// not, because its ring may have acknowledged writes since.
 pub(super) fn follows(name: &NodeName, own: &RingConfig, other: &RingConfig) -> bool {
     is_successor(own.ring_id, other.ring_id) && (other.member_named(name).is_some() || own.member_named(name).is_none())
 }
 
-/// Whether a ring has come so far that it was forced, or at least not just founded.
+/// Whether the epoch is so high that the ring is a successor or an old ring, and was not just founded.
 pub(super) fn is_established(config: &RingConfig) -> bool {
     config.epoch.0 >= EPOCH_GAP
 }
 
-/// Whether copies made in the ring `earlier` count in `config`. Only the first config proves that its members are the survivors:
-/// in a later one the name may belong to a replacement.
+/// Whether copies made in the ring `earlier` count in `config`. Only the first config proves that its members are the
+/// survivors: in a later one the name may belong to a replacement.
 pub fn inherits_copies(earlier: RingId, config: &RingConfig) -> bool {
     is_successor(earlier, config.ring_id) && config.epoch.0.is_multiple_of(EPOCH_GAP)
 }

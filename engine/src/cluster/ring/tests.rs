@@ -610,8 +610,8 @@ fn chaos(seed: u64) -> World {
         world.start(KeeperConfig { rejoin_empty: true, ..config(joiner, true) });
     }
     world.loss_percent = 5 + 10 * (seed % 4);
-    // A restarted node that is cut off for longer than the silence founds a ring of its own, by design. In even seeds no
-    // split lasts that long and there must be one ring for ever; in odd seeds it gives way in the end.
+    // A restarted node that is cut off for longer than the silence founds a ring of its own, by design. In even seeds
+    // no split lasts that long and there must be one ring for ever; in odd seeds it gives way in the end.
     let split_max = if seed.is_multiple_of(2) { 6 * SECOND } else { u64::MAX };
     let mut split_at = 0;
     let mut gone = Vec::new();

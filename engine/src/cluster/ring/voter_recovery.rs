@@ -1,6 +1,7 @@
 //! Recovers a restarted voter's acceptor state from the other voters, before it votes again.
 //!
-//! Members track each other's generations, so that no vote of an earlier generation counts.
+//! Paxos on ring configs keeps promises in memory only, so a restart loses them. Each start has a higher *generation*,
+//! and members track each other's generations, so that no vote from before a restart counts.
 
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::{Generations, VoteStep};
@@ -51,11 +52,7 @@ impl RingKeeper {
         let Acceptor { promised, accepted } = ring.acceptor.clone();
         let may_vote = matches!(ring.voting_right, VotingRight::Voting { .. });
         let generations = ring.generations_by_slot();
-        out.push(vote(
-            ring,
-            from,
-            VoteStep::RecoverReply { generation: generation, may_vote, promised, accepted, generations },
-        ));
+        out.push(vote(ring, from, VoteStep::RecoverReply { generation, may_vote, promised, accepted, generations }));
     }
 
     pub(super) fn on_voter_reply(
@@ -68,8 +65,8 @@ impl RingKeeper {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
         let generation = generations.iter().find(|(of, _)| Some(*of) == slot).map(|(_, generation)| *generation);
-        if let (VotingRight::Recovering(recovery), Some(generation), true) =
-            (&mut ring.voting_right, generation, requester == self.generation)
+        if let (VotingRight::Recovering(recovery), Some(generation)) = (&mut ring.voting_right, generation)
+            && requester == self.generation
         {
             recovery.record(from.clone(), VoterReply { generation, acceptor });
             self.finish_voter_recovery();
