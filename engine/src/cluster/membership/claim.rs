@@ -5,8 +5,10 @@
 //! the name with a later generation, and the others refuse the earlier process from then on. When that process wakes,
 //! it is notified, queries the later one, and yields by the same rule.
 //!
-//! Two processes with one name are distinguished by their addresses, because an address has one process at a time. This
-//! works with nodes of earlier releases too, which answer a newcomer as usual.
+//! A *generation* numbers the identities that have used a name, and `a.win_addr_conflict(b)` means that `a` is the
+//! later one. A *rival* has the same name at another address. The same address means an earlier run of this node,
+//! because an address has one process at a time. A query is an ordinary `Hello`, so earlier releases answer it too. A
+//! *host* is a node that has answered, and its *remarks* are the flags on its `Welcome`.
 //!
 //! ```text
 //! claiming ── others know no holder, or an earlier generation at this address ──► held
@@ -34,8 +36,8 @@ const QUERY_PERIOD: Duration = Duration::from_millis(250);
 /// The timeout is counted in queries, because a node that was paused between two of them could receive no reply.
 const QUERIES_MAX: u32 = (TAKEOVER_TIMEOUT.as_millis() / QUERY_PERIOD.as_millis()) as u32;
 
-/// From this query on, a report by others that they hear the holder counts: it then refers to the time since the first
-/// query.
+/// From this query on, another node's report that it has recently heard the holder counts as an answer. An earlier
+/// report could refer to a packet from before the first query.
 const INDIRECT_REPORTS_FROM: u32 = (HEARD_WITHIN.as_millis() / QUERY_PERIOD.as_millis()) as u32 + 3;
 
 /// If only newcomers answer, who may not know the name yet, the others get this time to answer.
@@ -44,14 +46,13 @@ const NEWCOMERS_WAIT: Duration = Duration::from_millis(200);
 /// How long a node is a newcomer after it has acquired its name. By then gossip has brought it all members.
 const NEW_FOR: Duration = Duration::from_secs(1);
 
-/// How far the generation of a process is above that of the one whose name it takes, which may raise its own several
-/// times before it learns of this.
+/// How far a process raises its generation above that of the rival whose name it takes. The rival may raise its own
+/// generation several times before it learns of the takeover.
 const TAKEOVER_GENERATIONS: u64 = 1000;
 
 /// How many answering nodes are remembered until the name is held. This node finds the others through them.
 const HOSTS_MAX: usize = 8;
 
-/// The state of this node's name.
 #[derive(Debug, Default)]
 pub(super) struct NameClaim {
     held_since: Option<Mono>,
@@ -70,7 +71,6 @@ struct NameConflict {
 }
 
 impl NameClaim {
-    /// Whether this process has the name.
     pub(super) fn is_held(&self) -> bool {
         self.held_since.is_some()
     }
@@ -91,7 +91,7 @@ impl NameClaim {
 }
 
 impl Membership {
-    /// Answers a packet that arrives before this node holds its name, with nothing but a query for the holder.
+    /// Handles a packet that arrives before this node holds its name: only asks the sender who holds it.
     pub(super) fn on_contact_before_claim(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.claim.hosts.is_empty() {
             self.query_own_address(out);
@@ -106,7 +106,7 @@ impl Membership {
         }
     }
 
-    /// Handles this node's own query.
+    /// Handles the return of this node's own query, which proves that no other process has its address.
     pub(super) fn on_echo(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.owns_address = true;
         let earlier = self.claim.conflict.as_ref().map(|conflict| conflict.holder.clone());
@@ -240,9 +240,9 @@ impl Membership {
         self.claim.conflict = None;
         self.timers.disarm(&TimerKind::Claim);
         let is_rival = previous.is_rival_of(&self.me);
-        let least = previous.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
-        let outranks = self.me.win_addr_conflict(previous) && (!is_rival || Some(self.me.generation) >= least);
-        if let Some(generation) = least.filter(|_| !outranks) {
+        let generation_min = previous.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
+        let outranks = self.me.win_addr_conflict(previous) && (!is_rival || Some(self.me.generation) >= generation_min);
+        if let Some(generation) = generation_min.filter(|_| !outranks) {
             self.set_generation(now, generation, out);
         }
         if self.claim.is_held() {

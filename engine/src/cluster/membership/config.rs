@@ -68,7 +68,6 @@ const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(10).expect("not zero");
 
 impl MembershipConfig {
-    /// Converts these settings to foca's.
     pub(super) fn to_foca(&self) -> foca::Config {
         let every = |frequency, members| Some(foca::PeriodicParams { frequency, num_members: members });
         foca::Config {

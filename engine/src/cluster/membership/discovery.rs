@@ -1,7 +1,10 @@
 //! Tracks the addresses that `--join` resolves to, which process answers at each, and when an answer can be trusted.
 //!
-//! A stale DNS name can resolve to an address that a node of another cluster has just taken over. That cluster may have
-//! the same cluster name and node names, so only time and the text of `--join` distinguish the two.
+//! A stale DNS name can resolve to an address that a node of another cluster has just taken over, and that cluster may
+//! use the same names. So an answer through a DNS name is trusted soon only if the name has one address or the other
+//! node has the same `--join`, and no other address leads to a different ring. Otherwise the name must lead to the same
+//! process for longer than DNS caches last. A node whose own `--join` leads nowhere also accepts an *invitation*: an
+//! answer from a ring that lists it as a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -49,7 +52,6 @@ pub struct JoinList {
     pub digest: u64,
 }
 
-/// The latest answer from an address.
 #[derive(Clone, Debug)]
 pub(super) struct ProbeAnswer {
     pub(super) probe: Probe,
@@ -66,7 +68,6 @@ impl ProbeAnswer {
     }
 }
 
-/// The addresses of `--join` and their answers.
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
     /// `None` without `--join`.
@@ -95,7 +96,6 @@ impl Discovery {
         self.own.retain(|address| self.addresses.contains_key(address));
     }
 
-    /// The present list with one more address.
     pub(super) fn list_with(&self, address: SocketAddr) -> JoinList {
         let known = self.addresses.iter().map(|(address, kind)| (*address, *kind));
         let addresses = [(address, JoinKind::Address)].into_iter().chain(known).collect();

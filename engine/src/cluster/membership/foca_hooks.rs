@@ -1,4 +1,5 @@
-//! foca's callbacks: they collect the packets and timers that it requests, and pass its rumours to the roster.
+//! Callbacks of the gossip library foca: they collect its packets and timers, and pass *rumours* (failure reports and
+//! goodbyes, which travel in its packets) to the roster of members.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! The handshake by which nodes that know only addresses meet, and how a node supersedes an earlier generation of
-//! itself.
+//! The handshake by which nodes that know only addresses meet, and how a node supersedes an earlier run of itself.
 //!
-//! foca can announce itself only to an identity. So a node greets an address with a `Hello`, the process there replies
-//! with its identity in a `Welcome`, and foca continues from that. The server resolves names and passes addresses in.
+//! foca, the gossip library, can announce itself only to an identity: a name, an address and a *generation*, which
+//! rises with each restart. So a node greets an address with a `Hello`, and the process there (the *host*) replies with
+//! its identity in a `Welcome`. That also names the known holder of the greeter's name, to detect duplicates.
 
 use std::net::SocketAddr;
 
@@ -83,6 +83,7 @@ impl Membership {
         }
     }
 
+    /// Like the other packet handlers, this returns false if the packet counts as refused.
     pub(super) fn on_hello(
         &mut self,
         now: Mono,
@@ -94,7 +95,7 @@ impl Membership {
             self.on_echo(now, out);
             return true;
         }
-        let (yours, remarks) = if greeter.name == self.me.name {
+        let (known_as, remarks) = if greeter.name == self.me.name {
             // Two processes with one name meet. This is one of them.
             (Some(self.me.clone()), PacketFlags::default())
         } else {
@@ -102,11 +103,11 @@ impl Membership {
             roster.note_heard(now, greeter);
             roster.describe_holder(now, &greeter.name)
         };
-        if let Some(holder) = yours.as_ref().filter(|holder| holder.is_rival_of(greeter)) {
+        if let Some(holder) = known_as.as_ref().filter(|holder| holder.is_rival_of(greeter)) {
             // Query the holder, so that the sender gets newer information with its next query.
             self.send_hello(holder.peer, out);
         }
-        let welcome = Packet::Welcome { from: self.me.clone(), known_as: yours };
+        let welcome = Packet::Welcome { from: self.me.clone(), known_as };
         self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.resolves_only_to_self()), out);
         if !self.claim.is_held() && greeter.name != self.me.name {
             self.on_contact_before_claim(greeter.peer, out);
@@ -118,7 +119,7 @@ impl Membership {
         &mut self,
         now: Mono,
         host: NodeId,
-        yours: Option<NodeId>,
+        known_as: Option<NodeId>,
         remarks: PacketFlags,
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
@@ -130,7 +131,7 @@ impl Membership {
             return true;
         }
         self.roster.lock().note_heard(now, &host);
-        let holder = yours.filter(|holder| holder.name == self.me.name);
+        let holder = known_as.filter(|holder| holder.name == self.me.name);
         if !self.on_claim_reply(now, &host, holder.as_ref(), remarks, out) {
             return true;
         }
@@ -163,7 +164,6 @@ impl Membership {
         }
     }
 
-    /// Changes this node's identity to a later generation.
     pub(super) fn set_generation(&mut self, now: Mono, generation: u64, out: &mut Vec<MembershipEffect>) {
         let mut output = FocaOutput::default();
         let later = NodeId { generation, ..self.me.clone() };

@@ -1,7 +1,7 @@
 //! The ring that this node's packets are tagged with, and which tags it accepts.
 //!
-//! Earlier releases refuse a packet with a tag. So an address whose release is unknown gets each packet twice, with and
-//! without the tag, and a receiver that knows tags ignores the second.
+//! A gossip packet's *tag* names the sender's ring, so that rings ignore each other. Earlier releases refuse tagged
+//! packets. So an address whose release is unknown gets both forms, and a receiver that knows tags ignores the second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ const RELEASES_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct RingIdentity {
     tag: RingTag,
-    /// The ring whose nodes have continued as this one, with their items.
+    /// The ring's earlier id, if it has continued under a new one after a forced removal.
     predecessor: Option<RingId>,
     config: Option<Arc<RingConfig>>,
     /// The member through which this node has chosen the ring, and when, until the config arrives.

@@ -1,4 +1,6 @@
-//! Handles incoming gossip packets: checks which ring they belong to, and filters what is passed to foca.
+//! Handles incoming gossip packets: checks the ring in their *tag*, and filters what reaches foca, the SWIM library.
+//!
+//! A *rival* is another process with this node's name. The handlers return false if the packet counts as refused.
 
 use std::net::SocketAddr;
 
@@ -45,7 +47,7 @@ impl Membership {
                 self.roster.lock().note_heard(now, &from);
                 self.on_welcome(now, from, known_as, PacketFlags::of(bytes), out)
             }
-            Packet::Suspicion { of, incarnation } => self.on_doubt(now, of, incarnation, out),
+            Packet::Suspicion { of, incarnation } => self.on_suspicion(now, of, incarnation, out),
             // These are valid only with a tag.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
         };
@@ -54,7 +56,7 @@ impl Membership {
         self.packets_refused += u64::from(!is_accepted);
     }
 
-    /// Handles the packets that concern rings. True for any other packet of this node's own ring.
+    /// Handles packets of or about other rings. Returns true if the packet is left for the caller to handle.
     fn filter_by_ring(
         &mut self,
         now: Mono,
@@ -83,9 +85,7 @@ impl Membership {
     }
 
     fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
-        let (Ok(summary), Ok(body)) = (GossipSummary::parse(body), truncate(body)) else {
-            return false;
-        };
+        let (Ok(summary), Ok(body)) = (GossipSummary::parse(body), truncate(body)) else { return false };
         if !self.claim.is_held() {
             self.on_contact_before_claim(summary.sender.peer, out);
             return true;
@@ -94,7 +94,7 @@ impl Membership {
             return true;
         }
         if let Some(rival) = later_rival(&self.me, &summary.mentioned) {
-            // foca would declare the other process as failed to everyone.
+            // Keep the packet from foca, which would tell everyone that the rival has failed.
             self.start_conflict(now, rival, out);
             return true;
         }
@@ -138,7 +138,7 @@ impl Membership {
         known + named.filter(|name| roster.id_of(name).is_none()).count() <= MEMBERS_MAX
     }
 
-    fn on_doubt(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
+    fn on_suspicion(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
         if of != *self.me() {
             // The suspicion may be about an earlier generation.
             return true;

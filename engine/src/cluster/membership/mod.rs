@@ -1,13 +1,13 @@
-//! Membership: which nodes are alive. It is SWIM as implemented by foca (Das et al., 2002; suspicion as in their
-//! section 4.2).
+//! Membership: which nodes are alive. It is SWIM with suspicion (Das et al., 2002, section 4.2), as implemented by
+//! foca.
 //!
 //! foca probes, suspects and gossips. This state machine adds what a cache cluster needs. A failure counts only if two
 //! members report it. Nodes greet addresses before they know names. A suspect that sends a packet is notified of the
 //! suspicion, so that it can refute it. A node that stops announces it. Packets are tagged with their ring, and those
 //! of other rings are ignored.
 //!
-//! Packets and time come in, and effects go out. Membership never changes the ring: a failed member stays a member
-//! until the ring removes it.
+//! Packets and time come in, and effects go out. A failed member stays in the ring until the ring removes it. A node's
+//! *generation* rises when it restarts or has been declared as failed; the later generation of a name wins.
 //!
 //! ```text
 //! on_packet, on_timer ──► foca ──► FocaOutput ──► apply_foca_output ──► MembershipEffect
@@ -240,9 +240,7 @@ impl Membership {
     /// it again.
     pub fn forget(&mut self, now: Mono, name: &NodeName, out: &mut Vec<MembershipEffect>) {
         let known = self.roster.lock().id_of(name).cloned();
-        let Some(id) = known.filter(|id| !self.roster.lock().is_active(&id.name)) else {
-            return;
-        };
+        let Some(id) = known.filter(|id| !self.roster.lock().is_active(&id.name)) else { return };
         let mut output = FocaOutput::default();
         let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut output);
         self.roster.lock().remove(&id.name);
@@ -282,8 +280,7 @@ impl Membership {
         self.arm_forget();
     }
 
-    /// Sets foca's timers, sends its packets, copies its member list, and reports changes. Call it after every call of
-    /// foca.
+    /// Sets foca's timers, sends its packets, copies its member list and reports changes. Follows every call of foca.
     fn apply_foca_output(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
         for (after, timer) in output.timers.drain(..) {
             self.arm_foca(now.after(after), timer);
@@ -310,14 +307,13 @@ impl Membership {
 
     fn arm_foca(&mut self, at: Mono, timer: foca::Timer<NodeId>) {
         match (TimerKind::of(&timer), &timer) {
-            (Some(slot), foca::Timer::ChangeSuspectToDown { .. }) => self.suspect(slot, at, timer),
-            (Some(slot), _) => self.timers.arm(slot, at, Some(timer)),
+            (Some(kind), foca::Timer::ChangeSuspectToDown { .. }) => self.suspect(kind, at, timer),
+            (Some(kind), _) => self.timers.arm(kind, at, Some(timer)),
             (None, _) => {}
         }
     }
 
-    /// Updates the roster from foca's list. Returns the identity in that list with this node's own name, if there is
-    /// one.
+    /// Updates the roster from foca's list. Returns any identity in that list that has this node's own name.
     fn sync_roster(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) -> Option<NodeId> {
         let mut roster = self.roster.lock();
         let mut rival = None;
@@ -357,7 +353,8 @@ impl Membership {
         self.send_with(to, packet, PacketFlags::default(), out);
     }
 
-    /// Sends a packet in each form that the process at the address may need. A greeting is meant for whichever process is there.
+    /// Sends a packet with a ring tag, without one for earlier releases, or both if the receiver's release is unknown.
+    /// A `Hello` always goes both ways, because a new process may have the address.
     fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let knows_tags = self.releases.knows_tags(to).filter(|_| !matches!(packet, Packet::Hello(_)));
         if knows_tags != Some(false) {

@@ -23,6 +23,7 @@ pub(super) fn truncate(body: &[u8]) -> Result<Cow<'_, [u8]>, GossipError> {
     {
         for decoded in 0..count {
             let end = GOSSIP_BYTES_MAX - rest.len();
+            // The limit cuts through this update: keep those before it, and correct their count.
             if GossipCodec.decode_member(&mut rest).is_err() {
                 kept[count_at..][..2].copy_from_slice(&decoded.to_be_bytes());
                 kept.truncate(end);

@@ -1,7 +1,8 @@
 //! Packets between rings: how a node finds its ring through `--join`, ignores other rings, and notices a split.
 //!
-//! Gossip is accepted only within a ring. Probes cross rings, and change nothing in the receiver's membership. This
-//! module only decides on a merge; the control thread carries it out.
+//! Gossip is accepted only within a ring. A *probe* crosses rings: it asks which ring is at an address, and changes no
+//! membership. Members add a *report* on their ring to probes and replies. From two reports each side computes whether
+//! it should *merge*: give up its ring and items, and join the other. The control thread carries that out.
 //!
 //! ```text
 //! no ring ── trusted answer to a probe ──► ring chosen ── name claimed, config received ──► in the ring
@@ -34,13 +35,12 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 /// How many members are notified in each period that `--join` leads to another ring.
 const NOTICE_FANOUT: usize = 3;
 
-/// The state that this node needs to merge rings.
 #[derive(Debug, Default)]
 pub(super) struct MergeState {
     pub(super) rejoin_empty: bool,
     /// This node's time at the zero of its monotonic clock, in unix milliseconds.
     time_base_ms: u64,
-    /// A ring that another member has reached for [`MERGE_AFTER`], and when that member reported it.
+    /// A ring that another member's `--join` has led to for [`MERGE_AFTER`], and when that member reported it.
     notice: Option<(RingId, Mono)>,
     notices_sent: usize,
     /// The last ring that this node has left, so that it can notify that ring's remaining nodes.
@@ -82,7 +82,7 @@ impl Membership {
         self.discovery.all_answers().filter(is_untrusted).map(|answer| &answer.probe.from)
     }
 
-    /// The other rings that `--join` leads to. A single answer does not count: a node that returns founds a ring for a moment.
+    /// The other rings that `--join` leads to. One answer is not enough: a returning node founds a ring for a moment.
     pub fn other_rings(&self) -> Vec<OtherRing> {
         let own = self.identity.ring_tag().ring;
         let mut rings: BTreeMap<RingId, OtherRing> = BTreeMap::new();
@@ -102,7 +102,7 @@ impl Membership {
         rings.into_values().collect()
     }
 
-    /// Whether a member of a ring other than this node's has answered through `--join`, or a chosen ring's config is awaited.
+    /// Whether a member of another ring has answered through `--join`, or a chosen ring's config is awaited.
     pub fn sees_another_ring(&self) -> bool {
         let own = self.identity.ring_tag().ring;
         self.identity.chosen_member().is_some()
@@ -131,7 +131,7 @@ impl Membership {
         let targets: BTreeSet<SocketAddr> =
             self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
         targets.into_iter().for_each(|address| self.send_probe(now, address, out));
-        // The member that reaches the other ring may not be one that the other ring reaches.
+        // Tell the other members, because the other ring's probes may arrive at one of them and not at this node.
         let is_due = |answer: &&ProbeAnswer| self.discovery.reached_for(answer) >= MERGE_AFTER;
         if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(ProbeAnswer::ring) {
             let rotation = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
@@ -221,7 +221,8 @@ impl Membership {
         }
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
         if is_trusted && theirs.report.listed != RingListing::No && self.has_just_founded_alone(now) {
-            // A node without `--join` founds a ring at every start, which must not cost its ring the cache.
+            // This node has restarted and returns to its ring. Without `--join` that is routine, and must not flush the
+            // ring.
             let flush = if self.discovery.join_digest().is_none() { MergeFlush::Never } else { MergeFlush::IfWritten };
             out.push(merge(&theirs, probe, flush));
         } else if is_trusted && own.yields_to(&theirs) {
@@ -299,6 +300,7 @@ impl Membership {
         own.map(|answer| self.discovery.reached_for(answer)).chain(notice.map(|_| MERGE_AFTER)).max()
     }
 
+    /// Whether this ring has a member with the node's name and address, or an absent one with its name.
     fn listing_of(&self, node: &NodeId) -> RingListing {
         if self.identity.ring_config().is_none_or(|config| config.member_named(&node.name).is_none()) {
             return RingListing::No;

@@ -1,7 +1,7 @@
-//! This node's view of every other member: a copy of foca's list, plus the failure reports and goodbyes that foca
-//! cannot hold.
+//! This node's view of the other members: a copy of the gossip library foca's list, plus failure reports and goodbyes.
 //!
-//! It has at most as many members as foca's list, which `Membership` limits.
+//! A member's *generation* rises when it restarts, and its *incarnation* when it refutes a suspicion. A failure report
+//! counts only for the pair that it names. A *goodbye* announces a planned stop. `Membership` limits the list's size.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +30,6 @@ pub struct MemberView {
 /// How many reporters of one suspect are remembered. Two decide; the others are kept in case reporters fail.
 const REPORTERS_MAX: usize = 16;
 
-/// A member's state in foca's list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Liveness {
     Alive,
@@ -43,7 +42,6 @@ struct RosterEntry {
     id: NodeId,
     incarnation: u16,
     liveness: Liveness,
-    /// Since when it is down.
     down_since: Mono,
     /// The last state that was reported.
     reported: MemberState,
@@ -82,7 +80,6 @@ impl RosterEntry {
     }
 }
 
-/// All known nodes except this one.
 #[derive(Debug)]
 pub(super) struct Roster {
     me: NodeName,
@@ -156,9 +153,7 @@ impl Roster {
         reporter: &NodeName,
         is_own: bool,
     ) -> bool {
-        let Some(known) = self.members.get_mut(subject) else {
-            return false;
-        };
+        let Some(known) = self.members.get_mut(subject) else { return false };
         known.has_late_report |= known.liveness == Liveness::Down && generation == known.id.generation;
         if known.liveness == Liveness::Down || generation != known.id.generation || incarnation < known.incarnation {
             return false;
@@ -200,12 +195,9 @@ impl Roster {
         is_new.then(|| (known.id.clone(), known.state()))
     }
 
-    /// Whether enough members report this incarnation of a suspect: `required`, or all that can report if those are
-    /// fewer.
+    /// Whether `required` members report this incarnation of a suspect, or all that can report if those are fewer.
     pub(super) fn is_confirmed(&self, suspect: &NodeId, incarnation: u16, required: usize) -> bool {
-        let Some(known) = self.members.get(&suspect.name) else {
-            return false;
-        };
+        let Some(known) = self.members.get(&suspect.name) else { return false };
         let others = self.members.values().filter(|other| other.liveness != Liveness::Down && other.id != *suspect);
         let needed = required.min(1 + others.count());
         let reports = &known.reports;
@@ -215,7 +207,7 @@ impl Roster {
         1 + if counts { by_others } else { 0 } >= needed
     }
 
-    /// Returns the members that have been down for at least `age` and that another member has since reported as suspects.
+    /// Takes the members that have been down for at least `age`, and that another member still reports as suspects.
     pub(super) fn take_late_reports(&mut self, now: Mono, age: Duration) -> Vec<(NodeId, u16)> {
         let mut reported = Vec::new();
         for known in self.members.values_mut() {
@@ -234,7 +226,6 @@ impl Roster {
         })
     }
 
-    /// Records that a packet from this process has arrived.
     pub(super) fn note_heard(&mut self, now: Mono, id: &NodeId) {
         if let Some(known) = self.members.get_mut(&id.name).filter(|known| !known.id.is_rival_of(id)) {
             known.heard_at = Some(now);
@@ -250,7 +241,6 @@ impl Roster {
         (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !has_left))
     }
 
-    /// The known identity with this name.
     pub(super) fn id_of(&self, name: &NodeName) -> Option<&NodeId> {
         self.members.get(name).map(|known| &known.id)
     }
@@ -260,7 +250,6 @@ impl Roster {
         self.members.get(name).is_some_and(|known| known.liveness != Liveness::Down)
     }
 
-    /// Forgets a member.
     pub(super) fn remove(&mut self, name: &NodeName) {
         self.members.remove(name);
     }
@@ -282,7 +271,6 @@ impl Roster {
         down.map(|known| (&known.id, known.down_since))
     }
 
-    /// The members that are not down.
     pub(super) fn active(&self) -> impl Iterator<Item = &NodeId> {
         self.members.values().filter(|known| known.liveness != Liveness::Down).map(|known| &known.id)
     }

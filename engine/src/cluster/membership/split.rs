@@ -1,7 +1,7 @@
 //! Decides when two rings of one cluster merge, and which of them remains.
 //!
-//! The nodes of the other ring drop their items and join the remaining one as new nodes. If clients have written to
-//! their ring, they also flush the remaining one, because it may hold what those clients have overwritten or deleted.
+//! The nodes of the dissolved ring drop their items and join the remaining ring as new nodes. If clients have written
+//! to the dissolved ring, the remaining one is flushed, because it may hold what they have overwritten or deleted.
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -55,7 +55,6 @@ pub struct OtherRing {
     pub mutual: bool,
 }
 
-/// One of two rings that have met.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MergeSide {
     pub(super) id: RingId,

@@ -108,9 +108,7 @@ impl World {
     }
 
     fn act(&mut self, node: usize, act: impl FnOnce(&mut Membership, Mono, &mut Vec<MembershipEffect>)) {
-        let Some(machine) = self.nodes[node].machine.as_mut() else {
-            return;
-        };
+        let Some(machine) = self.nodes[node].machine.as_mut() else { return };
         let mut effects = Vec::new();
         act(machine, self.now, &mut effects);
         for effect in effects {

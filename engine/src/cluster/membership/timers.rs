@@ -1,7 +1,7 @@
 //! The timer queue of membership.
 //!
 //! There is at most one timer of each kind, and a new one replaces it, so timers cannot pile up whatever peers do. That
-//! is correct for foca, because its timers of an earlier connection have an old token and do nothing.
+//! is correct for foca, the gossip library, which would ignore a replaced timer because of its outdated token.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ use memring_protocol::ring::NodeName;
 
 use crate::now::Mono;
 
-/// The purpose of a timer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum TimerKind {
     Probe,
@@ -43,7 +42,6 @@ impl TimerKind {
     }
 }
 
-/// A timer that is due.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct DueTimer {
     /// When it was due, which may be a while ago.
@@ -56,7 +54,6 @@ pub(super) struct DueTimer {
 /// The deadline, then the order of arming, so that runs are deterministic.
 type QueueKey = (Mono, u64);
 
-/// All timers of one `Membership`.
 #[derive(Debug, Default)]
 pub(super) struct MembershipTimers {
     queue: BTreeMap<QueueKey, TimerKind>,
@@ -74,20 +71,17 @@ impl MembershipTimers {
         self.armed.insert(kind, (key, timer));
     }
 
-    /// Cancels the timer of a kind.
     pub(super) fn disarm(&mut self, kind: &TimerKind) {
         if let Some((key, _timer)) = self.armed.remove(kind) {
             self.queue.remove(&key);
         }
     }
 
-    /// Cancels all timers.
     pub(super) fn clear(&mut self) {
         self.queue.clear();
         self.armed.clear();
     }
 
-    /// The number of armed timers.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         debug_assert_eq!(self.queue.len(), self.armed.len(), "each armed timer is queued");
@@ -99,7 +93,6 @@ impl MembershipTimers {
         self.armed.get(kind).map(|((at, _), timer)| (*at, timer.as_ref()))
     }
 
-    /// When the next timer is due.
     pub(super) fn next(&self) -> Option<Mono> {
         self.queue.keys().next().map(|(at, _)| *at)
     }

@@ -1,7 +1,7 @@
 //! Decides when a suspect counts as failed: once two members report it.
 //!
-//! foca hands out the timer that ends a suspicion, so the timer can be held back until the reports have arrived. A node
-//! that was paused past a verdict waits for one more probe period before it decides.
+//! foca, the gossip library, would declare a suspect as down when a timer fires: the *verdict*. This module holds that
+//! timer back until the reports have arrived. A suspect refutes by raising its *incarnation*, which voids the reports.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -26,9 +26,7 @@ impl Membership {
         };
         let token = *token;
         let is_lost = |member: &&Member<NodeId>| member.id().peer == peer && member.state() == State::Alive;
-        let Some(member) = self.foca.iter_members().find(is_lost).cloned() else {
-            return;
-        };
+        let Some(member) = self.foca.iter_members().find(is_lost).cloned() else { return };
         let (member_id, incarnation) = (member.id().clone(), member.incarnation());
         let suspected = Member::new(member_id.clone(), incarnation, State::Suspect);
         let mut output = FocaOutput::default();
@@ -41,9 +39,7 @@ impl Membership {
 
     /// Reports to the others that this node's own probe has failed, and arms the timer for the verdict.
     pub(super) fn suspect(&mut self, kind: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
-        let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer else {
-            return;
-        };
+        let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer else { return };
         let report = Rumour::Report {
             subject: member_id.name.clone(),
             generation: member_id.generation,
@@ -72,9 +68,7 @@ impl Membership {
     /// Handles the timer at which foca would count a suspect as down. It is passed on only once enough members report
     /// the same incarnation.
     pub(super) fn on_verdict_due(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
-        let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else {
-            return;
-        };
+        let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else { return };
         let (is_suspect, is_confirmed) = {
             let roster = self.roster.lock();
             (
@@ -87,8 +81,7 @@ impl Membership {
             return;
         }
         if now.since(due.at) > self.config.probe_rtt {
-            // This node was paused. The suspect's refutation may be waiting in the socket, so read first and decide
-            // later.
+            // This node was paused, and the suspect's refutation may be waiting in the socket. Decide later.
             self.timers.arm(due.kind, now.after(self.config.probe_period), due.timer);
         } else if is_confirmed {
             self.fire_foca_timer(now, due, out);
