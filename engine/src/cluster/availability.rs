@@ -90,7 +90,6 @@ pub struct RingSnapshot<'a> {
     pub level: Level,
 }
 
-/// Totals over all partitions and the ring's voters.
 #[derive(Default)]
 struct QuorumTotals {
     without_quorum: usize,

@@ -38,12 +38,10 @@ const SAMPLING_TIME: Duration = Duration::from_millis(300);
 /// How long a starting node waits for the clock of a visible node that does not answer.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The latest sample of one node's clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct ClockSample {
     base_ms: u64,
-    /// The base of its wall clock.
-    wall_ms: u64,
+    wall_base_ms: u64,
     /// Whether this is the cluster's time, and not only that node's own clock.
     is_synchronized: bool,
     rtt_ms: u64,
@@ -56,7 +54,7 @@ impl ClockSample {
         let by_delays_ms = (self.rtt_ms + before.rtt_ms) / 2 + 1;
         self.is_synchronized != before.is_synchronized
             || self.base_ms.abs_diff(before.base_ms) > by_delays_ms
-            || self.wall_ms.abs_diff(before.wall_ms) > by_delays_ms
+            || self.wall_base_ms.abs_diff(before.wall_base_ms) > by_delays_ms
     }
 }
 
@@ -98,7 +96,7 @@ impl PeerClocks {
         let rtt_ms = now.since(sent).as_millis() as u64;
         let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
         let ReportedClocks { time, wall, is_synchronized } = *reported;
-        let sample = ClockSample { base_ms: base(time), wall_ms: base(wall), is_synchronized, rtt_ms, at: now };
+        let sample = ClockSample { base_ms: base(time), wall_base_ms: base(wall), is_synchronized, rtt_ms, at: now };
         let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !sample.differs_from(known));
         if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {
             self.samples.insert(name.clone(), sample);
@@ -168,7 +166,7 @@ impl PeerClocks {
     /// The clients' wall clock is the median of the nodes' wall clocks. With two in the middle it is the value between
     /// them that is nearest to cluster time, so that one of two nodes cannot move it alone.
     pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
-        let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_ms).chain([own]).collect();
+        let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_base_ms).chain([own]).collect();
         walls.sort_unstable();
         let (count, middle) = (walls.len(), walls.len() / 2);
         let agreed = base.clamp(walls[(count - 1) / 2], walls[middle]);
@@ -180,7 +178,7 @@ impl PeerClocks {
     pub fn note_suspended(&mut self, millis: u64) {
         for sample in self.samples.values_mut() {
             sample.base_ms = sample.base_ms.saturating_add(millis);
-            sample.wall_ms = sample.wall_ms.saturating_add(millis);
+            sample.wall_base_ms = sample.wall_base_ms.saturating_add(millis);
         }
     }
 
@@ -355,7 +353,7 @@ mod tests {
         let mut clocks = heard(&[0], true);
         let corrected = ReportedClocks { wall: UnixMillis(OWN + 2000 - HOUR_MS), ..shown(OWN + 2000, true) };
         clocks.record(&name(1), &corrected, Mono(1_900_000), Mono(2_100_000));
-        assert_eq!(clocks.samples[&name(1)].wall_ms, OWN - HOUR_MS);
+        assert_eq!(clocks.samples[&name(1)].wall_base_ms, OWN - HOUR_MS);
         assert_eq!(clocks.samples[&name(1)].base_ms, OWN);
     }
 

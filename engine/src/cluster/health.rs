@@ -41,7 +41,6 @@ pub enum Trust {
     Silent,
 }
 
-/// The state of an open breaker.
 #[derive(Clone, Copy, Debug)]
 struct OpenBreaker {
     since: Mono,
@@ -58,7 +57,6 @@ pub struct PeerHealth {
     waiting_since: Option<Mono>,
     last_ping: Option<Mono>,
     open: Option<OpenBreaker>,
-    /// When the breaker last closed.
     closed_at: Option<Mono>,
     relapses: u32,
     trips: u64,

@@ -1,9 +1,10 @@
 //! A leader's quorum lookup of one key: collects what the other replicas hold, and decides what that proves.
 //!
-//! Replicas evict, so a missing key does not prove that it was never written. A replica is a *witness* for a version if
-//! it cannot have stored a newer one: it holds that version or an older one, or it lacks the key and has neither
-//! evicted nor flushed up to that version. Every acknowledged write was stored on a majority. So if the witnesses
-//! overlap every majority, no newer write was acknowledged.
+//! Replicas evict, so a missing key does not prove that it was never written. A replica's *eviction mark* covers all
+//! versions that it has evicted or flushed from the partition. The replica is a *witness* for a version if it cannot
+//! have stored a newer one: it holds that version or an older one, or it lacks the key and its mark does not cover the
+//! version. Every acknowledged write was stored on a majority. So if the witnesses overlap every majority, no newer
+//! write was acknowledged.
 
 use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};
@@ -100,8 +101,8 @@ impl QuorumLookup {
         self.newest.as_ref()
     }
 
-    /// Whether no acknowledged write is newer than the newest version found, the leader's own included. If none was found:
-    /// whether no write was acknowledged at all.
+    /// Whether no acknowledged write is newer than the newest version found, the leader's own included. If none was
+    /// found: whether no write was acknowledged at all.
     pub fn proves_newest(&self, own: LeaderCopy) -> bool {
         let newest = own.version.max(self.newest.as_ref().map(|entry| entry.version)).unwrap_or_default();
         let is_witness = |mark: EvictionMark| !mark.covers(newest);

@@ -1,6 +1,8 @@
 //! What each command does to a key's value: memcached's rules as one pure function.
 //!
-//! The leader passes in the newest live item, and applies and replicates the result.
+//! The partition's leader passes in the newest live item, and applies and replicates the result. A *stamp* is the
+//! logical time of a write, and by default its cas token. A *lease* is the meta protocol's right to refill a missing,
+//! stale or expiring item: the first reader wins it, and the mark `WON` on the item shows that it is taken.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
@@ -44,7 +46,7 @@ pub fn is_blind(mutation: &Mutation) -> bool {
     matches!(mutation, Mutation::Store(StoreMutation { mode: StoreMode::Set, compare: None, .. }))
 }
 
-/// Whether the mutation needs no order at level one.
+/// Whether any replica may apply the mutation at level one, without the leader: a plain set or delete.
 pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
     is_blind(mutation) || *mutation == Mutation::Remove(RemoveMutation::default())
 }
@@ -151,7 +153,7 @@ fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (M
     }
 }
 
-/// Stores the value. If it was fetched for an older state of an item that has been invalidated since, it is stale too.
+/// Stores the value. `newer` is the held item if the client's cas token is older; the value is then marked as stale.
 fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
     let NewValue { value, flags, expiry, binary_key } = new.new.clone();
     if value.len() > value_bytes_max {
@@ -180,7 +182,6 @@ fn replacing(item: Item, token: Option<u64>) -> NewItem {
     NewItem { item, stamped: token.is_none(), is_update: false, counts_as_read: false }
 }
 
-/// An item without a value.
 fn empty(expiry: Expiry) -> Item {
     Item { value: Bytes::new(), flags: 0, cas: 0, expiry, marks: ItemMarks::NONE }
 }

@@ -1,11 +1,11 @@
-//! Decides when prefix flushes may be removed from the table.
+//! Decides when a prefix flush, which invalidates the older entries under a key prefix, may leave the table of flushes.
 //!
 //! A node that has a flush neither sends nor accepts an entry that it covers, and removes its own copies before it
 //! forgets the flush. So the flush may be removed once every member has it, and no message from before that time can
 //! still arrive. This takes three rounds in which this node compares its table with every member's:
 //!
-//! 1. After the first, every member has seen the stamp of the newest flush. No flush with a lower stamp can be made any
-//!    more, and this node has all that exist.
+//! 1. After the first, every member has seen the stamp (logical time) of the newest flush, and issues only higher ones.
+//!    So no further flush up to that stamp can be made, and this node has all that exist.
 //! 2. After the second, every member has them too.
 //! 3. The third begins after the retention time. It covers members that have joined or restarted meanwhile.
 //!
@@ -17,7 +17,7 @@ use memring_protocol::version::Stamp;
 
 use crate::now::Mono;
 
-/// How long a flush is kept after every member has it. As for a tombstone, this is far longer than any message is under way.
+/// How long a flush is kept after every member has it: far longer than any message is under way.
 pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
 
 /// Tracks the prefix flushes that are about to be removed from the table.
@@ -42,8 +42,8 @@ enum ComparisonRound {
 impl PrefixRetention {
     /// Returns the stamp up to which flushes end now, if any do.
     ///
-    /// `newest` is the newest flush in the table. `compared` is when the oldest of the members' last comparisons began, and
-    /// `None` if a member has had none.
+    /// `newest` is the newest flush in the table. `compared` is when the oldest of the members' last comparisons began,
+    /// and `None` if a member has had none.
     pub fn on_tick(
         &mut self,
         now: Mono,

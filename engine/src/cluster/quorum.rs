@@ -1,16 +1,17 @@
 //! Counts the votes of replicas, to decide whether a consistency level is reached or can still be.
 //!
 //! Above level one a write needs a majority of the replicas, even if its level is a lower number. Otherwise a new
-//! leader, which queries only a majority, could overwrite an acknowledged write without seeing it. While the ring
-//! changes, a level must be reached in the current *and* in the next replica set (joint consensus: Ongaro, "Consensus:
-//! Bridging Theory and Practice", 2014, section 4.3).
+//! leader, which queries only a majority, could overwrite an acknowledged write without seeing it. A new leader
+//! likewise needs a majority to *promise* that they refuse earlier leaders. While a member *moves* (joins, leaves or
+//! changes its share), votes are needed in the current *and* in the next replica set (joint consensus: Ongaro,
+//! "Consensus: Bridging Theory and Practice", 2014, section 4.3).
 
 use memring_protocol::level::majority;
 use memring_protocol::message::COPIES_ALL;
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-/// A few slots: usually the three replicas of a partition.
+/// A few member numbers: usually the three replicas of a partition.
 pub type Slots = SmallVec<[Slot; 4]>;
 
 /// The most replicas of a partition: as many as the masks below hold, and far more than anybody uses.
@@ -84,8 +85,8 @@ impl Quorum {
         Self::for_writes(current, next, 0)
     }
 
-    /// Records a yes vote. If the replica's copy is not `synced`, it counts only in the next set: the replica may have
-    /// lost a promise or an entry that others have counted in the current one.
+    /// Records a yes vote. If the replica's copy is not `synced` (complete), the vote counts only in the next set: the
+    /// replica may have lost a promise or an entry that others have counted in the current one.
     pub fn yes(&mut self, slot: Slot, synced: bool) {
         let bit = self.current.bit(slot);
         self.current.held |= bit;

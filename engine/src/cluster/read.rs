@@ -5,8 +5,8 @@
 //! returns an older one. (Digest reads as in Cassandra; write-back before the answer as in Attiya, Bar-Noy and Dolev,
 //! "Sharing Memory Robustly in Message-Passing Systems", 1995.)
 //!
-//! If one copy is enough, its item is the answer. A miss is not: another copy may have a write that has not arrived
-//! here, or an item that this copy has evicted. So one more replica is queried, and the newer reply counts.
+//! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
+//! this one has not received or has evicted. So one more replica is queried, and the newer reply counts.
 //!
 //! The worker sends the queries, passes in the replies, and handles timeouts.
 
@@ -128,9 +128,9 @@ impl ReadOp {
 
     /// Adapts the read to a move in progress; `next` are the replicas after the move.
     ///
-    /// This node and the replicas that it queries may not know that the move has ended, and later writes need not reach
-    /// the outgoing replicas. So enough of the staying replicas must answer that one of them has every write. With
-    /// fewer the leader decides, which needs both sets.
+    /// A move changes the ring's members, and with them the key's replicas. This node and the replicas that it queries
+    /// may not know that the move has ended, after which writes no longer reach the outgoing replicas. So the staying
+    /// replicas that answer must overlap every majority of `next`. With fewer, the read goes to the leader.
     pub fn during_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);

@@ -1,20 +1,20 @@
-//! Recovery: makes the copies of a restarted or joining replica complete, partition by partition.
+//! Recovery: schedules the fetches that complete the copies of a restarted or joining replica, partition by partition.
 //!
-//! A copy is complete (*synced*) once the replica has fetched the partition from N − majority + 1 replicas with
-//! complete copies. So many overlap every majority, so each acknowledged write and each promised ballot is on one of
-//! them. Until then the copy counts in no quorum.
+//! An incomplete copy counts in no quorum. It is complete once it was fetched from N − majority + 1 of the partition's
+//! N replicas (the *sources*) whose own copies are complete. That many overlap every majority, so each acknowledged
+//! write, and each promise to a leader, is on one of them. A partition is fetched from one source at a time, which
+//! *claims* it, so that the next need not send what the first has. The control thread sends the fetches.
 //!
-//! If all replicas have answered and too few have complete copies, or if the missing ones have been down for too long,
+//! If all sources have answered and too few have complete copies, or if the missing ones have been down for too long,
 //! the complete copies that are left become the truth, even if there are none. That is a *re-founding*. A node that
-//! only becomes a replica after the current move never re-founds: it waits for the present replicas.
+//! becomes a replica only when the current ring change ends never re-founds: it waits for the present replicas.
 //!
-//! A source that has evicted a key's newest version cannot correct an outdated one from another source. So a complete
-//! copy comes with its [`Witnesses`], which decide what entries it may keep.
+//! A source that has evicted a key's newest version cannot correct an outdated one from another source. So an entry is
+//! kept only if enough sources are its *witnesses*: they hold the key, or have evicted nothing that could be newer. To
+//! decide that, recovery collects the key hashes (*tokens*) of each source that has evicted.
 //!
-//! A partition is fetched from only one source at a time, so that the next one need not send what the first has. A copy
-//! that was saved at a planned stop counts among the complete ones, and needs only its [`SavedCopyQuorum`].
-//!
-//! This module only schedules: the control thread sends the fetches and stores the entries.
+//! A *saved* copy, restored after a planned stop, counts as one of the complete copies. It is *covered* once the other
+//! replicas in its [`SavedCopyQuorum`] have sent what it has missed.
 
 mod partition_map;
 mod progress;
@@ -77,8 +77,8 @@ pub struct Recovery {
     tokens: usize,
     /// The partitions of the open request to each replica.
     claims: BTreeMap<Slot, Vec<Partition>>,
-    /// Replicas that refused their whole last fetch. They claim no partitions: two that are retried continually could
-    /// otherwise keep each other from the same partitions in every round.
+    /// Replicas that refused their whole last fetch. They claim no partitions, because two that are retried continually
+    /// could otherwise block each other's partitions for ever.
     refusing: BTreeSet<Slot>,
     attempts: u64,
 }
@@ -215,13 +215,13 @@ impl Recovery {
                 continue;
             }
             self.release(slot);
-            // Resume where the last search began, so as not to scan all partitions for every page.
             if self.is_empty() {
                 break;
             }
+            // Resume where the last search began, so as not to scan all partitions for every page.
             let first = self.search_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
             let round = (first..self.order.len()).chain(0..first);
-            let missing = round.filter_map(|index| {
+            let fetchable = round.filter_map(|index| {
                 let partition = self.order[index];
                 let progress =
                     self.pending.get(partition).filter(|pending| self.tokens < TOKENS_MAX || pending.tokens() > 0)?;
@@ -230,7 +230,7 @@ impl Recovery {
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
                 (source.request_at <= now && !is_claimed).then_some((index, (partition, cursor)))
             });
-            let (indexes, batch): (Vec<usize>, Vec<_>) = missing.take(FETCH_PARTITIONS_MAX).unzip();
+            let (indexes, batch): (Vec<usize>, Vec<_>) = fetchable.take(FETCH_PARTITIONS_MAX).unzip();
             // A search without a result must not repeat at once.
             let wait = if batch.is_empty() { SEARCH_AGAIN_AFTER } else { FETCH_TIMEOUT };
             self.busy_until.insert(slot, now.after(wait));
@@ -318,7 +318,8 @@ impl Recovery {
         }
     }
 
-    /// The saved copies that will not get their quorum. `single_copies` is as for [`SavedCopyQuorum::needed`].
+    /// The saved copies that will not be covered. `single_copies` means that one replica alone may have acknowledged
+    /// writes.
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
         let is_uncovered = |progress: &PartitionRecovery| {
             progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
@@ -338,7 +339,7 @@ impl Recovery {
         self.pending.retain(|partition, progress| {
             let complete = progress.complete().count();
             let (done, needed, witnesses) = match progress.cover.as_ref().map(|cover| cover.needed(single_copies)) {
-                // The saved copy is a witness itself: the store refuses what its restored mark covers.
+                // A saved copy is its own witness, because the store refuses entries that it may have evicted before.
                 Some(needed) => {
                     (complete >= needed && !progress.awaits(SourceStatus::Reachable, &status), needed, needed)
                 }

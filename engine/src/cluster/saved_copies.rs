@@ -1,12 +1,13 @@
 //! Decides which saved copies together contain every acknowledged write of a partition.
 //!
-//! A copy that was saved at a planned stop is like that of a replica that was cut off: it holds what it acknowledged,
-//! and has missed the rest. So it needs as many other copies as overlap every majority, or all of them if a write could
-//! be acknowledged by one replica.
+//! A node saves its copies at a planned stop. Such a copy holds the writes that the node acknowledged, and has missed
+//! the rest. Each write is on a majority of the replicas, so the saved copy and the others that it is compared with
+//! must together overlap every majority. If one replica alone could acknowledge a write, all replicas are needed.
 //!
-//! After a stop of the whole cluster the nodes found a new ring. They must then also know the last config of the old
-//! one, because that names the replicas. No config is decided without a majority of the voters of the one before. So if
-//! a majority stopped in config `e` or earlier, the ring got no further than `e + 1`.
+//! After a stop of the whole cluster the nodes found a new ring. They need the old ring's last config, because that
+//! names the replicas. Each config is decided by a majority of the voters of the one before. So if a majority stopped
+//! in config `e` or earlier, the ring got no further than `e + 1`, which at most begins or ends one *move* (a change of
+//! members). If that move may have ended, the replicas both before and after it are considered.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +103,7 @@ impl SavedPlacement {
         running: &RingConfig,
         may_have_moved: bool,
     ) -> Result<Self, SavedCopyError> {
-        // It takes two configs to lose a partition and to get it back.
+        // Within two configs this node could have lost a partition, missed writes, and become its replica again.
         if last.epoch.0.abs_diff(saved.epoch.0) > 1 {
             return Err(SavedCopyError::Moved);
         }
@@ -119,9 +120,10 @@ impl SavedPlacement {
         let in_both = current.iter().filter(|slot| next.contains(slot));
         let mut replicas: Slots = in_both.filter_map(|slot| self.slots.get(slot).copied()).collect();
         replicas.remove(replicas.iter().position(|slot| *slot == me)?);
-        let either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
+        let in_either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
+        // Both counts leave out the saved copy itself.
         let for_quorum = witnesses_needed(current.len()).max(witnesses_needed(next.len())) - 1;
-        Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: either - 1 })
+        Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: in_either - 1 })
     }
 }
 

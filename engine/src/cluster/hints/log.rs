@@ -1,10 +1,10 @@
 //! The on-disk log of hints: tracks the segments, and decides what to write, read and remove next.
 //!
-//! Each target has its own segments of up to 8 MiB, which are read in the order of writing. A segment is removed once
-//! all its hints are delivered. The log does no I/O: it returns each operation as a [`HintDiskCall`] and waits for the
-//! result, with at most one write and one read in flight per target. Nothing is synced to disk, because the log only
-//! has to survive restarts of the process. After a power failure, and for any hint that is lost, repair compares the
-//! partition instead.
+//! A hint records a write that another replica, its *target*, has missed. Each target has its own files (*segments*) of
+//! up to 8 MiB, which are read in the order of writing and removed once all their hints are delivered. The log does no
+//! I/O: it returns each operation as a [`HintDiskCall`], with at most one write and one read in flight per target.
+//! Nothing is synced to disk, because the log only has to survive restarts of the process. If hints are lost, as after
+//! a power failure, background repair compares the partition instead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -28,7 +28,6 @@ pub const UNWRITTEN_BYTES_MAX: usize = 4 << 20;
 /// The bytes of one read: a few thousand hints.
 const READ_BYTES: usize = 128 << 10;
 
-/// Hints read from one segment.
 #[derive(Debug, Default)]
 pub(super) struct HintBatch {
     pub(super) target: Option<Slot>,
@@ -37,7 +36,7 @@ pub(super) struct HintBatch {
 }
 
 /// The segments of all targets, and the disk operations in flight.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct HintLog {
     limit_bytes: u64,
     /// The bytes of all files, and of all hints that wait for writing.
@@ -62,30 +61,13 @@ pub(super) struct HintLog {
 
 impl HintLog {
     pub(super) fn new(limit_bytes: u64) -> Self {
-        Self {
-            limit_bytes,
-            bytes: 0,
-            unwritten_bytes: 0,
-            has_requested_list: false,
-            next: None,
-            unscanned: VecDeque::new(),
-            scanning: false,
-            sizes: BTreeMap::new(),
-            unassigned: BTreeMap::new(),
-            targets: BTreeMap::new(),
-            removals: Vec::new(),
-            removing: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            lost_hints: 0,
-            damaged: 0,
-        }
+        Self { limit_bytes, ..Self::default() }
     }
 
     pub(super) fn limit_bytes(&self) -> u64 {
         self.limit_bytes
     }
 
-    /// Whether the log has hints for a target.
     pub(super) fn has_hints_for(&self, target: Slot) -> bool {
         self.targets.get(&target).is_some_and(|log| !log.is_empty())
     }
@@ -153,8 +135,7 @@ impl HintLog {
         }
     }
 
-    /// Drops segments for members that have left, and segments that are too old. Repair finds the writes in the old
-    /// ones.
+    /// Drops segments for members that have left, and segments that are too old, whose writes are left to repair.
     fn drop_outdated(&mut self, config: &RingConfig, ctx: &DiskContext<'_>) {
         let removed: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
         removed.into_iter().for_each(|slot| self.forget(slot));
@@ -181,9 +162,10 @@ impl HintLog {
                 continue;
             }
             let WriteBuffer { bytes: records, hints, partitions } = std::mem::take(&mut log.unwritten);
+            // `put` has reserved space for the longest header. The real one, if any, is counted below.
             self.bytes -= HEADER_BYTES_MAX as u64;
             let (bytes, open) = (records.len(), log.open_for(records.len(), now));
-            let (segment, begins, written) = match open {
+            let (segment, new_header, written) = match open {
                 Some(id) => (id, None, records),
                 None => {
                     let header =
@@ -194,7 +176,7 @@ impl HintLog {
                     (id, Some((header.len() as u64, now)), [header, records].concat())
                 }
             };
-            log.writing = Some(PendingWrite { segment, bytes, hints, partitions, new_header: begins });
+            log.writing = Some(PendingWrite { segment, bytes, hints, partitions, new_header });
             calls.push(HintDiskCall::Append(segment, written.into()));
         }
     }
@@ -250,22 +232,20 @@ impl HintLog {
     pub(super) fn on_appended(&mut self, id: SegmentId, is_written: bool) {
         let is_target = |log: &TargetLog| log.writing.as_ref().is_some_and(|writing| writing.segment == id);
         let Some((slot, log)) = self.targets.iter_mut().find(|(_, log)| is_target(log)) else { return };
-        let Some(PendingWrite { bytes, hints, partitions, new_header: begins, .. }) = log.writing.take() else {
-            return;
-        };
+        let Some(PendingWrite { bytes, hints, partitions, new_header, .. }) = log.writing.take() else { return };
         self.unwritten_bytes -= bytes;
         if !is_written {
             self.lost.extend(partitions.iter().map(|partition| (*slot, partition)));
             self.lost_hints += hints;
             self.bytes -= bytes as u64;
-            match (begins, log.segments.get_mut(&id)) {
+            match (new_header, log.segments.get_mut(&id)) {
                 (None, Some(segment)) => segment.open = false,
                 (Some((header, _)), _) => self.removals.push((id, header)),
                 (None, None) => {}
             }
             return;
         }
-        if let Some((header, created)) = begins {
+        if let Some((header, created)) = new_header {
             log.segments.insert(id, HintSegment::new(created, header));
         }
         let Some(segment) = log.segments.get_mut(&id) else { return };
@@ -275,8 +255,8 @@ impl HintLog {
         partitions.iter().for_each(|partition| segment.partitions.insert(partition));
     }
 
-    /// Handles the result of a read. Returns the hints, each of which must later be passed to `mark_delivered`, and the damage
-    /// in the segment, if any.
+    /// Handles the result of a read. Returns the hints, each of which must later be passed to `mark_delivered`, and the
+    /// damage in the segment, if any.
     pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
         let target = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
         let Some((slot, log)) = target else { return (HintBatch::default(), None) };
@@ -335,7 +315,6 @@ impl HintLog {
         }
     }
 
-    /// Drops everything for a target.
     pub(super) fn forget(&mut self, target: Slot) {
         let Some(log) = self.targets.get_mut(&target) else { return };
         let unwritten = std::mem::take(&mut log.unwritten);
@@ -358,7 +337,6 @@ impl HintLog {
         std::mem::take(&mut self.lost)
     }
 
-    /// The number of hints lost since the start.
     pub(super) fn lost_hints(&self) -> u64 {
         self.lost_hints
     }
@@ -374,12 +352,10 @@ impl HintLog {
         self.bytes
     }
 
-    /// The bytes that are not in files yet.
     pub(super) fn unwritten_bytes(&self) -> usize {
         self.unwritten_bytes
     }
 
-    /// The number of damaged segments.
     pub(super) fn damaged(&self) -> u64 {
         self.damaged
     }

@@ -1,8 +1,8 @@
 //! Hints: records of the writes that a replica has missed, to be replayed when it is back (Dynamo, section 4.6).
 //!
-//! Only replicas keep hints, so a hint is just a key and a version: the local store holds the value. If the value is
-//! gone by the time of the replay, the target is instructed to drop anything older. Only the newest version of each key
-//! is kept.
+//! The replica that has missed a write is the hint's *target*. Only other replicas keep hints, so a hint is just a key
+//! and its newest version: the local store holds the value. If the value is gone by the time of the replay, the target
+//! is told to drop anything older.
 //!
 //! Hints have a limit in memory and, if there is a disk, one on disk. When memory is full they spill to disk in small
 //! batches, and they are read back into memory when their target returns. Beyond both limits a hint is dropped and
@@ -66,7 +66,6 @@ struct StoredHint {
     inherited: bool,
 }
 
-/// The hints for one target.
 #[derive(Debug, Default)]
 struct TargetHints {
     hints: BTreeMap<Key, StoredHint>,
@@ -179,9 +178,7 @@ impl Hints {
     /// Moves some hints of the target that takes the most memory to disk. Returns false if none could be moved.
     fn spill(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
-        let Some((slot, queue)) = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.bytes) else {
-            return false;
-        };
+        let Some((slot, queue)) = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.bytes) else { return false };
         let target = *slot;
         let mut moved = false;
         for (key, version) in queue.next_to_spill() {

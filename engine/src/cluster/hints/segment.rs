@@ -125,7 +125,6 @@ pub enum SegmentError {
     Unreadable,
 }
 
-/// The bytes that the record of a key takes.
 pub(super) fn record_bytes(key: &Key) -> usize {
     BEFORE_KEY + key.len()
 }

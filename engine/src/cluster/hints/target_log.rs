@@ -1,4 +1,4 @@
-//! One target's part of the hint log: its segments, and the hints that wait to be written to them.
+//! One target's part of the hint log: the files (*segments*) and buffers that record the writes that it has missed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,6 @@ const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct HintSegment {
     pub(super) created: UnixMillis,
-    /// Where its records end.
     pub(super) records_end: u64,
     pub(super) file_bytes: u64,
     /// Whether more may be written to it.
@@ -33,7 +32,6 @@ pub(super) struct HintSegment {
 }
 
 impl HintSegment {
-    /// A new segment.
     pub(super) fn new(created: UnixMillis, header_bytes: u64) -> Self {
         Self {
             created,
@@ -49,7 +47,6 @@ impl HintSegment {
         }
     }
 
-    /// A segment from an earlier run.
     pub(super) fn inherited(summary: SegmentSummary) -> Self {
         Self {
             created: summary.header.created,
@@ -74,7 +71,6 @@ pub(super) struct WriteBuffer {
     pub(super) partitions: PartitionSet,
 }
 
-/// The write in progress.
 #[derive(Debug)]
 pub(super) struct PendingWrite {
     pub(super) segment: SegmentId,

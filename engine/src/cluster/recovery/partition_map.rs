@@ -1,4 +1,4 @@
-//! A map from partitions to values, as an array. Recovery looks through thousands of partitions for every request that it sends.
+//! A map from partitions to values. It is an array, because recovery looks up thousands of partitions per request.
 
 use memring_protocol::key::{PARTITIONS, Partition};
 

@@ -1,4 +1,7 @@
-//! The progress of one partition's recovery, with each of its sources.
+//! The progress of fetching one partition from the other replicas (its *sources*), after a restart or a join.
+//!
+//! A source is a *witness* of an entry if it cannot have evicted a newer version. To decide that, the key hashes
+//! (*tokens*) of each source that has evicted are collected.
 
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
@@ -12,7 +15,6 @@ use crate::now::Mono;
 pub(super) enum Transfer {
     /// Nothing yet, or a part. The transfer continues at this cursor.
     Upto(u64),
-    /// The whole partition.
     Complete,
     /// Nothing, because the source's own copy is incomplete.
     Unavailable,
@@ -43,7 +45,6 @@ impl RecoverySource {
     }
 }
 
-/// The recovery of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionRecovery {
     pub(super) needed: usize,
@@ -53,7 +54,7 @@ pub(super) struct PartitionRecovery {
     pub(super) is_stale: bool,
     /// This node is not a replica yet. It waits for the present replicas if none has a complete copy.
     pub(super) is_incoming: bool,
-    /// Set while this node's copy is a saved one.
+    /// If this node's copy was saved at a planned stop: the replicas that must send what it has missed.
     pub(super) cover: Option<SavedCopyQuorum>,
     /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
     pub(super) attempt: u64,

@@ -1,6 +1,7 @@
-//! Tracks, for each partition, up to which stamp the other replicas hold everything that this one does.
+//! Tracks, for each partition, the stamp (logical time) up to which each other replica has seen all of this one's
+//! writes.
 //!
-//! No replica can have missed anything below the lowest such stamp, so the store may drop tombstones there.
+//! Below the lowest such stamp no replica can have missed a delete, so the store may drop its tombstones there.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,12 @@
-//! Compares two replicas' lists of versions, and selects the differences to repair.
+//! Compares two replicas' lists of versions, and selects the entries to repair.
 //!
-//! Lists have tokens, not keys. If several keys share a token, all of them are sent.
+//! A replica that lacks an entry gets it only if the entry's stamp (the logical time of its write) is above that
+//! replica's *horizon*. Older entries may have been evicted there, or were offered before. Entries above the list's
+//! `upto` are *young*: they may still be in flight. Lists have key hashes (tokens); all keys with a token are sent.
 
 use memring_protocol::message::VersionList;
 use memring_protocol::version::{Stamp, Version};
 
-/// Token and version of an entry.
 type ListedVersion = (u64, Version);
 
 /// The entries to repair.
@@ -34,7 +35,7 @@ pub fn diff_lists(list: &VersionList, mine: &[ListedVersion], evicted: Stamp) ->
         let (of_theirs, rest_of_theirs) = split(theirs, token);
         let (of_mine, rest_of_mine) = split(mine, token);
         (theirs, mine) = (rest_of_theirs, rest_of_mine);
-        found.note(list.upto, horizon, token, of_theirs, of_mine);
+        found.compare_token(list.upto, horizon, token, of_theirs, of_mine);
     }
 }
 
@@ -46,7 +47,7 @@ struct EvictionHorizons {
 }
 
 impl ListDiff {
-    fn note(
+    fn compare_token(
         &mut self,
         upto: Stamp,
         horizon: EvictionHorizons,
@@ -89,12 +90,10 @@ fn absent_up_to(held: &[ListedVersion], horizon: Stamp) -> Stamp {
     if held.is_empty() { horizon } else { Stamp::ZERO }
 }
 
-/// Splits off the leading entries with this token.
 fn split(entries: &[ListedVersion], token: u64) -> (&[ListedVersion], &[ListedVersion]) {
     entries.split_at(entries.iter().take_while(|(of, _)| *of == token).count())
 }
 
-/// The newest version that is missing in the other list.
 fn newest_not_in(entries: &[ListedVersion], others: &[ListedVersion]) -> Option<Version> {
     entries.iter().filter(|entry| !others.contains(entry)).map(|(_, version)| *version).max()
 }

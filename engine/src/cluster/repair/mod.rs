@@ -1,29 +1,26 @@
-//! Anti-entropy repair: decides which copies to compare and when, and separates missed writes from evictions.
+//! Anti-entropy repair: decides which copies to compare and when, and tells missed writes from evictions.
 //!
 //! Two replicas of a partition compare their copies in three steps, each only for what differed in the one before:
-//! digests of partitions, digests of their buckets, versions of entries. The replica that has an entry sends it to the
-//! one that lacks it, like the write that it missed. In each pair only the replica with the lower slot sends queries.
+//! digests of partitions, digests of their buckets, versions of entries. The replica with the lower slot (member
+//! number) sends the queries. A newer version always replaces an older one. If several replicas have an entry that
+//! another lacks, the one that made the write sends it, and the others compare again later.
 //!
-//! If only one replica has an entry, the other has missed or evicted it. An evicted entry must not come back, because
-//! it would be evicted again, for ever. A record of each evicted version would cost too much memory. So two stamps
-//! separate the cases, and only an entry above both is sent:
+//! If only one replica holds a key, the other has either missed the write or evicted the entry. An evicted entry must
+//! not be sent, because it would be evicted and sent again for ever. A record of each eviction would cost too much
+//! memory, so the entry's *stamp* (the logical time of its write) decides. It is sent only if its stamp is above:
 //!
-//! - The highest stamp that the replica without the entry has evicted from the partition. A replica that misses writes
-//!   evicts nothing for them, so what it has missed is above.
-//! - The stamp up to which the two have offered each other everything in the partition (*agreed*). So each entry is
-//!   offered once, whatever happens to it later.
+//! - The highest stamp that the receiver has evicted from the partition. While a replica misses writes, it evicts
+//!   nothing to make room for them, so their stamps are above this one.
+//! - The *agreed* stamp, up to which the two have already offered each other everything. So no entry is offered twice.
 //!
-//! One case remains. A replica misses a write and gets no hint, and all others evict the write before the next
-//! comparison, within half a minute. That replica then keeps its older value. Reads at level one see it, but it never
-//! has enough witnesses (`cluster::witness`).
+//! The agreed stamp may rise to S only after a comparison that has seen every write of the two replicas up to S. That
+//! needs no synchronized clocks. A reply carries S, and afterwards both replicas issue only higher stamps. Each stores
+//! its own writes before it sends them, so all those up to S are in every later list. After [`SETTLED_AFTER`] they are
+//! no longer in flight either. The next comparison handles the entries up to S and leaves younger ones for later.
 //!
-//! If several replicas have what another lacks, the one that stamped it sends it, and the others compare again later. A
-//! newer version always replaces an older one, whatever its age.
-//!
-//! An entry that is too young to have arrived everywhere waits for the next comparison. This needs no synchronized
-//! clocks: each reply carries a stamp below which neither replica stamps anything afterwards, and a write is stored on
-//! the replica that stamps it before any other learns of it. So everything that either has stamped up to there is in
-//! the next lists, and is considered exactly once.
+//! One case is not repaired: a replica misses a write, nobody replays it, and all others evict it before the next
+//! comparison (within half a minute). That replica keeps its older value, and reads at level one see it. Higher levels
+//! do not use it, because too few replicas can prove that it is the newest (`cluster::witness`).
 
 mod agreements;
 mod difference;
@@ -77,7 +74,7 @@ impl RepairScheduler {
         self.pairs.values_mut().for_each(|pair| pair.forget_agreed(partition));
     }
 
-    /// How many partitions are marked for comparison or in a pass, summed over all pairs.
+    /// How many partitions wait for a comparison or are in one, summed over all pairs.
     pub fn pending(&self) -> usize {
         self.pairs.values().map(ReplicaPair::pending).sum()
     }

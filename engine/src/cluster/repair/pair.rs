@@ -1,4 +1,10 @@
-//! One pair of replicas, on the side that sends the queries: what to compare next, and the state of each comparison.
+//! Schedules the comparisons between this node's copies and those of one other replica, to find missed writes.
+//!
+//! A partition is *marked* when its copies may differ. Before it is compared, the writes in flight must arrive, so it
+//! is *waiting* until the stamp (logical time) of the next reply has *settled*: `SETTLED_AFTER` has passed since that
+//! reply. Then it is *urgent*. Different digests start a *pass*, which compares the digests of the partition's buckets,
+//! then lists the versions in those that differ. Afterwards the two have *agreed* up to the settled stamp: each has
+//! offered the other every entry up to it.
 //!
 //! ```text
 //! marked ── a reply carries a stamp ──► waiting ── that stamp has settled ──► urgent ─┐
@@ -7,8 +13,6 @@
 //!    else a pass: buckets ─► lists ─┬─ nothing missing: agreed up to the pass's stamp
 //!                                   └─ delivering, until neither has anything to send: agreed, and digests again
 //! ```
-//!
-//! A stamp has *settled* once `SETTLED_AFTER` has passed, so that the writes up to it have had time to arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -54,24 +58,23 @@ pub struct ListSpec {
     pub partition: Partition,
     /// A bit for each bucket to list.
     pub buckets: u64,
-    /// The first token.
+    /// The token (key hash) at which the list begins.
     pub first: u64,
-    /// See [`memring_protocol::message::VersionList::agreed`].
+    /// The stamp up to which the two replicas have already offered each other everything.
     pub agreed: Stamp,
-    /// See [`memring_protocol::message::VersionList::upto`].
+    /// The settled stamp. Entries above it are too young to count as missing.
     pub upto: Stamp,
-    /// See [`memring_protocol::message::VersionList::all`].
+    /// Whether to send missing entries even if a third replica wrote them, and would normally send them.
     pub all: bool,
 }
 
-/// What the pair knows of a partition.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct PairPartition {
     /// Identifies the other replica's copy. It changes when that copy is rebuilt.
     pub(super) copy_id: u64,
     /// Everything up to this stamp was offered.
     pub(super) agreed: Stamp,
-    /// Both digests, when nothing was missing on either side for the last time.
+    /// Both digests at the last comparison that found nothing missing. Evictions can make them differ.
     pub(super) clean_digests: Option<(u64, u64)>,
     /// Set if an entry was left to the replica that stamped it. The partition is compared again at this time, and then
     /// any replica sends the entry.
@@ -106,7 +109,6 @@ pub(super) struct RepairPass {
     pub(super) upto: Stamp,
     /// Both digests when it began.
     pub(super) digests: (u64, u64),
-    /// Whether any entry must be delivered.
     pub(super) has_deliveries: bool,
     /// Whether any entry was too young.
     pub(super) has_young: bool,
@@ -130,8 +132,8 @@ pub struct ReplicaPair {
     pub(super) upto: Stamp,
     /// The next stamp to settle, and when it arrived.
     pub(super) settling: Option<(Stamp, Mono)>,
-    /// Where the next slice begins and when, and when the round began.
-    pub(super) next: Option<Partition>,
+    /// The first partition of the next background slice; `None` between two rounds through all partitions.
+    pub(super) cursor: Option<Partition>,
     pub(super) slice_at: Mono,
     pub(super) round_began: Mono,
     /// The earliest time of the next query.
@@ -143,9 +145,7 @@ pub struct ReplicaPair {
 impl ReplicaPair {
     /// Sets the partitions that the two replicas share. New ones are compared soon.
     pub fn set_shared(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
-        for removed in
-            self.partitions.keys().filter(|partition| !partitions.contains(*partition)).copied().collect::<Vec<_>>()
-        {
+        for removed in self.partitions.keys().filter(|old| !partitions.contains(*old)).copied().collect::<Vec<_>>() {
             self.partitions.remove(&removed);
             self.passes.remove(&removed);
             for set in [&mut self.marked, &mut self.waiting, &mut self.urgent] {
@@ -275,17 +275,16 @@ impl ReplicaPair {
         Some(RepairQuery::Digests(batch.into_iter().map(agreed).collect()))
     }
 
-    /// The next partitions of a round.
     fn next_slice(&mut self, now: Mono, count: usize) -> Vec<Partition> {
-        let Some(first) = self.next.or_else(|| self.partitions.keys().next().copied()) else { return Vec::new() };
-        if self.next.is_none() {
+        let Some(first) = self.cursor.or_else(|| self.partitions.keys().next().copied()) else { return Vec::new() };
+        if self.cursor.is_none() {
             self.round_began = now;
         }
         let mut rest = self.partitions.range(first..).map(|(partition, _)| *partition);
         let slice = rest.by_ref().take(count).collect();
-        self.next = rest.next();
+        self.cursor = rest.next();
         let soon = now.after(SLICE_EVERY);
-        self.slice_at = if self.next.is_none() { soon.max(self.round_began.after(ROUND_EVERY)) } else { soon };
+        self.slice_at = if self.cursor.is_none() { soon.max(self.round_began.after(ROUND_EVERY)) } else { soon };
         slice
     }
 }

@@ -1,4 +1,8 @@
-//! How a `ReplicaPair` handles the replies to its queries.
+//! Advances the comparison of two replicas' copies with each reply: digests, then buckets, then lists of versions.
+//!
+//! A *pass* is the detailed comparison of a partition whose digests differ. It covers the entries up to the stamp
+//! (logical time) `upto`. Once all missing ones are delivered, the replicas have *agreed* up to that stamp, and send no
+//! older entry again. An entry is *deferred* if it is left for the third replica that wrote it to send.
 
 use std::time::Duration;
 
@@ -58,6 +62,7 @@ impl ReplicaPair {
         debug_assert!(state.agreed <= self.upto, "replicas agree only on stamps that have settled");
         let theirs = match (theirs, self.passes.get_mut(&partition)) {
             (Ok(theirs), _) => theirs,
+            // The other replica is still sending entries, so ask again later.
             (Err(Refusal::Busy), Some(pass)) => {
                 pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
                 return;
@@ -125,8 +130,8 @@ impl ReplicaPair {
         self.throttled_until = now.after(Duration::from_micros(micros));
     }
 
-    /// Handles the differences in a partition's list up to the token before `next`. `queued` is what this node has
-    /// queued for the other replica.
+    /// Handles the differences in one list. `next` is the token at which the next list begins, if there is one. `found`
+    /// is the other replica's result, and `queued` is what this node will send to it.
     pub fn on_difference(
         &mut self,
         now: Mono,
