@@ -1,4 +1,7 @@
-//! The flush state of a node, which travels in pings, pages and commits.
+//! What a node knows about flushes of all keys. Nodes exchange and merge this state, so one that was away catches up.
+//!
+//! A flush walks over no items. Every write has a stamp, a reading of a logical clock, and a flush declares the entries
+//! up to some stamp invalid. It takes effect at once, at a later time, or *paced*: one partition after another.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +18,9 @@ pub const FLUSH_OVER_MAX_S: u32 = 7 * 24 * 60 * 60;
 pub struct FlushState {
     /// Every entry with a stamp up to this one is flushed.
     pub floor: Stamp,
-    /// The latest flush that is not paced: the stamp of its request, by which a later one replaces it, and when it
-    /// takes effect. It is kept after that, so that no flush that it replaced can return.
+    /// The latest flush that is not paced: the stamp of its request, and the time at which it takes effect. A request
+    /// with a higher stamp replaces it. It is kept after its time, so that a merge cannot bring back one that it
+    /// replaced.
     pub pending: Option<(Stamp, UnixMillis)>,
     /// The latest paced flush. It is also kept after it has finished.
     pub paced: Option<PacedFlush>,

@@ -1,5 +1,9 @@
-//! The gossip messages that nodes exchange over UDP: node identities, the envelope around foca's bytes, and the rumours
-//! that foca carries.
+//! The gossip messages that nodes exchange over UDP to learn who is alive.
+//!
+//! The `foca` crate implements the SWIM protocol: nodes probe each other, and spread what they learn with their probes.
+//! This module has the node identity and codec that foca needs, the rumours that it spreads for us, and our own
+//! packets. Two numbers order the news about a node. Its *generation* rises when it restarts or was declared failed.
+//! Within a generation, it raises its *incarnation* to refute the suspicion that it has failed.
 //!
 //! The engine's membership decides when to send them and whether to believe them. Packets are not authenticated here.
 //! Their size is limited, and decoding them never panics.
@@ -112,6 +116,7 @@ impl GossipSummary {
     pub fn parse(mut body: &[u8]) -> Result<Self, CodecError> {
         let header: foca::Header<NodeId> = decode_limited::<PACKET_BYTES_MAX, _>(&mut body)?;
         let mut mentioned = Vec::new();
+        // After the header, foca writes a u16 count and that many members. A broadcast has only rumours.
         if header.message != foca::Message::Broadcast && body.len() >= 2 {
             for _update in 0..body.get_u16() {
                 let member: foca::Member<NodeId> = decode_limited::<PACKET_BYTES_MAX, _>(&mut body)?;
@@ -212,7 +217,7 @@ pub enum Packet<'a> {
     Probe(Probe),
     /// Answer to [`Packet::Probe`].
     ProbeReply(Probe),
-    /// The sender's `--join` has led to this other ring for long enough to merge with it.
+    /// The sender's `--join` addresses have led to the ring with this id for long enough that the two rings may merge.
     Reaches(RingId),
     /// The receiver's ring is merging into the sender's.
     Dissolved(MergeNotice),

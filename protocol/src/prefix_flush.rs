@@ -1,7 +1,9 @@
 //! The table of prefix flushes, which nodes exchange and merge.
 //!
-//! A row flushes every entry whose key starts with the row's prefix and whose stamp is at most the row's. A delayed
-//! flush becomes a row when it is due.
+//! Every write has a stamp, a reading of a logical clock. A row of the table flushes, or *covers*, every entry whose
+//! key starts with the row's prefix and whose stamp is at most the row's. For example, the row (`user:`, 70) covers
+//! `user:1` written at 60, but not at 80. A delayed flush becomes a row when it is due. A row is *pending* until every
+//! member has had it for long enough to remove its entries. Then it has *ended*, and leaves the table.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -35,7 +37,8 @@ pub struct PrefixTable {
     ended: Stamp,
     /// Sorted by prefix. No row covers another, so of the prefixes of a key the longest has the highest stamp.
     rows: Vec<Row>,
-    /// Sorted by prefix. A later request for the same prefix replaces one, and so does a later flush that covers its keys.
+    /// Sorted by prefix. A delayed flush is replaced by a later request for its prefix, or by a later row that covers
+    /// it.
     delayed: Vec<Delayed>,
 }
 
@@ -123,7 +126,8 @@ impl PrefixTable {
             if key.starts_with(prefix) {
                 return Some(*flushed);
             }
-            // A prefix of the key that sorts before this row is a prefix of this row too.
+            // The last row at or before the key is not a prefix of it. An earlier row that is a prefix of the key must
+            // also be a prefix of this row, so search on for the part that the key and this row have in common.
             (rows, key) = (rest, &key[..common_len(prefix, key)]);
         }
     }
@@ -185,6 +189,7 @@ impl PrefixTable {
             rows = without_covered(widened(rows));
         }
         let table = Self { ended, rows, delayed: Vec::new() };
+        // Keep only the latest request for each prefix.
         delayed.sort_by(|one, other| one.0.cmp(&other.0).then(other.cmp(one)));
         delayed.dedup_by(|replaced, kept| replaced.0 == kept.0);
         delayed.retain(|(prefix, stamp, _)| !table.covers(prefix, *stamp));
@@ -228,6 +233,8 @@ impl TryFrom<Encoded> for PrefixTable {
 /// Sorts the rows, and removes each one that a row with the same or a shorter prefix covers.
 fn without_covered(mut rows: Vec<Row>) -> Vec<Row> {
     rows.sort_by(|one, other| one.0.cmp(&other.0).then(other.1.cmp(&one.1)));
+    // After sorting, a prefix precedes its extensions. This stack holds the kept rows that are prefixes of the current
+    // one.
     let mut ancestors: Vec<Row> = Vec::new();
     rows.retain(|row| {
         while ancestors.pop_if(|(prefix, _)| !row.0.starts_with(prefix)).is_some() {}

@@ -1,4 +1,8 @@
 //! The ring config that members agree on. `placement` derives the replicas of each partition from it.
+//!
+//! Configs are numbered by their *epoch*. At most one member *moves* at a time: it joins, leaves, changes its share, or
+//! changes the number of replicas. During a move, the config defines a *current* and a *next* placement, and items are
+//! copied from one to the other. *Vnodes* are a member's points on the hash ring: more points give it more partitions.
 
 mod placement;
 
@@ -174,7 +178,7 @@ impl RingConfig {
         let mut slots: Vec<Slot> = self.members.iter().map(|member| member.slot).collect();
         slots.sort_unstable();
         let movers = self.members.iter().filter(|member| member.standing != MemberStatus::Active).count();
-        let shares = |member: &RingMember| match &member.standing {
+        let has_legal_shares = |member: &RingMember| match &member.standing {
             MemberStatus::Changing(next) => member.share.is_legal() && next.is_legal(),
             _ => member.share.is_legal(),
         };
@@ -187,7 +191,7 @@ impl RingConfig {
             (slots.windows(2).any(|pair| pair[0] == pair[1]), "two members share a slot"),
             (self.members.windows(2).any(|pair| pair[0].name >= pair[1].name), "members not sorted by name"),
             (self.cluster.len() > LABEL_BYTES_MAX, "long cluster name"),
-            (!self.members.iter().all(shares), "long zone name, or weight out of range"),
+            (!self.members.iter().all(has_legal_shares), "long zone name, or weight out of range"),
         ];
         match faults.into_iter().find(|(wrong, _)| *wrong) {
             Some((_, fault)) => Err(RingConfigError(fault)),

@@ -1,5 +1,10 @@
 //! The messages with which nodes found a ring, join it, leave it, and agree on the next ring config.
 //!
+//! The ring config lists the members, and its *epoch* is its number. The members of one config choose the next by
+//! Paxos: a proposer collects promises for its ballot from a majority (phase 1), and has a majority accept a config
+//! (phase 2). Votes are only in memory, so a voter that restarts has a new *generation*, and first recovers them from
+//! the others.
+//!
 //! All are one-way. Each may be lost, delayed, duplicated or reordered, and a response is a separate message.
 
 use serde::{Deserialize, Serialize};

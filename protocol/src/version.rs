@@ -1,5 +1,9 @@
 //! The total order of writes: ballots, stamps and versions.
 //!
+//! One replica of a partition, its leader, orders the writes for a period called its term. A *ballot* numbers the term,
+//! a *stamp* is the time of a write, and a *version* is both. Versions compare by ballot first, so a wrong clock cannot
+//! put a write of an old term above one of a new term.
+//!
 //! Stamps are hybrid logical clock readings (Kulkarni et al., "Logical Physical Clocks", 2014), packed into 64 bits.
 //! The engine's clock issues them.
 
@@ -138,7 +142,8 @@ pub struct Version {
 
 /// The highest ballot and the highest stamp among the entries that a replica has evicted from a partition.
 ///
-/// Both are needed. A deposed leader can give a late stamp in an old term, and a new leader confirms old stamps in its own.
+/// Both are needed, because they do not rise together: a replaced leader can still issue a high stamp under its old
+/// ballot, and a new leader rewrites entries with old stamps under its own ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EvictionMark {
     /// The highest ballot.
@@ -166,8 +171,9 @@ impl EvictionMark {
 
     /// Whether this version, or a newer one, may have been evicted.
     ///
-    /// The version itself counts. Once a majority has evicted it, it is never proven again, even if a late message
-    /// brings it to another replica after a client was answered that the key is absent.
+    /// The evicted version itself is covered too. After a majority has evicted it, a client may be told that the key is
+    /// absent. A late message may still bring that version to another replica, but it must never again count as the
+    /// newest.
     #[inline]
     pub fn covers(self, version: Version) -> bool {
         self.stamp > Stamp::ZERO && (self.stamp >= version.stamp || self.ballot > version.ballot)

@@ -26,7 +26,6 @@ pub(super) const BINARY_RESPONSE: u8 = 0x81;
 /// The size of the header of every request and response.
 pub const BINARY_HEADER_BYTES: usize = 24;
 
-/// The header of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RequestHeader {
     pub(super) opcode: u8,
@@ -37,7 +36,6 @@ pub(super) struct RequestHeader {
     pub(super) cas: u64,
 }
 
-/// The result of parsing a request header.
 pub(super) enum HeaderStep {
     Header(RequestHeader),
     /// More bytes are needed.
@@ -70,7 +68,6 @@ impl RequestHeader {
         })
     }
 
-    /// Bytes of the value.
     pub(super) fn value_len(&self) -> usize {
         self.body_len - self.extras_len - self.key_len
     }
@@ -81,7 +78,6 @@ impl RequestHeader {
     }
 }
 
-/// The header of a response.
 pub(super) struct ResponseHeader {
     pub(super) opcode: u8,
     pub(super) opaque: [u8; 4],
@@ -93,7 +89,6 @@ pub(super) struct ResponseHeader {
 }
 
 impl ResponseHeader {
-    /// Appends the header to `out`.
     #[inline]
     pub(super) fn put(&self, out: &mut BytesMut) {
         let mut header = [0; BINARY_HEADER_BYTES];

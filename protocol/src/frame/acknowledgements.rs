@@ -82,7 +82,6 @@ impl AckBatch {
     }
 }
 
-/// The difference between a request id and the previous one.
 #[derive(Clone, Copy)]
 struct IdDelta {
     count: u8,

@@ -1,4 +1,5 @@
-//! Encodes and decodes the bodies of compare requests.
+//! Encodes and decodes compare requests, which ask a replica whether it holds the same versions of some keys as the
+//! sender. A key's token is its 64-bit hash.
 //!
 //! ```text
 //! request  epoch u64, is_access u8, count u16, rows: key, token u64, held u8 (0, or 1 and version)
@@ -17,7 +18,6 @@ use crate::limits::COMPARED_KEYS_MAX;
 use crate::message::{CompareRequest, KeyVersion, KeyVersions};
 use crate::ring::Epoch;
 
-/// The size of the shortest row.
 const ROW_BYTES_MIN: usize = KEY_FIELD_BYTES_MIN + 8 + 1;
 
 /// The count is two bytes on the wire.
@@ -96,7 +96,6 @@ fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {
     Ok((key, version))
 }
 
-/// Checks that the number of keys is within the limit and not zero.
 fn check_key_count(count: usize) -> Result<(), FrameError> {
     if (1..=COMPARED_KEYS_MAX).contains(&count) {
         return Ok(());

@@ -13,7 +13,6 @@ use super::reader::Reader;
 use super::{FrameError, WIRE_VERSION};
 use crate::message::RequestId;
 
-/// Bytes of the body.
 const BODY_BYTES: usize = 16 + 8;
 
 /// The longest body that is accepted. Later versions may add fields.

@@ -21,7 +21,8 @@ const STATS_ENTRIES_MAX: usize = 128;
 /// Starts the name of the entry that holds further counts. The number is the version of this format.
 const PACKED: &str = "packed/1";
 
-/// Counts beyond this are left out, so that the reply fits a frame. 256 namespaces with ASCII prefixes of any length stay below it.
+/// The size limit of the packed name. Further counts are left out, so that the reply fits a frame. The counts of 256
+/// namespaces with ASCII prefixes of any length stay below it.
 const PACKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 4 * 3;
 
 pub(super) fn put_request(request: &ControlRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {

@@ -1,9 +1,12 @@
-//! Bodies of fetches.
+//! Bodies of fetches, by which a replica copies partitions from another, one page per reply.
+//!
+//! `codec:` marks a part in bincode. Later releases have appended two optional groups to the reply, which the decoder
+//! detects by the bytes that remain. So the first group must be written whenever the second is.
 //!
 //! ```text
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
-//!          optionally: an eviction mark (as a version) for each partition that is given, popular items,
+//!          optionally: an eviction mark (as a version) for each partition that is not refused, popular items,
 //!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option
 //! ```
 
@@ -39,20 +42,20 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<FetchRequest, Fram
 pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_count("fetched partitions", reply.partitions.len(), FETCH_PARTITIONS_MAX)?;
     codec::encode(&(&reply.partitions, &reply.flush), writer.buffer())?;
-    // The frame's limit is below 2^32 bytes, and so is any count that passes it.
+    // A count that does not fit a u32 cannot be sent anyway: its entries exceed the size limit of a message.
     writer.u32(u32::try_from(reply.entries.len()).unwrap_or(u32::MAX));
     for (key, entry) in &reply.entries {
         writer.key(key)?;
         writer.entry(entry)?;
     }
-    let has_trailer = reply.prefixes.is_some() || reply.delta.is_some();
-    if reply.has_eviction_fields() || has_trailer {
+    let has_second_group = reply.prefixes.is_some() || reply.delta.is_some();
+    if reply.has_eviction_fields() || has_second_group {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
             writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
         }
         popularity::put_items(&reply.popular, writer)?;
     }
-    if has_trailer {
+    if has_second_group {
         codec::encode(&(reply.prefixes.as_deref(), &reply.delta), writer.buffer())?;
     }
     Ok(())

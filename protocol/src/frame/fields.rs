@@ -19,7 +19,6 @@ const _: () = assert!(KEY_BYTES_MAX <= u8::MAX as usize);
 /// Bytes of the shortest key field.
 pub(super) const KEY_FIELD_BYTES_MIN: usize = 1 + 1;
 
-/// Bytes of a version.
 const VERSION_BYTES: usize = 8 + 8;
 
 /// Bytes of a tombstone: the shortest entry.
@@ -62,7 +61,6 @@ pub(super) fn entry_len(entry: &Entry) -> usize {
     }
 }
 
-/// Appends fields to a body.
 pub(super) struct Writer<'a> {
     out: &'a mut BytesMut,
     start: usize,
@@ -93,12 +91,10 @@ impl<'a> Writer<'a> {
         Self { external: Some(external), ..Self::new(out) }
     }
 
-    /// Sets the format of expiry times.
     pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
         Self { expiry_format, ..self }
     }
 
-    /// Whether times are encoded in milliseconds.
     pub(super) fn has_millis(&self) -> bool {
         self.expiry_format == ExpiryFormat::Milliseconds
     }
@@ -246,12 +242,10 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The error for an invalid tag or value of the field `what`.
 pub(super) fn invalid_value(what: &'static str, tag: u8) -> FrameError {
     FrameError::Value { what, value: u64::from(tag) }
 }
 
-/// Checks that a list has at most `max` elements.
 pub(super) fn check_count(what: &'static str, count: usize, max: usize) -> Result<(), FrameError> {
     if count > max { Err(FrameError::Count { what, count, max }) } else { Ok(()) }
 }

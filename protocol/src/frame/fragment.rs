@@ -185,7 +185,6 @@ pub(super) fn take_credit(body: &[u8]) -> Result<SendCredit, FrameError> {
     Ok(credit)
 }
 
-/// The fields and payload of a received fragment.
 pub(super) struct ReceivedFragment<'a> {
     pub(super) kind: FrameKind,
     pub(super) body_len: usize,

@@ -1,4 +1,8 @@
-//! The fixed header of a frame and the kinds of frames.
+//! The fixed header of a frame, and the kinds of frames.
+//!
+//! A header has the length of the body (u32), the wire version (u8), the kind (u8), flags (u16) and the request id
+//! (u64), in this order and little-endian. In a kind, bit 0x80 is set if the frame goes to the side that dialled the
+//! link, as replies do. Bit 0x40 is set if times in the body are in milliseconds.
 
 use bytes::{BufMut, BytesMut};
 
@@ -10,22 +14,22 @@ use crate::ring_message::RingMessage;
 /// Bytes of a frame before its body.
 pub const HEADER_BYTES: usize = 16;
 
-/// The offset of the kind byte in a header.
 pub(super) const KIND_OFFSET: usize = 5;
 
 /// The kind of a link's first frame. It is not a [`FrameKind`], because it is invalid between messages.
 pub(super) const PREAMBLE_KIND: u8 = 0x00;
 
-/// The kinds of fragments and send credits. They are not messages, and so not [`FrameKind`]s.
+/// The kinds of fragments, the parts of a long message. Like credits, they are not messages, and so not [`FrameKind`]s.
 pub(super) const REQUEST_FRAGMENT_KIND: u8 = 0x06;
 pub(super) const REPLY_FRAGMENT_KIND: u8 = 0x86;
+/// A credit lets the sender of a first fragment send the rest. It travels against its message, so the credit for a
+/// reply lacks `REPLY_BIT`, and the credit for a request has it.
 pub(super) const REPLY_CREDIT_KIND: u8 = 0x07;
 pub(super) const REQUEST_CREDIT_KIND: u8 = 0x87;
 
 /// The kind of a frame with the trace context of the next request.
 pub(super) const CONTEXT_KIND: u8 = 0x0b;
 
-/// The kind of a frame with a batch of acknowledgements.
 pub(super) const ACKNOWLEDGEMENTS_KIND: u8 = 0x88;
 
 /// Replies have this bit, requests do not.
@@ -38,7 +42,8 @@ const MILLIS_BIT: u8 = 0x40;
 /// Flags that a receiver may ignore. The others change how the body is decoded.
 const IGNORABLE_FLAGS: u16 = 0x00ff;
 
-/// The type of message in a frame. The numbers are part of the wire format: never reuse one.
+/// The type of message in a frame. Most are named after the variant of [`Request`] or [`Reply`] that they carry, and
+/// `Ms` marks the form with times in milliseconds. The numbers are part of the wire format: never reuse one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FrameKind {
     ReadRequest = 0x01,
@@ -51,12 +56,14 @@ pub(super) enum FrameKind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    /// A control request with a vote on cancelling a member's departure. Earlier releases cannot decode it. It has its
+    /// own kind because they only refuse an unknown kind, but close the link on an unknown body.
     CancelVoteRequest = 0x11,
     RecoveryRequest = 0x13,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// Like the vote on a cancelled drain, a control request that earlier releases cannot decode. It has a kind of its
-    /// own because they refuse an unknown kind, but close the link on an unknown body.
+    /// A control request for another number of replicas. It has its own kind for the same reason as
+    /// `CancelVoteRequest`.
     WantsReplicasRequest = 0x1c,
     WriteRequestMs = 0x42,
     ReplicateMs = 0x43,
@@ -109,7 +116,6 @@ impl FrameKind {
         Self::CancelVoteRequest,
     ];
 
-    /// Returns the kind with this wire number, if it is known.
     pub(super) fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|&known| known as u8 == number)
     }
@@ -118,7 +124,6 @@ impl FrameKind {
         self as u8 & REPLY_BIT != 0
     }
 
-    /// Whether the body encodes times in milliseconds.
     #[inline]
     pub(super) fn has_millis(self) -> bool {
         self as u8 & MILLIS_BIT != 0
@@ -214,6 +219,7 @@ impl FrameHeader {
         Ok(())
     }
 
+    /// An unknown request kind gets an error of its own, because the link survives it: only that request is refused.
     pub(super) fn known_kind(&self) -> Result<FrameKind, FrameError> {
         let kind = self.kind;
         match FrameKind::from_number(kind) {

@@ -54,7 +54,6 @@ pub const EVICTIONS: u64 = 1 << 4;
 /// Feature: it decodes prefix flushes in pongs and fetch replies. Every node with it has [`EVICTIONS`] too.
 pub const PREFIX_FLUSHES: u64 = 1 << 8;
 
-/// Bytes of a [`LinkRing`].
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The ring of the node that has dialled a link.

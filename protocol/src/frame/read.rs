@@ -109,7 +109,6 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, Fra
     Ok(results)
 }
 
-/// Checks that the number of keys is within the limit and not zero.
 fn check_key_count(count: usize) -> Result<(), FrameError> {
     if count == 0 {
         return Err(FrameError::Count { what: "keys of a read", count, max: READ_KEYS_MAX });

@@ -14,12 +14,10 @@ use crate::message::Refusal;
 use crate::ring::Epoch;
 use crate::version::{Ballot, Slot, Stamp, Version};
 
-/// Takes fields from the front of a body.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     /// The body, if it has its own allocation, which a large value may share.
     shared: Option<&'a Bytes>,
-    /// Whether expiry times are in milliseconds.
     has_millis: bool,
 }
 
@@ -33,7 +31,6 @@ impl<'a> Reader<'a> {
         Self { rest: body, shared: Some(body), has_millis: false }
     }
 
-    /// Sets whether expiry times are in milliseconds.
     #[inline]
     pub(super) fn with_millis(self, has_millis: bool) -> Self {
         Self { has_millis, ..self }
@@ -100,7 +97,6 @@ impl<'a> Reader<'a> {
         Ok(self.key_ref()?.to_key())
     }
 
-    /// Reads a key without copying it.
     pub(super) fn key_ref(&mut self) -> Result<KeyRef<'a>, FrameError> {
         let length = usize::from(self.u8()?);
         Ok(KeyRef::new(self.bytes(length)?)?)
@@ -113,6 +109,7 @@ impl<'a> Reader<'a> {
             keys.push(self.key()?);
             return Ok(keys);
         }
+        // Find the end of the last key, copy all key fields at once, and then slice that copy.
         let from = self.rest;
         for _ in 0..count {
             let length = usize::from(self.u8()?);
@@ -141,7 +138,7 @@ impl<'a> Reader<'a> {
     /// Converts a slice of the body into owned bytes.
     fn to_bytes(&self, bytes: &[u8]) -> Bytes {
         match self.shared {
-            // A smaller part would pin more than itself for as long as it is stored.
+            // A slice keeps the whole body allocated, so only a value that is most of the body may share it.
             Some(shared) if bytes.len() > shared.len() / 2 => shared.slice_ref(bytes),
             _ => Bytes::copy_from_slice(bytes),
         }
@@ -197,7 +194,6 @@ impl<'a> Reader<'a> {
         Ok(self.to_entry(&entry))
     }
 
-    /// Reads an entry without copying its value.
     pub(super) fn entry_ref(&mut self) -> Result<EntryRef<'a>, FrameError> {
         let version = self.version()?;
         let body = match self.u8()? {
@@ -208,7 +204,6 @@ impl<'a> Reader<'a> {
         Ok(EntryRef { version, body })
     }
 
-    /// Converts an entry that borrows from this body into an owned one.
     pub(super) fn to_entry(&self, entry: &EntryRef<'_>) -> Entry {
         let body = match &entry.body {
             BodyRef::Tombstone => Body::Tombstone,

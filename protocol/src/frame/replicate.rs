@@ -1,4 +1,8 @@
-//! Bodies of replication.
+//! Bodies of the request to store a copy of an entry, and of its acknowledgement.
+//!
+//! The fence is the ballot (term number) of the sending leader. A replica that knows a higher ballot answers "fenced"
+//! with that ballot. The optional last field says why an entry is sent that is not a new write. "Synced" means that the
+//! replica's copy of the partition is complete.
 //!
 //! ```text
 //! request          epoch u64, fence u8 (0, or 1 and ballot u64), key, entry u8 (0, or 1 and entry),
@@ -66,7 +70,6 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Replicate, FrameEr
     Ok(Replicate { epoch, fence, key: key.to_key(), entry, resend })
 }
 
-/// Decodes the request without copying its key and value.
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<'a>, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let fence = if reader.bool()? { Some(Ballot(reader.u64()?)) } else { None };

@@ -1,4 +1,5 @@
-//! Bodies of refetches and touches.
+//! Bodies of the two requests that avoid sending values. A refetch copies partitions without the values that the sender
+//! already has. A touch changes an item's expiry and its version, `from` one `to` another. `codec:` marks bincode.
 //!
 //! ```text
 //! refetch  codec: RefetchRequest

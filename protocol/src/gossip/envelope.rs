@@ -1,4 +1,5 @@
-//! The envelope around a gossip packet: version, features, cluster and ring.
+//! The envelope around a gossip packet: version, features, cluster and ring. To "seal" a packet here only means to wrap
+//! it; encryption is a separate layer. The tag names the sender's ring. Sizes below are in bytes.
 //!
 //! ```text
 //! magic+version 1 | features 1 | kind 1 | cluster 8 | tag, if kind has bit 7: flags 1, ring 8 | body: foca's bytes, or a bincode value
@@ -47,7 +48,7 @@ const STOPPING: u8 = 1;
 pub struct PacketFlags(u8);
 
 impl PacketFlags {
-    /// The sender started recently, so it means little that it does not know a name.
+    /// The sender started recently, so a name that it does not know may still be in use.
     pub const RECENTLY_STARTED: Self = Self(1 << 1);
     /// The sender does not know yet whether its own name is free.
     pub const CHECKING_NAME: Self = Self(1 << 2);
@@ -98,7 +99,7 @@ pub enum PacketError {
 const KIND_GOSSIP: u8 = 0;
 const KIND_HELLO: u8 = 1;
 const KIND_WELCOME: u8 = 2;
-const KIND_DOUBT: u8 = 3;
+const KIND_SUSPICION: u8 = 3;
 const KIND_PROBE: u8 = 4;
 const KIND_PROBE_REPLY: u8 = 5;
 const KIND_REACHES: u8 = 6;
@@ -164,7 +165,7 @@ impl Envelope {
             Packet::Gossip(_) => KIND_GOSSIP,
             Packet::Hello(_) => KIND_HELLO,
             Packet::Welcome { .. } => KIND_WELCOME,
-            Packet::Suspicion { .. } => KIND_DOUBT,
+            Packet::Suspicion { .. } => KIND_SUSPICION,
             Packet::Probe(_) => KIND_PROBE,
             Packet::ProbeReply(_) => KIND_PROBE_REPLY,
             Packet::Reaches(_) => KIND_REACHES,
@@ -222,7 +223,7 @@ impl Envelope {
                 let (from, known_as) = decode_exact(body)?;
                 Packet::Welcome { from, known_as }
             }
-            KIND_DOUBT => {
+            KIND_SUSPICION => {
                 let (of, incarnation) = decode_exact(body)?;
                 Packet::Suspicion { of, incarnation }
             }

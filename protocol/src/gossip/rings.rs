@@ -1,5 +1,8 @@
-//! The parts of gossip that distinguish rings: the tag of a packet, and the packets that may cross from one ring to
-//! another.
+//! The parts of gossip that distinguish rings: the tag of a packet, and the packets that may cross between rings.
+//!
+//! A ring is a group of nodes that share their items. Nodes of one cluster can end up in separate rings, for example if
+//! they start without reaching each other. So each packet is tagged with its sender's ring. Probes find other rings and
+//! report on them, and a merge notice tells the nodes of one ring to dissolve it and join the other.
 
 use std::net::SocketAddr;
 
@@ -54,7 +57,7 @@ pub struct RingReport {
     pub has_quorum: bool,
     /// Whether a live node of the ring runs an earlier release, which cannot merge.
     pub has_earlier_release: bool,
-    /// Whether the sender is the only member, and runs with `--rejoin-empty`.
+    /// Whether the sender gives its ring up for another: it is the only member, and runs with `--rejoin-empty`.
     pub yields: bool,
     /// How the ring lists the receiver.
     pub listed: RingListing,

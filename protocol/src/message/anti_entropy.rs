@@ -1,7 +1,12 @@
 //! Anti-entropy messages, with which two replicas of a partition find the differences between their copies.
 //!
-//! The comparison has three steps, each limited to what differed in the previous one: digests of partitions, digests of
-//! their buckets, and the versions of the entries in those buckets. These messages never carry values.
+//! The comparison has three steps, each limited to what differed in the previous one: digests (hashes) of partitions,
+//! digests of their buckets (fixed subsets of the keys), and the versions of the entries in those buckets. A key is
+//! named by its token, a 64-bit hash. These messages never carry values.
+//!
+//! A replica that lacks an entry has either missed the write or evicted the entry, and only a missed write should be
+//! sent again. Stamps, the logical times of writes, tell the two apart: an entry is sent only if its stamp is above
+//! both the newest that this replica has evicted, and the stamp up to which the two replicas are known to agree.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +22,8 @@ pub struct AntiEntropyRequest {
     pub epoch: Epoch,
     /// The sender, which is a replica of every partition in the query.
     pub sender: Slot,
-    /// The highest stamp that the sender has issued or seen. The reply's is at least as high, and afterwards neither
-    /// node issues a stamp up to that one.
+    /// The highest stamp that the sender has issued or seen. The stamp in the reply is at least as high, and afterwards
+    /// both nodes issue only stamps above the reply's.
     pub latest: Stamp,
     /// What to compare.
     pub query: AntiEntropyQuery,

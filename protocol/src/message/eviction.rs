@@ -1,4 +1,8 @@
-//! The eviction-related parts of messages, and their removal for peers of earlier releases.
+//! The eviction-related parts of messages, and their removal for peers of earlier releases, which cannot decode them.
+//!
+//! A replica's eviction mark bounds the versions that it has evicted from a partition, so that others can tell
+//! "evicted" from "never stored". An item's popularity says how much it is read, so that a new copy is not evicted as
+//! unread.
 
 use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
 use crate::popularity::Popularity;
@@ -9,7 +13,7 @@ use crate::version::{EvictionMark, Stamp};
 pub enum Resend {
     /// The leader restores copies. At this stamp the entry was the newest of its key.
     Restore(Stamp),
-    /// A hint or a repair: no client waits for the entry.
+    /// The receiver missed the write earlier, and no client waits for the entry. Sent by hint replay and by repair.
     Replay(Popularity),
 }
 
@@ -42,7 +46,6 @@ impl Message {
 }
 
 impl FetchReply {
-    /// Whether it has anything that an earlier release cannot decode.
     pub(crate) fn has_eviction_fields(&self) -> bool {
         let mut states = self.partitions.iter().filter_map(|fetched| fetched.state.ok());
         !self.popular.is_empty() || states.any(|state| state.eviction_mark != EvictionMark::NONE)

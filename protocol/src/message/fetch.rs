@@ -1,4 +1,7 @@
-//! The messages by which a replica copies partitions from another.
+//! The messages by which a new or restarted replica copies partitions from another replica, one page at a time.
+//!
+//! Besides the entries, it takes over what it needs to judge later writes: the highest ballot (leader's term) that the
+//! source has promised to respect, what the source has evicted, and the flushes. A stamp is a write's logical time.
 
 use std::sync::Arc;
 
@@ -40,7 +43,7 @@ pub struct FetchReply {
     pub partitions: Vec<FetchedPartition>,
     /// Their entries, tombstones included.
     pub entries: Vec<(Key, Entry)>,
-    /// The flush floor of the answering node.
+    /// The flushes of all keys that the answering node knows.
     pub flush: FlushState,
     /// The popularity of those entries that clients read.
     pub popular: PopularItems,

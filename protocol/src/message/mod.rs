@@ -2,6 +2,12 @@
 //!
 //! A link is one TCP connection from a worker, or the control thread, of one node to another node. The side that
 //! dialled sends requests and one-way messages, and the other side sends replies.
+//!
+//! Keys hash into partitions, and the ring config, numbered by its *epoch*, assigns each partition to some replicas.
+//! The node that a client talks to, the *coordinator*, sends a write to the replica that is the partition's *leader*. A
+//! leader leads for a *term*, numbered by a *ballot*. It starts the term by having a majority of the replicas *promise*
+//! to refuse lower ballots, which *fences* out earlier leaders. It gives each *entry* (an item, or the tombstone of a
+//! deleted one) a *version*: its ballot and a *stamp*, a reading of its logical clock. A `Slot` is a member's number.
 
 mod anti_entropy;
 mod compare;
@@ -194,7 +200,8 @@ pub struct WriteRequest {
     pub upto: Ballot,
     /// How long the sender will wait, in milliseconds. The leader gives up after that.
     pub timeout_ms: u32,
-    /// Whether it is for an export or a replay. The leader then restores no evicted copy, which would evict other items.
+    /// Whether the write is background work: an export or a replay. The leader then restores no evicted copy, because
+    /// that would evict other items.
     pub is_background: bool,
 }
 

@@ -1,4 +1,7 @@
 //! The messages about prefix flushes, and the removal of such fields for peers of earlier releases.
+//!
+//! A prefix flush invalidates the keys with a prefix that were written up to a stamp (a logical time). Each node keeps
+//! a table of these flushes, and one request and its reply merge the tables of two nodes.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,9 +22,9 @@ pub struct PrefixRequest {
 /// The answer to a [`PrefixRequest`], after its table was merged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PrefixReply {
-    /// The node's table; an empty one if it has the digest of the request.
+    /// The answering node's table. It is sent empty if its digest equals the one in the request.
     pub table: PrefixTable,
-    /// The node's other flushes. A table leaves out what they cover.
+    /// The node's flushes of all keys. The table leaves out the prefix flushes that these cover.
     pub flush: FlushState,
     /// The highest stamp that the node has made or seen.
     pub latest: Stamp,

@@ -1,6 +1,13 @@
 //! The messages by which a recovering replica finds out what it lacks, and how the other members last stopped.
 //!
-//! A node of an earlier release refuses these requests, and is then sent plain fetches.
+//! A replica is recovering until its copy of a partition is complete. It may already hold most entries, for example in
+//! a *saved copy* that it wrote to disk at a planned stop. So it asks only for the *delta*: it first sends digests to
+//! learn which buckets (fixed subsets of the keys) differ, and then a fingerprint of each entry that it holds in those
+//! buckets. The answer is a page with the other entries. Pages are in the order of tokens, the 64-bit hashes of the
+//! keys. An *eviction mark* bounds the versions that a replica has evicted.
+//!
+//! "The sender" is always the recovering replica. A node of an earlier release refuses these requests, and is then sent
+//! plain fetches.
 
 use serde::{Deserialize, Serialize};
 
@@ -35,9 +42,9 @@ pub struct DeltaRequest {
 pub struct Provenance {
     /// The ring.
     pub ring: RingId,
-    /// They have been complete, without a break, since this time.
+    /// The copies have been complete, without a break, since this time.
     pub complete_since: UnixMillis,
-    /// Up to this time, no other replica can have given them up as lost.
+    /// Up to this time, no other replica can have given the copies up as lost.
     pub counted_until: UnixMillis,
 }
 
@@ -58,7 +65,7 @@ pub enum DeltaQuery {
 pub struct HeldEntries {
     /// A bit for each bucket that is left out.
     pub equal_buckets: u64,
-    /// The first token: [`super::FetchedPartition::cursor`] of the page before.
+    /// The token at which the list begins: [`super::FetchedPartition::cursor`] of the previous page.
     pub first: u64,
     /// The list leaves out this token and the rest of the partition, so the page must end before it.
     pub until: Option<u64>,
@@ -82,13 +89,14 @@ pub struct Delta {
 pub enum DeltaResult {
     /// The partition was refused.
     Refused,
-    /// This copy was rebuilt after the sender's was saved. It may lack the tombstones that the saved copy needs.
+    /// The answering node's copy was rebuilt after the sender's was saved. So it may lack the tombstones of items that
+    /// were deleted meanwhile, and that the saved copy still holds.
     Rebuilt,
     /// A bit for each bucket that differs.
     Differing(u64),
     /// The page has the entries that were not listed.
     Compared {
-        /// A bit for each listed fingerprint: whether that entry is held here too.
+        /// A bit for each listed fingerprint: whether the answering node holds that entry too.
         shared: Vec<u8>,
         /// Token and version of the entries that are left out because the sender's eviction mark covers them.
         withheld: Vec<(u64, Version)>,

@@ -1,6 +1,7 @@
-//! Requests that avoid transferring values. Nodes with disks send them.
+//! Requests that avoid transferring values. Nodes that keep values on disk send them.
 //!
-//! A node of an earlier release refuses them, and is then sent the older request.
+//! A refetch copies partitions like a fetch, but leaves out the values that the sender has. A touch replicates a new
+//! expiry without the item's value. Earlier releases refuse both, and are then sent a fetch or the complete entry.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +32,7 @@ pub struct TouchRequest {
     pub key: Key,
     /// The version that was touched. A replica without it refuses, and is sent the complete entry.
     pub from: Version,
-    /// The new version. Its term must not be over at the receiver.
+    /// The new version. The receiver refuses it if it knows of a later leader than the one that made it.
     pub to: Version,
     /// The item's new expiry.
     pub expiry: Expiry,

@@ -1,5 +1,9 @@
 //! Placement: the replicas of each partition, computed once per ring config.
 //!
+//! Each member has many points on a circle of hashes, its virtual nodes (vnodes), and each partition is an arc of that
+//! circle. A partition's replicas are the first distinct members clockwise from the start of its arc, in distinct zones
+//! as far as possible. They are returned as slots, the numbers of the members.
+//!
 //! It depends only on the config, so clients and servers of all releases agree; golden vectors in the tests pin it.
 //! Consistent hashing with virtual nodes and preference lists follow DeCandia et al., "Dynamo" (2007), sections 4.2 and
 //! 4.3.
@@ -118,18 +122,15 @@ fn point_count(vnodes: u16, weight: u32) -> u32 {
 
 /// The state for walking the ring clockwise, reused for every partition.
 struct RingWalk {
-    /// The number of replicas to find.
     replica_count: usize,
     /// Number of the zone of each owner; an owner without a zone is a zone of its own.
     zone_of: Vec<usize>,
-    /// The number of zones.
     zones: usize,
     /// The number of the walk that last visited each owner, and that last used each zone. So nothing needs clearing
     /// between walks.
     visited: Vec<u32>,
     taken: Vec<u32>,
-    number: u32,
-    /// The preference list being built.
+    walk: u32,
     replicas: Vec<usize>,
     /// The owners that were skipped because their zone already has a replica, in ring order.
     skipped: Vec<usize>,
@@ -152,26 +153,27 @@ impl RingWalk {
             })
             .collect();
         let (visited, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replica_count, zone_of, zones, visited, taken, number: 0, replicas: Vec::new(), skipped: Vec::new() }
+        Self { replica_count, zone_of, zones, visited, taken, walk: 0, replicas: Vec::new(), skipped: Vec::new() }
     }
 
     /// Returns the first distinct owners clockwise, preferring those in a zone without a replica yet.
     fn preference_list<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
-        self.number += 1;
+        self.walk += 1;
         self.replicas.clear();
         self.skipped.clear();
         let zones_wanted = self.zones.min(self.replica_count);
         let mut zones_taken = 0;
         for point in clockwise {
-            let enough = self.replicas.len() + if zones_taken == zones_wanted { self.skipped.len() } else { 0 };
-            if enough >= self.replica_count {
+            // Skipped owners count only once no unused zone is left to look for.
+            let found = self.replicas.len() + if zones_taken == zones_wanted { self.skipped.len() } else { 0 };
+            if found >= self.replica_count {
                 break;
             }
-            if std::mem::replace(&mut self.visited[point.owner], self.number) == self.number {
+            if std::mem::replace(&mut self.visited[point.owner], self.walk) == self.walk {
                 continue;
             }
             let zone = self.zone_of[point.owner];
-            if std::mem::replace(&mut self.taken[zone], self.number) == self.number {
+            if std::mem::replace(&mut self.taken[zone], self.walk) == self.walk {
                 self.skipped.push(point.owner);
             } else {
                 zones_taken += 1;

@@ -467,7 +467,6 @@ impl StoreVerb {
         }
     }
 
-    /// The command's name on the wire.
     pub(super) fn name(self) -> &'static [u8] {
         match self {
             Self::Set => names::SET,

@@ -30,7 +30,6 @@ pub(super) fn meta_get(rest: &[u8]) -> Option<(MetaRequest<'_>, usize)> {
     Some((request, rest.len() - tail.len() + line_end))
 }
 
-/// The result of [`set`].
 #[derive(Debug)]
 pub(super) struct ParsedSet<'a> {
     pub(super) key: &'a [u8],

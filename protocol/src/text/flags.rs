@@ -39,7 +39,6 @@ const fn letters(letters: &[u8]) -> u64 {
     bits
 }
 
-/// Why a meta command's flags are invalid.
 pub(super) enum FlagError {
     /// A word does not look like a flag, so the line is not treated as a meta command.
     NotFlags,
@@ -90,7 +89,6 @@ pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> R
     }
 }
 
-/// Whether the argument of a numeric flag is a valid number.
 fn is_number(letter: u8, argument: &[u8]) -> bool {
     match letter {
         b'T' | b'N' | b'R' => number::strict_i32(argument).is_some(),

@@ -12,7 +12,6 @@ use super::{admin, names, number};
 use crate::entry::StoreMode;
 use crate::key::KEY_BYTES_MAX;
 
-/// The result of parsing a command line.
 pub(super) enum ParsedLine<'a> {
     /// A command that is complete with its line.
     Complete(Command<'a>),
@@ -47,7 +46,6 @@ impl<'a> StoreArgs<'a> {
     }
 }
 
-/// A malformed command.
 pub(super) struct LineError {
     pub(super) error: ErrorReply,
     /// Bytes after the line that belong to it: its data block with CR LF, when its length was readable.
@@ -334,7 +332,6 @@ fn last_token(line: &[u8]) -> &[u8] {
     &line[memchr::memrchr(b' ', line).map_or(0, |space| space + 1)..]
 }
 
-/// Removes the spaces at both ends.
 fn trimmed(line: &[u8]) -> &[u8] {
     let Some(start) = line.iter().position(|&byte| byte != b' ') else {
         return &[];

@@ -37,7 +37,6 @@ impl<'a> Keys<'a> {
 }
 
 impl PartialEq for Keys<'_> {
-    /// Compares the keys, and ignores the spaces between them.
     fn eq(&self, other: &Self) -> bool {
         self.count == other.count && self.iter().eq(other.iter())
     }

@@ -8,7 +8,6 @@ use super::error_reply::ErrorReply;
 use super::number;
 use super::parse::{LINE_BYTES_MAX, UNFINISHED_LINE_BYTES_MAX};
 
-/// The longest `user password`.
 const LOGIN_BYTES_MAX: u32 = 16_384;
 
 /// The number of bytes needed before parsing starts.

@@ -135,12 +135,10 @@ impl<'a> MetaRequest<'a> {
         Self { key, line, sent }
     }
 
-    /// Sets the text of the flags that were recorded.
     pub(super) fn with_line(self, line: &'a [u8]) -> Self {
         Self { line, ..self }
     }
 
-    /// Returns the same request for another key.
     pub(super) fn with_key(&self, key: MetaKey<'a>) -> Self {
         Self { key, ..*self }
     }

@@ -23,7 +23,6 @@ use super::uri::{put_uri_encoded, uri_decoded};
 use crate::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingConfigError, RingId, RingMember, Share};
 use crate::version::{SLOTS_MAX, Slot};
 
-/// The version of the format.
 const FORMAT_VERSION: u32 = 1;
 
 /// The longest text of a ring, in bytes: as many members as there are slots, with names and zones of the greatest length.
