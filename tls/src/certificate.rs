@@ -63,7 +63,6 @@ fn format_name(name: Element<'_>) -> Option<String> {
     }
 }
 
-/// A certificate, split into its fields.
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateFields<'a> {
     /// The part that the issuer has signed: `tbsCertificate`.

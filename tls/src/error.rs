@@ -78,12 +78,10 @@ impl From<TlsError> for std::io::Error {
     }
 }
 
-/// Why a certificate is refused, where rustls has no error for it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct RejectionReason(String);
 
-/// Creates an invalid-certificate error with a custom message.
 pub(crate) fn invalid_certificate(why: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(RejectionReason(why)))).into()
 }

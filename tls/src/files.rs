@@ -53,7 +53,6 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-/// Reads an unencrypted private key.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read_text(path)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| match error {

@@ -16,13 +16,13 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac;
 
-use crate::keyring::{KEY_BYTES, Keyring, NAME_BYTES};
+use crate::keyring::{KEY_BYTES, KEY_NAME_BYTES, Keyring};
 
 /// The first bytes of a sealed packet. No plaintext gossip packet starts with them.
 const MAGIC: [u8; 4] = *b"MRS\x01";
 
 const SENDER_BYTES: usize = 16;
-const HEADER_BYTES: usize = MAGIC.len() + NAME_BYTES + SENDER_BYTES + 8;
+const HEADER_BYTES: usize = MAGIC.len() + KEY_NAME_BYTES + SENDER_BYTES + 8;
 const TAG_BYTES: usize = 16;
 
 /// The bytes that sealing adds to a packet.
@@ -87,6 +87,7 @@ pub struct GossipSeal {
     senders: BTreeMap<SenderId, ReplayWindow>,
     /// Counts received packets, so that the least recently active sender can be evicted.
     received: u64,
+    /// For each sender that is being challenged: the sequence number and payload of its latest packet.
     held: BTreeMap<SenderId, (u64, Vec<u8>)>,
 }
 
@@ -158,7 +159,7 @@ impl GossipSeal {
         let Some(header) = packet.get(..HEADER_BYTES).filter(|header| header.starts_with(&MAGIC)) else {
             return Err(OpenError::Plain);
         };
-        let (name, rest) = header[MAGIC.len()..].split_at(NAME_BYTES);
+        let (name, rest) = header[MAGIC.len()..].split_at(KEY_NAME_BYTES);
         let (sender, sequence) = rest.split_at(SENDER_BYTES);
         let sender: SenderId = sender.try_into().map_err(|_| OpenError::Forged)?;
         let sequence = u64::from_be_bytes(sequence.try_into().map_err(|_| OpenError::Forged)?);
@@ -200,7 +201,7 @@ impl GossipSeal {
             return Err(OpenError::Forged);
         }
         if self.held.len() >= HELD_MAX {
-            // Gossip expects losses.
+            // Dropping the held packets is harmless, because gossip tolerates lost packets.
             self.held.clear();
         }
         self.held.insert(sender, (sequence, payload.to_vec()));
@@ -235,6 +236,7 @@ impl GossipSeal {
         let held = self.held.remove(&sender).filter(|(held, _)| sequence.saturating_sub(*held) <= SINCE_HELD_MAX);
         // The held packet may have been sent after this response. Either way, it counts as received.
         let highest = held.as_ref().map_or(sequence, |(held, _)| sequence.max(*held));
+        // The full bitmap rejects all earlier packets of the sender, which could be recordings.
         self.senders.insert(sender, ReplayWindow { highest, bitmap: u64::MAX, last_used: self.received });
         Ok(OpenedPacket::Gossip(held.map(|(_, payload)| payload)))
     }
@@ -274,6 +276,7 @@ impl GossipSeal {
         Aad::from([header, self.cluster.as_bytes()].concat())
     }
 
+    /// The challenge for a sender. It is derived and not stored, so the response is checked by deriving it again.
     fn proof(&self, period: u64, from: SocketAddr, sender: &SenderId) -> [u8; PROOF_BYTES] {
         let mut input = [&period.to_be_bytes()[..], sender].concat();
         input.extend_from_slice(from.to_string().as_bytes());

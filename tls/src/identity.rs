@@ -12,7 +12,6 @@ use crate::leaf::{CertificateUsage, Leaf};
 use crate::trust::{TrustStore, translate};
 use crate::{TlsError, files, provider};
 
-/// A certificate chain and its matching private key.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     path: PathBuf,
@@ -41,7 +40,6 @@ impl Identity {
         &self.certified.cert[0]
     }
 
-    /// Returns the certificate resolver for a rustls configuration.
     pub(crate) fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(Arc::clone(&self.certified).into())
     }

@@ -15,7 +15,7 @@ use crate::{TlsError, read_text};
 pub(crate) const KEY_BYTES: usize = 32;
 
 /// Bytes of a key's name in packets.
-pub(crate) const NAME_BYTES: usize = 4;
+pub(crate) const KEY_NAME_BYTES: usize = 4;
 
 /// The maximum number of keys. A rotation needs two.
 const KEYS_MAX: usize = 8;
@@ -33,9 +33,9 @@ impl GossipKey {
     }
 
     /// Returns the key's public identifier: the first bytes of its SHA-256 hash.
-    pub(crate) fn name(&self) -> [u8; NAME_BYTES] {
-        let mut name = [0; NAME_BYTES];
-        name.copy_from_slice(&digest(&SHA256, &self.0).as_ref()[..NAME_BYTES]);
+    pub(crate) fn name(&self) -> [u8; KEY_NAME_BYTES] {
+        let mut name = [0; KEY_NAME_BYTES];
+        name.copy_from_slice(&digest(&SHA256, &self.0).as_ref()[..KEY_NAME_BYTES]);
         name
     }
 }

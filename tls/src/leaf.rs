@@ -28,7 +28,6 @@ use crate::provider;
 /// The content of the field `version` in version 3.
 const VERSION_3: &[u8] = &[INTEGER, 1, 2];
 
-/// Whether a certificate authenticates a server or a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CertificateUsage {
     Server,
@@ -84,7 +83,6 @@ impl<'a> Leaf<'a> {
         parsed.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, None).map(drop)
     }
 
-    /// Verifies that it is for this server.
     pub(crate) fn verify_name(&self, name: &ServerName<'_>) -> Result<(), Error> {
         if CertificateFields::parse(&self.encoded).is_some_and(|fields| fields.alt_names().is_none()) {
             return Err(invalid_certificate(format!(

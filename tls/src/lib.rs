@@ -60,7 +60,6 @@ pub fn random_bytes<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
     filled.map(|()| bytes).map_err(|_| std::io::Error::other("the system has no random numbers"))
 }
 
-/// Returns the cryptography provider of all connections.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -44,7 +44,6 @@ impl PeerNames {
         name(node, text.clone()).map(|_| text)
     }
 
-    /// Checks that a certificate belongs to `node`.
     fn check(&self, certificate: &CertificateDer<'_>, node: &str) -> Result<(), TlsError> {
         // A node needs two names, so a common name is never enough.
         let leaf = Leaf::as_issued(certificate)?;

@@ -53,7 +53,6 @@ enum Endpoint {
     Client(Box<UnbufferedClientConnection>),
 }
 
-/// The state of rustls after one processing step.
 enum DriveState {
     /// rustls has more work to do.
     Continue,

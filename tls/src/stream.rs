@@ -9,7 +9,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use crate::session::{CIPHERTEXT_BYTES_MAX, PLAIN_BYTES_MAX, Session};
 use crate::{TLS_HANDSHAKE, TlsError};
 
-/// The buffer size for one read of ciphertext.
 const READ_BYTES: usize = 16 * 1024;
 
 /// The alert `protocol_version` (RFC 8446, 6) in a record of its own.

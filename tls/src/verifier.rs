@@ -25,7 +25,6 @@ pub(crate) enum ExpectedServer {
     Local(CertificateDer<'static>),
 }
 
-/// Verifies a server's certificate chain and name for rustls.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     expected: ExpectedServer,

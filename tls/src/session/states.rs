@@ -1,4 +1,8 @@
 //! Drives the state machine of rustls's unbuffered connections, for both servers and clients.
+//!
+//! rustls owns no buffers here. Each call takes the received ciphertext and returns a state that says what to do next.
+//! In all functions, `outgoing` collects rustls's own messages for the other side, such as handshake records and
+//! alerts, and `partial_record` is received ciphertext that rustls has not consumed yet.
 
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
@@ -41,7 +45,6 @@ impl Unbuffered for UnbufferedClientConnection {
     }
 }
 
-/// The result of processing received bytes.
 pub(super) struct Processed {
     /// The number of ciphertext bytes that rustls no longer needs.
     pub(super) consumed: usize,
@@ -94,20 +97,22 @@ fn process(
     }
 }
 
+/// Encrypts `plain` into `ciphertext`, and returns the number of bytes written. A TLS record ends at each of the
+/// offsets `split_at`. Returns `None`, and encrypts nothing, if `outgoing` holds a message that must be sent first.
 pub(super) fn encrypt(
     connection: &mut impl Unbuffered,
-    partial: &mut [u8],
+    partial_record: &mut [u8],
     plain: &[u8],
-    cuts: &[usize],
+    split_at: &[usize],
     ciphertext: &mut [u8],
     outgoing: &mut Vec<u8>,
 ) -> Result<Option<usize>, TlsError> {
     // Nothing is decrypted here: all complete records were processed when they arrived.
     while outgoing.is_empty() {
-        match connection.next(partial).state? {
+        match connection.next(partial_record).state? {
             ConnectionState::WriteTraffic(mut traffic) => {
                 let (mut start, mut written) = (0, 0);
-                for end in cuts.iter().map(|cut| plain.len().min(*cut)).chain([plain.len()]) {
+                for end in split_at.iter().map(|end| plain.len().min(*end)).chain([plain.len()]) {
                     let count = traffic.encrypt(&plain[start..end], &mut ciphertext[written..]);
                     written += count.map_err(|error| rustls::Error::General(error.to_string()))?;
                     start = end;
@@ -121,9 +126,9 @@ pub(super) fn encrypt(
     Ok(None)
 }
 
-pub(super) fn queue_close_notify(connection: &mut impl Unbuffered, partial: &mut [u8], outgoing: &mut Vec<u8>) {
+pub(super) fn queue_close_notify(connection: &mut impl Unbuffered, partial_record: &mut [u8], outgoing: &mut Vec<u8>) {
     let mut notice = [0; 64];
-    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = connection.next(partial).state {
+    if let Ok(ConnectionState::WriteTraffic(mut traffic)) = connection.next(partial_record).state {
         // If this fails, the other side still sees the socket close.
         let written = traffic.queue_close_notify(&mut notice).unwrap_or(0);
         outgoing.extend_from_slice(&notice[..written]);
