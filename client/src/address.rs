@@ -2,7 +2,6 @@
 
 use std::net::Ipv6Addr;
 
-/// memcached's port.
 const PORT: u16 = 11_211;
 
 /// The path, if the server is a Unix socket: `/run/memring.sock` or `unix:/run/memring.sock`.

@@ -118,7 +118,7 @@ impl Connection {
             requests.flush_all(exptime);
             Ok(())
         };
-        self.call(add, is_ok).await
+        self.call(add, expect_ok).await
     }
 
     /// Removes everything that is there now, evenly over this many seconds, 1 to
@@ -129,12 +129,12 @@ impl Connection {
             requests.flush_over(seconds);
             Ok(())
         };
-        self.call(add, is_ok).await
+        self.call(add, expect_ok).await
     }
 
     /// Removes all items whose keys start with the prefix, which must be a valid key. memcached answers ERROR.
     pub async fn flush_prefix(&mut self, prefix: &[u8]) -> Result<(), Error> {
-        self.call(|requests| requests.flush_prefix(prefix), is_ok).await
+        self.call(|requests| requests.flush_prefix(prefix), expect_ok).await
     }
 
     /// The server's version.
@@ -184,7 +184,7 @@ impl Connection {
             requests.drain();
             Ok(())
         };
-        self.call(add, is_ok).await
+        self.call(add, expect_ok).await
     }
 
     /// Names and values of the statistics that the arguments select; none for `reset` and `detail on|off`.
@@ -216,7 +216,7 @@ fn values(answer: Answer) -> Result<Vec<Value>, Answer> {
     }
 }
 
-/// The value of exactly this key. Another key's value answers another request.
+/// Accepts only a miss or the value of this key. A different key means that the answers are out of step.
 fn value_of(key: &[u8], answer: Answer) -> Result<Option<Value>, Answer> {
     match answer {
         Answer::Values(mut values) if values.len() <= 1 && values.iter().all(|value| value.key == key) => {
@@ -226,7 +226,7 @@ fn value_of(key: &[u8], answer: Answer) -> Result<Option<Value>, Answer> {
     }
 }
 
-fn is_ok(answer: Answer) -> Result<(), Answer> {
+fn expect_ok(answer: Answer) -> Result<(), Answer> {
     match answer {
         Answer::Ok => Ok(()),
         other => Err(other),

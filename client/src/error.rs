@@ -127,7 +127,6 @@ fn server_suffix(error: &io::Error) -> String {
     ServerIoError::in_error(error).map(|of| format!(" to {}", of.server)).unwrap_or_default()
 }
 
-/// The error for a connection attempt that timed out.
 pub(crate) fn timed_out(timeout: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {timeout:?}"))
 }

@@ -16,7 +16,6 @@ use crate::stream::Stream;
 /// The message that a server at its connection limit sends before it closes the connection, in either protocol.
 const TOO_MANY_CONNECTIONS: &str = "Too many open connections";
 
-/// The protocol of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Protocol {
     Text,

@@ -15,7 +15,6 @@ use memring_protocol::text::{
 use crate::answer::MetaCommand;
 use crate::error::Error;
 
-/// The form of an answer, which determines where it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AnswerForm {
     /// One line.
@@ -30,7 +29,6 @@ pub(crate) enum AnswerForm {
     Meta(MetaCommand),
 }
 
-/// How a lease ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Release {
     Delete,
@@ -242,7 +240,6 @@ impl Pipeline {
         (self.bytes.freeze(), expected)
     }
 
-    /// The number of bytes allocated for requests.
     pub(crate) fn capacity(&self) -> usize {
         self.bytes.capacity()
     }

@@ -14,7 +14,6 @@
 
 use crate::topology::{ReplicaIndices, Server, Topology};
 
-/// The purpose of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     Read,
@@ -27,6 +26,8 @@ pub(crate) struct Route {
     replicas: ReplicaIndices,
     /// The index at which the search for other nodes starts.
     rotation: usize,
+    /// Counts through three phases: the replicas, all servers for those that are up, and all again for those that are
+    /// down.
     position: usize,
 }
 

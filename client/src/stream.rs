@@ -17,7 +17,6 @@ use crate::access::Access;
 use crate::address::{socket_path, with_port};
 use crate::error::{Error, timed_out};
 
-/// A connected socket.
 #[derive(Debug)]
 pub(crate) enum Stream {
     Tcp(TcpStream),

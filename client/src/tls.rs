@@ -162,7 +162,6 @@ fn stamps(files: &ClientFiles) -> Vec<FileStamp> {
     files.ca.iter().chain(own).map(stamp).collect()
 }
 
-/// Returns the server's host without its port.
 fn host(server: &str) -> String {
     let server = with_port(server);
     server.rsplit_once(':').map_or(server.as_str(), |(host, _port)| host).to_owned()

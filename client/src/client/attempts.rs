@@ -15,7 +15,6 @@ use crate::error::Error;
 use crate::link::LinkRequest;
 use crate::routing::{Purpose, Route};
 
-/// The error message if no server is available.
 pub(super) const NO_SERVER: &str = "no server is available";
 
 impl Client {
@@ -99,7 +98,6 @@ impl Client {
     }
 }
 
-/// The timeouts and the retry policy of one call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
     /// The total time for the call, which ends at `deadline`.
@@ -112,7 +110,6 @@ pub(super) struct CallLimits {
 }
 
 impl CallLimits {
-    /// The deadline for the current attempt.
     pub(super) fn attempt_deadline(&self) -> Instant {
         if self.attempt_timeout >= self.timeout {
             self.deadline

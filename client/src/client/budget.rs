@@ -26,7 +26,6 @@ impl Default for RetryBudget {
 /// The cost of one retry in tokens. At one percent, each call adds one token.
 const RETRY_COST: u64 = 100;
 
-/// The token bucket that enforces a [`RetryBudget`].
 #[derive(Debug)]
 pub(crate) struct RetryBucket {
     config: RetryBudget,
@@ -36,7 +35,6 @@ pub(crate) struct RetryBucket {
 }
 
 impl RetryBucket {
-    /// A full budget.
     pub(crate) fn new(config: RetryBudget) -> Self {
         Self { config, tokens: u64::from(config.saved_max) * RETRY_COST, calls: 0, filled_at: Duration::ZERO }
     }
@@ -48,7 +46,7 @@ impl RetryBucket {
         self.calls = calls;
         let waited_ms = u64::try_from(now.saturating_sub(self.filled_at).as_millis()).unwrap_or(u64::MAX);
         let by_time = waited_ms.saturating_mul(u64::from(self.config.floor_per_second) * RETRY_COST) / 1000;
-        // Keep a time that is too short to earn a token, so that it adds up.
+        // If too little time has passed to earn a token, leave `filled_at` unchanged, so that short intervals add up.
         if by_time > 0 {
             self.filled_at = now;
         }

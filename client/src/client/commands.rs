@@ -39,7 +39,6 @@ impl Client {
         self.send(key, Purpose::Read, request, only_value).await
     }
 
-    /// The request for one key.
     pub(super) fn read_request<'a>(
         &self,
         key: &'a [u8],

@@ -94,8 +94,8 @@ impl Lease {
         }
     }
 
-    /// Ends a load that has no value to store. Others need not wait for a placeholder. An old value stays leased, so that they
-    /// keep getting it instead of the same failure.
+    /// Ends a load that has failed. A placeholder is deleted, so that other clients stop waiting. An old value stays
+    /// leased, so that they keep getting it instead of running into the same failure.
     pub(super) async fn fail(mut self) {
         if self.found.won && self.found.value.is_none() {
             let _ = self.client.release(&self.key, self.found.cas, Release::Delete).await;

@@ -57,7 +57,6 @@ fn seconds(time: Duration) -> i32 {
 #[derive(Debug, Default)]
 pub(super) struct Loads(Mutex<BTreeMap<Bytes, watch::Receiver<Option<Loaded>>>>);
 
-/// The result of the task that loaded a key.
 #[derive(Clone, Debug)]
 struct Loaded {
     value: Bytes,

@@ -56,7 +56,6 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The options of each server's link.
     pub(super) fn link(&self, access: Access) -> LinkConfig {
         let cores = || std::thread::available_parallelism().map_or(1, usize::from);
         LinkConfig {

@@ -42,7 +42,6 @@ impl ClusterView {
         self.link(server).is_some_and(|link| link.is_available())
     }
 
-    /// All links.
     pub(super) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
         self.links.iter().flatten()
     }

@@ -27,7 +27,6 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// After this time without a failure earlier ones are forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(30);
 
-/// How a server failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ServerFailure {
     /// No connection could be made.
@@ -36,7 +35,6 @@ pub(crate) enum ServerFailure {
     Silent,
 }
 
-/// The breaker of one server.
 #[derive(Debug)]
 pub(crate) struct Breaker {
     state: BreakerState,

@@ -47,7 +47,6 @@ pub(crate) struct GetBatch {
 pub(crate) struct UnexpectedValue;
 
 impl GetBatch {
-    /// Creates an empty batch.
     pub(crate) fn new(with_cas: bool) -> Self {
         Self { with_cas, entries: Vec::new(), readers: Vec::new(), next: 0, table: [0; TABLE_SIZE] }
     }
@@ -58,7 +57,6 @@ impl GetBatch {
         self.with_cas == with_cas && (self.entries.len() + keys <= BATCH_KEYS_MAX || self.entries.is_empty())
     }
 
-    /// Whether cas tokens are requested.
     pub(crate) fn with_cas(&self) -> bool {
         self.with_cas
     }

@@ -26,7 +26,6 @@ const READ_BYTES: usize = 64 * 1024;
 /// An empty buffer that has grown larger than this is freed.
 const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;
 
-/// A driver's settings besides its queue.
 #[derive(Clone, Debug)]
 pub(super) struct DriverConfig {
     /// `host:port` or `host`, looked up each time it connects.
@@ -87,7 +86,6 @@ async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     Ok(stream)
 }
 
-/// Why a connection was closed.
 enum SessionEnd {
     /// The queue was closed, and everything is answered.
     Closed,
@@ -155,7 +153,6 @@ impl<'a> DriverSession<'a> {
         SessionEnd::Failed(error.of_server(&self.config.address))
     }
 
-    /// Waits until there is work.
     async fn wait(&mut self) -> Result<(), Error> {
         let (has_capacity, is_due) = (self.out.len() < BATCH_BYTES, !self.flight.is_empty());
         if has_capacity && !self.queue.is_empty() {

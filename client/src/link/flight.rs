@@ -12,7 +12,6 @@ use super::queue::{AnswerSender, AnswerValidator, Job, LinkRequest};
 use crate::answer::{Answer, PartialAnswer, refusal};
 use crate::error::Error;
 
-/// A request whose answer is due.
 #[derive(Debug)]
 struct SentRequest {
     /// The offset of its first byte in the connection's output stream.
@@ -52,7 +51,6 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    /// Whether no answer is due.
     pub(crate) fn is_empty(&self) -> bool {
         self.due.is_empty()
     }

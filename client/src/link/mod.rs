@@ -31,7 +31,6 @@ use crate::jitter::random_fraction;
 
 pub(crate) use self::coalesce::BATCH_KEYS_MAX;
 
-/// How a client reaches its servers.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkConfig {
     /// The login and TLS settings.

@@ -17,16 +17,15 @@ use crate::pipeline::AnswerForm;
 /// The limits of a queue, as in [`Limits`](crate::Limits).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct QueueLimits {
-    /// The most requests, waiting and open.
+    /// The most requests, counting both the queued ones and those that are sent but not answered.
     pub(crate) requests_max: usize,
-    /// The most bytes that wait. A larger request goes alone.
+    /// The most bytes of queued requests. A larger request is accepted only into an empty queue.
     pub(crate) bytes_max: usize,
 }
 
 /// Delivers an answer to its caller, which may have been dropped.
 pub(crate) type AnswerSender = oneshot::Sender<Result<Answer, Error>>;
 
-/// A request to send over a link.
 #[derive(Debug)]
 pub(crate) enum LinkRequest {
     /// A read, which is merged with other reads into a multi-get. Its answer is [`Answer::Values`] with the hits in
@@ -51,14 +50,13 @@ pub(crate) enum LinkRequest {
 /// Defines the valid answers to a request, besides errors. Any other answer belongs to another request.
 #[derive(Debug)]
 pub(crate) enum AnswerValidator {
-    /// Those for which this is true.
+    /// The answers for which this function returns true.
     If(fn(&Answer) -> bool),
     /// The value of this key, or none.
     ValueOf(Bytes),
 }
 
 impl AnswerValidator {
-    /// Whether this can be the answer.
     pub(crate) fn allows(&self, answer: &Answer) -> bool {
         match (self, answer) {
             (_, Answer::Refused(_) | Answer::Failed(_)) => true,
@@ -88,7 +86,6 @@ pub(crate) struct Job {
     pub(crate) reply_to: AnswerSender,
 }
 
-/// The requests that wait for one connection.
 #[derive(Debug)]
 pub(crate) struct Queue {
     limits: QueueLimits,
@@ -109,7 +106,6 @@ struct QueueState {
 }
 
 impl Queue {
-    /// Creates an empty queue.
     pub(crate) fn new(limits: QueueLimits) -> Self {
         Self { limits, state: Mutex::default(), not_empty: Notify::new(), not_full: Notify::new() }
     }
@@ -184,7 +180,6 @@ impl Queue {
         }
     }
 
-    /// Whether any request waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.state.lock().jobs.is_empty()
     }
@@ -194,7 +189,6 @@ impl Queue {
         self.not_empty.notified().await;
     }
 
-    /// Whether the queue is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().closed
     }

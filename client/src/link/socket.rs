@@ -22,7 +22,6 @@ pub(super) enum Socket {
     Unix(UnixStream),
 }
 
-/// A TCP stream with its TLS session.
 #[derive(Debug)]
 #[cfg(feature = "tls")]
 pub(super) struct TlsSocket {

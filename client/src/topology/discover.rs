@@ -15,7 +15,6 @@ use crate::pipeline::Pipeline;
 /// A statistic that memcached does not have.
 const MEMRING_ONLY_STAT: &str = "ring_epoch";
 
-/// The inputs to a discovery.
 pub(crate) struct DiscoveryParams<'a> {
     /// The servers to use if none names others.
     pub(crate) seeds: &'a [String],
@@ -23,7 +22,6 @@ pub(crate) struct DiscoveryParams<'a> {
     pub(crate) hash: Hash,
     /// The last topology. Its placement is kept if it is still right.
     pub(crate) before: Option<&'a Topology>,
-    /// How long an answer may take.
     pub(crate) timeout: Duration,
 }
 

@@ -68,7 +68,6 @@ impl Server {
     }
 }
 
-/// The placement of keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum KeyPlacement {
     Ring(Ring),

@@ -105,7 +105,6 @@ impl Ring {
         stay.into_iter().chain(go).collect()
     }
 
-    /// The members as servers, in the config's order.
     pub(super) fn servers(&self) -> Vec<Server> {
         let server = |(member, health): (&RingMember, &MemberHealth)| Server {
             name: member.name.to_string(),
