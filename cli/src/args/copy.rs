@@ -2,20 +2,16 @@
 
 use clap::{Arg, ArgMatches, value_parser};
 
-/// The default of `--rate`, in items per second.
 const DEFAULT_RATE: &str = "5000";
 
-/// The `--prefix` flag.
 pub(crate) fn prefix_argument(help: &'static str) -> Arg {
     Arg::new("prefix").long("prefix").value_name("TEXT").default_value("").hide_default_value(true).help(help)
 }
 
-/// Returns the value of `--prefix`.
 pub(crate) fn prefix_of(matches: &ArgMatches) -> &str {
     matches.get_one::<String>("prefix").map(String::as_str).unwrap_or_default()
 }
 
-/// The `--rate` flag.
 pub(crate) fn rate_argument() -> Arg {
     Arg::new("rate")
         .long("rate")
@@ -25,7 +21,6 @@ pub(crate) fn rate_argument() -> Arg {
         .help("Items to copy per second; large values count more; 0 means no limit")
 }
 
-/// Returns the value of `--rate`.
 pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {
     matches.get_one("rate").copied().unwrap_or_default()
 }

@@ -10,10 +10,8 @@ use crate::output::outcome::Failure;
 /// The maximum number of keys in one command, which sends them as one request.
 const KEYS_MAX: usize = 10_000;
 
-/// The name of the argument.
 pub(crate) const KEY: &str = "key";
 
-/// The argument `KEY`.
 pub(crate) fn one() -> Arg {
     Arg::new(KEY)
         .value_name("KEY")
@@ -22,7 +20,6 @@ pub(crate) fn one() -> Arg {
         .help("Key of 1 to 250 bytes, without spaces or control characters")
 }
 
-/// The arguments `KEY…`, at least one.
 pub(crate) fn several() -> Arg {
     one().num_args(1..)
 }

@@ -7,7 +7,6 @@ use crate::output::outcome::Failure;
 
 const LEVEL: &str = "level";
 
-/// The `--level` flag.
 pub(crate) fn argument() -> Arg {
     Arg::new(LEVEL)
         .long(LEVEL)
@@ -15,7 +14,6 @@ pub(crate) fn argument() -> Arg {
         .help("Copies to wait for: one, quorum, all or a number; memcached ignores it [level of the node]")
 }
 
-/// Parses `--level`, if it was given.
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<Option<Level>, Failure> {
     let Some(text) = matches.get_one::<String>(LEVEL) else { return Ok(None) };
     text.parse().map(Some).map_err(|error| Failure::Usage(format!("--level {text}: {error}")))

@@ -10,7 +10,6 @@ const TTL_MAX_S: u64 = 30 * 24 * 60 * 60;
 
 const TTL: &str = "ttl";
 
-/// The `--ttl` flag.
 pub(crate) fn argument() -> Arg {
     Arg::new(TTL)
         .long(TTL)

@@ -25,7 +25,6 @@ const NODES_MAX: u16 = 64;
 /// How long the nodes may take to see each other before a warning is printed.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often the first node is polled during startup.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long nodes may take to stop before they are killed.
@@ -83,7 +82,6 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// The validated configuration of the local cluster.
 struct LocalCluster {
     nodes: u16,
     base_port: u16,
@@ -97,7 +95,6 @@ struct LocalCluster {
     peer_host: String,
     /// The path of their Unix sockets, to which each adds its name.
     socket: Option<String>,
-    /// The parent of the nodes' data directories.
     data_dir: Option<PathBuf>,
     /// The certificate of their ports, if they have one, and its CAs.
     certificate: Option<NodeFiles>,

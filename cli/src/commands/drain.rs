@@ -18,7 +18,6 @@ use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};
 use crate::remote::tls;
 
-/// How often the node is polled for its progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the node may be unreachable before the command stops watching.
@@ -37,7 +36,6 @@ const CANCEL_PATH: &str = "/api/drain/cancel";
 /// The end of the error with which a node refuses a drain on its client port (`--disable-drain`).
 const DISABLED: &str = "disabled on this node";
 
-/// The progress of a drain, as the node reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, Serialize)]
 struct DrainState {
     state: String,
@@ -55,12 +53,9 @@ struct JsonLine<'a> {
     node: &'a str,
 }
 
-/// How progress is shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProgressStyle {
-    /// A progress bar that is redrawn in place.
     Bar,
-    /// A line for each change.
     Lines,
     /// An object for each change, a line each.
     Json,
@@ -106,12 +101,10 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 enum DrainEndpoint<'a> {
     /// The client port or Unix socket, which may be the only reachable endpoint.
     Clients(&'a Servers, &'a str),
-    /// The admin port.
     Admin(AdminClient),
 }
 
 impl DrainEndpoint<'_> {
-    /// Fetches the progress of the drain.
     async fn poll(&self) -> Result<DrainState, String> {
         match self {
             Self::Clients(servers, server) => {
@@ -287,10 +280,8 @@ fn parse(body: &[u8]) -> Result<DrainState, String> {
     serde_json::from_slice(body).map_err(|error| parse_error(&error))
 }
 
-/// Prints the progress of a drain whenever it changes.
 struct DrainProgress<'a> {
     style: ProgressStyle,
-    /// The name in the JSON.
     node: &'a str,
     last: Option<DrainState>,
 }

@@ -27,7 +27,6 @@ use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::remote::servers::{self, Servers};
 
-/// The size of the output buffer.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
 pub(crate) fn command() -> Command {
@@ -65,7 +64,6 @@ impl Drop for TempFile {
     }
 }
 
-/// The result of an export that ran to its end.
 struct ExportSummary {
     items: u64,
     counts: CopyCounts,

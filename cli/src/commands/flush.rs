@@ -15,7 +15,6 @@ use crate::output::outcome::{self, Failure, INTERRUPTED};
 use crate::output::print;
 use crate::remote::servers::{self, Servers};
 
-/// How often the progress of a gradual flush is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long all servers may be unreachable before the command stops watching.
@@ -116,7 +115,6 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Shows the progress until the flush is complete.
 async fn watch(servers: &Servers, progress: &mut FlushProgress) -> Result<(), String> {
     let mut silent = Duration::ZERO;
     loop {
@@ -145,7 +143,6 @@ async fn poll(connection: &mut Connection) -> Result<(u32, u32), String> {
     Ok((count("flush_over_partitions")?, count("flush_over_left")?))
 }
 
-/// The last known progress of a gradual flush.
 struct FlushProgress {
     seconds: u32,
     done: u32,

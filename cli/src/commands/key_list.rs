@@ -17,7 +17,6 @@ use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
 use crate::remote::servers::{self, Servers};
 
-/// The size of the output buffer.
 const WRITE_BYTES: usize = 64 * 1024;
 
 /// Keys that are checked together.

@@ -25,7 +25,6 @@ use crate::remote::http::AdminClient;
 use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
 use crate::remote::tls::{self, NodeFiles, Trust};
 
-/// The timeout of one request to the API server.
 const API_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay before a retry. A busy API server requests a second or more (`Retry-After`).
@@ -124,7 +123,6 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     )
 }
 
-/// The validated options of the hook.
 struct Hook {
     /// With `None`, the API server is not queried and nothing is drained.
     pod: Option<Pod>,
@@ -138,7 +136,6 @@ struct Hook {
     refusal_means_deleted: bool,
 }
 
-/// Why a pod is being stopped, which decides whether it drains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum StopReason {
     Restart,

@@ -24,7 +24,6 @@ pub(crate) struct Cache {
     is_complete: bool,
 }
 
-/// The protocol of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WireProtocol {
     /// Text, if the server allows it.
@@ -66,6 +65,8 @@ impl Cache {
             }
         }
         let (failures, mut is_complete) = (failures.join("; "), true);
+        // Servers that did not answer are tolerated only if all others are one ring. A cluster can serve their keys
+        // too.
         match &mut origins[..] {
             [origin] if origin.is_cluster() => origin.add_fallbacks(&servers),
             _ if failures.is_empty() => {}
@@ -102,12 +103,10 @@ impl Cache {
         self.origins.iter().map(Origin::name).collect::<Vec<_>>().join(",")
     }
 
-    /// Returns the number of origins.
     pub(crate) fn origin_count(&self) -> usize {
         self.origins.len()
     }
 
-    /// Returns an origin's name for error messages.
     pub(super) fn origin_name(&self, origin: usize) -> String {
         self.origins[origin].addresses.join(",")
     }
@@ -175,8 +174,10 @@ impl Cache {
             };
             let (servers, missing) = self.reachable(ring).await;
             let replicas = ring.replicas.min(ring.nodes.len());
+            // A listed value is certain if a majority of its replicas hold it, or as many as are sure to be reachable.
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
-            // In a full cluster, a running node that we cannot reach may hold the only copy of any item.
+            // In a cluster that has evicted items, a running node that we cannot reach may hold the only copy of any
+            // item.
             if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
                 is_complete = false;
                 let names = missing.join(", ");

@@ -1,5 +1,9 @@
 //! The checkpoint of an import, from which an interrupted run continues.
 //!
+//! An import runs in *passes*. Each pass writes a *list* of the source's keys, and then copies their items. The first
+//! pass lists all keys. The next lists only those stored since, which it recognises by a watermark for each *origin*:
+//! each memring ring or memcached server of the source.
+//!
 //! There are two files. FILE describes the job and its progress in JSON. FILE.keys has the listed keys (see
 //! `key_file`). Copying an item twice is harmless, so FILE is only saved periodically.
 
@@ -26,7 +30,8 @@ pub(crate) struct ImportJob {
     pub(crate) prefix: String,
 }
 
-/// Separates the items that a server had when its listing began from those stored later.
+/// Separates the items that a server had when its listing began from those stored later. A server's cas tokens rise
+/// with every store, so an item with a higher token than the watermark's may be new.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Watermark {
     /// When the listing began, as a Unix time of the server.
@@ -45,7 +50,7 @@ impl Watermark {
 
     /// Whether an item may have been stored after the watermark. For servers without cas tokens, the last access
     /// decides.
-    pub(crate) fn is_before(&self, listed: &Listed) -> bool {
+    pub(crate) fn may_be_newer(&self, listed: &Listed) -> bool {
         listed.cas > self.cas || (listed.cas == 0 && listed.accessed >= self.second)
     }
 }
@@ -62,6 +67,7 @@ pub(crate) struct ImportState {
     pub(crate) marks: Vec<Watermark>,
     /// The number of keys in the current pass; `None` until they are all listed.
     pub(crate) listed: Option<u64>,
+    /// The size of the complete key file, by which a truncated one is detected.
     list_bytes: u64,
     /// The number of keys copied in this pass; `done_bytes` is the corresponding offset in the key file.
     pub(crate) done: u64,
@@ -110,28 +116,27 @@ impl Checkpoint {
             at(path, &why)
         })?;
         if state.listed.is_some() && state.list_bytes != bytes {
-            // The machine stopped before the list was on disk. Its watermarks would hide the keys from the next
-            // listing.
+            // The machine stopped before the whole list was on disk. Start again with the first pass: with the saved
+            // watermarks, the next listing would skip the keys that were lost.
             (state.lists_done, state.marks) = (0, Vec::new());
             state.begin_list();
         }
         Ok(Self { path: path.to_owned(), keys_path, keys, state })
     }
 
-    /// Whether an earlier run has made any progress.
     pub(crate) fn is_resumed(&self) -> bool {
         self.state.listed.is_some() || self.state.lists_done > 0
     }
 
     /// Saves the progress atomically.
     pub(crate) fn save(&self) -> Result<(), String> {
-        let written = || {
+        let write_and_rename = || {
             let new = with_suffix(&self.path, ".new");
             let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
             file.write_all(&serde_json::to_vec(&self.state).map_err(io::Error::other)?)?;
             fs::rename(new, &self.path)
         };
-        written().map_err(|error| format!("{}: {error}", self.path.display()))
+        write_and_rename().map_err(|error| format!("{}: {error}", self.path.display()))
     }
 
     /// Discards the current key list, and returns a writer for a new one.
@@ -206,7 +211,6 @@ impl ImportState {
         }
     }
 
-    /// Returns the key prefix of the job.
     pub(crate) fn prefix(&self) -> &str {
         &self.job.prefix
     }
@@ -215,7 +219,6 @@ impl ImportState {
         (self.listed, self.done, self.done_bytes) = (None, 0, 0);
     }
 
-    /// Records that these keys have been copied.
     pub(crate) fn add(&mut self, keys: &[KeyRecord]) {
         self.done += keys.len() as u64;
         self.done_bytes += keys.iter().map(KeyRecord::bytes_in_file).sum::<u64>();
@@ -274,7 +277,7 @@ mod tests {
     #[test]
     fn a_watermark_detects_what_came_later() {
         let mark = Watermark { second: 5, cas: 7 };
-        let later = |cas, accessed| mark.is_before(&Listed { cas, accessed, ..listed("a") });
+        let later = |cas, accessed| mark.may_be_newer(&Listed { cas, accessed, ..listed("a") });
         assert_eq!((later(7, 9), later(8, 1), later(0, 5), later(0, 4)), (false, true, true, false));
     }
 }

@@ -1,4 +1,5 @@
-//! Reads and stores items in pipelined batches.
+//! Reads and stores items in pipelined batches, on one origin of a cache: a memring ring or a memcached server. The few
+//! keys that the text protocol cannot carry go over a second, binary connection.
 //!
 //! A read does not count as a use of the item. A store never replaces a value, because whatever a client wrote in the
 //! meantime is newer.
@@ -42,14 +43,12 @@ impl ItemRecord {
     }
 }
 
-/// Returns the Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
     #[expect(clippy::disallowed_methods, reason = "what expires at a date does so by the real time")]
     let now = SystemTime::now();
     now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-/// The result of reading one key from a server.
 pub(super) enum Lookup {
     Item(ItemRecord),
     Nothing,
@@ -75,7 +74,7 @@ impl<'a> BatchClient<'a> {
 
     /// Reads the items of these keys, in the same order.
     pub(super) async fn read(&mut self, keys: &[&KeyRecord]) -> Result<Vec<Lookup>, String> {
-        let (long, short): (Vec<&KeyRecord>, Vec<&KeyRecord>) =
+        let (binary_keys, text_keys): (Vec<&KeyRecord>, Vec<&KeyRecord>) =
             keys.iter().partition(|key| needs_binary_protocol(&key.key));
         let peek = async |connection: &mut Connection, keys: &[&&KeyRecord]| {
             let mut requests = Pipeline::new();
@@ -87,13 +86,13 @@ impl<'a> BatchClient<'a> {
             keys.iter().try_for_each(|key| requests.get(&key.key))?;
             connection.run_binary(&requests).await
         };
-        if !long.is_empty() && self.clock_ahead_s.is_none() {
+        if !binary_keys.is_empty() && self.clock_ahead_s.is_none() {
             self.clock_ahead_s = Some(self.cache.time(self.origin).await? as i64 - (now_ms() / 1000) as i64);
         }
-        let mut long = self.run_batch(WireProtocol::Binary, &long, get).await?.into_iter();
-        let mut short = self.run_batch(WireProtocol::Any, &short, peek).await?.into_iter();
+        let mut binary_answers = self.run_batch(WireProtocol::Binary, &binary_keys, get).await?.into_iter();
+        let mut text_answers = self.run_batch(WireProtocol::Any, &text_keys, peek).await?.into_iter();
         let answers = keys.iter().filter_map(|key| {
-            let answer = if needs_binary_protocol(&key.key) { long.next() } else { short.next() };
+            let answer = if needs_binary_protocol(&key.key) { binary_answers.next() } else { text_answers.next() };
             Some(self.to_lookup(key, answer?))
         });
         Ok(answers.collect())
@@ -108,7 +107,8 @@ impl<'a> BatchClient<'a> {
             }
             Answer::Item(None) => Lookup::Nothing,
             Answer::Values(mut values) => match (values.pop(), key.metadata) {
-                // The listed expiry does not hold for a value that was stored later.
+                // A binary get returns no expiry, so the listed one is used. If the cas token has changed since the
+                // listing, that expiry belongs to an older value, and the item is skipped.
                 (Some(value), Some(listed)) if key.origin != self.origin || value.cas == Some(listed.cas) => {
                     let ahead_s = self.clock_ahead_s.unwrap_or_default();
                     let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
@@ -135,7 +135,8 @@ impl<'a> BatchClient<'a> {
 
     /// Stores the items whose keys have no value yet, and counts the results.
     pub(crate) async fn add(&mut self, items: Vec<ItemRecord>, counts: &mut CopyCounts) -> Result<(), String> {
-        let (long, short): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| needs_binary_protocol(&item.key));
+        let (binary_items, text_items): (Vec<_>, Vec<_>) =
+            items.into_iter().partition(|item| needs_binary_protocol(&item.key));
         // An expired item is still sent, with a negative exptime, so that answers and items stay aligned.
         let exptime = |record: &ItemRecord| record.exptime(now_ms()).unwrap_or(-1);
         let add = async |connection: &mut Connection, items: &[&ItemRecord]| {
@@ -148,9 +149,9 @@ impl<'a> BatchClient<'a> {
             items.iter().try_for_each(|record| requests.add_item(&record.key, &record.item, exptime(record)))?;
             connection.run_binary(&requests).await
         };
-        let mut answers = self.run_batch(WireProtocol::Any, &short, add).await?;
-        answers.extend(self.run_batch(WireProtocol::Binary, &long, add_binary).await?);
-        for (record, answer) in short.iter().chain(&long).zip(answers) {
+        let mut answers = self.run_batch(WireProtocol::Any, &text_items, add).await?;
+        answers.extend(self.run_batch(WireProtocol::Binary, &binary_items, add_binary).await?);
+        for (record, answer) in text_items.iter().chain(&binary_items).zip(answers) {
             match answer {
                 Answer::Stored if record.exptime(now_ms()).is_none() => counts.gone += 1,
                 Answer::Stored => counts.copied += 1,

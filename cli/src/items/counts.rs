@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of distinct refusal reasons; servers have only a handful.
 const REASONS_MAX: usize = 10;
 
-/// The number of items of a copy by result.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CopyCounts {
     /// Stored in the target.
@@ -24,19 +23,16 @@ pub(crate) struct CopyCounts {
 }
 
 impl CopyCounts {
-    /// Counts an item that cannot be copied.
     pub(crate) fn refuse(&mut self, why: &str) {
         let why =
             if self.refused.len() < REASONS_MAX || self.refused.contains_key(why) { why } else { "other reasons" };
         *self.refused.entry(why.to_owned()).or_default() += 1;
     }
 
-    /// How many were refused.
     pub(crate) fn refusals(&self) -> u64 {
         self.refused.values().sum()
     }
 
-    /// Formats the counts as one line.
     pub(crate) fn line(&self) -> String {
         let Self { copied, already_there, gone, .. } = self;
         format!("{copied} copied, {already_there} already there, {gone} gone meanwhile, {} refused", self.refusals())

@@ -18,6 +18,7 @@ const COUNTERS_MAX: u64 = 1 << 30;
 pub(crate) enum Duplicates {
     None,
     Some(CountingFilter),
+    /// Every key must be checked on the other servers.
     Any,
 }
 

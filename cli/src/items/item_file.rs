@@ -31,7 +31,6 @@ const MAGIC_PREFIX: &[u8] = b"memring items ";
 
 const MAGIC: &[u8; 16] = b"memring items 1\n";
 
-/// The record kinds.
 const ITEM: u8 = 1;
 const END: u8 = 2;
 
@@ -40,7 +39,6 @@ const HEADER_BYTES: usize = 24;
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// The longest key.
 const KEY_BYTES_MAX: usize = 250;
 
 /// The largest value that a server can store.
@@ -90,7 +88,6 @@ impl RecordHeader {
     }
 }
 
-/// Writes an export file.
 pub(crate) struct ItemWriter<W> {
     out: W,
     /// The number of items written so far.
@@ -104,7 +101,6 @@ impl<W: Write> ItemWriter<W> {
         Ok(Self { out, count: 0 })
     }
 
-    /// Adds an item.
     pub(crate) fn add(&mut self, record: &ItemRecord) -> io::Result<()> {
         let ItemRecord { key, item, expires_ms } = record;
         let head = RecordHeader {
@@ -165,7 +161,6 @@ impl fmt::Display for ItemFileError {
     }
 }
 
-/// Reads an export file.
 pub(crate) struct ItemReader<R> {
     input: R,
     /// How many items were read.

@@ -16,22 +16,18 @@ use memring_client::needs_binary_protocol;
 use super::copy::now_ms;
 use super::listing::ListedKey;
 
-/// The size of a record's header.
 const HEADER_BYTES: usize = 7;
 
 /// The additional header bytes of a key that needs the binary protocol.
 const METADATA_BYTES: usize = 17;
 
-/// The size of the read and write buffers.
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// The maximum number of keys in a batch. memcached answers 20 requests of a connection before it serves the next one.
 const BATCH_KEYS: usize = 20;
 
-/// The total item size at which a batch is full.
 const BATCH_BYTES: u64 = 256 * 1024;
 
-/// One record of a key file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KeyRecord {
     /// The index of the origin that listed the key.
@@ -51,13 +47,11 @@ pub(crate) struct ListedMetadata {
 }
 
 impl KeyRecord {
-    /// Returns the size of this record in the file.
     pub(crate) fn bytes_in_file(&self) -> u64 {
         (HEADER_BYTES + self.metadata.map_or(0, |_| METADATA_BYTES) + self.key.len()) as u64
     }
 }
 
-/// Writes a key file.
 pub(crate) struct KeyWriter {
     path: PathBuf,
     file: BufWriter<File>,
@@ -78,7 +72,8 @@ impl KeyWriter {
         Ok(Self { path: path.to_owned(), file, deferred: None, count: 0, has_metadata: false })
     }
 
-    /// Adds a key. Uncertain ones come last, so that reading them cannot evict the certain ones before these are copied.
+    /// Adds a key. A key is uncertain if too few replicas have listed it, and reading it may make a node evict other
+    /// items. So uncertain keys go to the end of the file, and are read after the others have been copied.
     pub(crate) fn add(&mut self, ListedKey { origin, listed, is_certain }: &ListedKey) -> Result<(), String> {
         let length = u8::try_from(listed.key.len()).map_err(|_| "the server lists a key of more than 250 bytes")?;
         let mut record = Vec::with_capacity(HEADER_BYTES + METADATA_BYTES + listed.key.len());
@@ -129,7 +124,6 @@ fn positioned(file: &File, position: u64) -> io::Result<File> {
     Ok(file)
 }
 
-/// Reads a key file in batches.
 pub(crate) struct KeyReader {
     path: PathBuf,
     file: BufReader<File>,

@@ -9,7 +9,7 @@
 //! checkpoint, progress, counts   the progress of a copy: for resuming, for display, and as its result
 //! ```
 //!
-//! Must not know the command line.
+//! This module must not depend on the command line.
 
 pub(crate) mod cache;
 pub(crate) mod checkpoint;

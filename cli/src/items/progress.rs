@@ -7,7 +7,6 @@ use tokio::time::Instant;
 
 use crate::output::print;
 
-/// How often the progress bar is redrawn.
 const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often a line is printed if the output is not a terminal.

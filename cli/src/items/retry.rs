@@ -63,7 +63,6 @@ fn is_crawler_busy(why: &str) -> bool {
     why.starts_with("BUSY") || why.contains("try again later")
 }
 
-/// The failed attempts of one operation.
 #[derive(Default)]
 pub(crate) struct Retry {
     first_failure: Option<Instant>,

@@ -1,4 +1,5 @@
-//! Reads the items of listed keys, and leaves out those on which the servers of a list disagree.
+//! Reads the items of listed keys from a cache's origins: its memring rings and memcached servers. A key for which two
+//! origins hold different values is left out.
 //!
 //! memcached does not report when a value was stored: its last access also counts reads, and the cas tokens of
 //! different servers are unrelated. So neither of two different values can be trusted to be the newer one.
@@ -9,13 +10,11 @@ use super::counts::CopyCounts;
 use super::duplicates::Duplicates;
 use super::key_file::KeyRecord;
 
-/// Reads items from all origins of a cache.
 pub(crate) struct SourceReader<'a> {
     clients: Vec<BatchClient<'a>>,
     duplicates: Duplicates,
 }
 
-/// What to do with a listed key.
 enum KeyDecision {
     Copy(ItemRecord),
     Conflict,

@@ -8,7 +8,6 @@ pub(crate) fn argument(help: &'static str) -> Arg {
     Arg::new("json").long("json").action(ArgAction::SetTrue).help(help)
 }
 
-/// Whether `--json` was given.
 pub(crate) fn is_enabled(matches: &ArgMatches) -> bool {
     matches.get_flag("json")
 }

@@ -21,7 +21,6 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Returns the error message.
     pub(crate) fn into_message(self) -> String {
         match self {
             Self::Usage(why) | Self::Failed(why) => why,

@@ -6,7 +6,6 @@ use memring_server::doctor::RingStatus;
 use super::http::AdminClient;
 use super::servers::{self, Servers};
 
-/// The default port of a node's admin HTTP server.
 pub(crate) const ADMIN_PORT: u16 = 11_213;
 
 /// The error message for HTTP status 401 from an admin port.

@@ -30,7 +30,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The start of the alert with which a TLS server answers plaintext (RFC 8446, 5.1 and 6).
 const TLS_ALERT: &[u8] = &[0x15, 0x03];
 
-/// A client for the admin port of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminClient {
     address: String,

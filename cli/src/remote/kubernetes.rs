@@ -133,7 +133,6 @@ impl StatefulSet {
     }
 }
 
-/// A failed request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ApiError {
     /// A one-line description.

@@ -31,7 +31,6 @@ fn split_line(OtherRing { ring_id, node, peer, seconds, mutual, .. }: &OtherRing
     format!("split: for {seconds} s --join has led to another ring, {ring_id}, through {node} at {peer}; {next}\n")
 }
 
-/// One member in the cluster status.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberReport {
@@ -48,7 +47,6 @@ pub(crate) struct MemberReport {
     pub(crate) load: Option<MemberLoad>,
 }
 
-/// Cluster-wide statistics for the keys with one prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct NamespaceReport {
@@ -149,7 +147,6 @@ impl MemberReport {
 }
 
 impl ClusterState {
-    /// How many members are alive.
     pub(crate) fn alive(&self) -> usize {
         self.members.iter().filter(|member| member.state == "alive").count()
     }

@@ -12,7 +12,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::output::outcome;
 use crate::remote::kubernetes::{ApiServer, CREDENTIALS, Pod, StatefulSet};
 
-/// How long the API server may delay a start.
 const API_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a new pod's address takes to reach the cluster's DNS. An earlier lookup of a Service without any address is

@@ -25,13 +25,11 @@ const LIMITS: Limits =
 /// The size limit of a password file; higher than that of a server's `--auth-file`.
 const PASSWORD_FILE_BYTES_MAX: u64 = 256 * 1024;
 
-/// The default client address of a node on this host.
 const DEFAULT_SERVER: &str = "127.0.0.1:11211";
 
 /// The error message for a plaintext connection to a TLS port.
 pub(crate) const TLS_HINT: &str = "the server speaks TLS: set --tls or --ca, or MEMRING_TLS or MEMRING_CA";
 
-/// The error message for a server that requires a login.
 const LOGIN_HINT: &str =
     "the server requires a login: set --user and --password-file, or MEMRING_USER and MEMRING_PASSWORD_FILE";
 
@@ -84,7 +82,6 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Builds the list from flags and environment variables.
     pub(crate) fn from_args(matches: &ArgMatches) -> Result<Self, Failure> {
         Self::from_args_with_tls(matches, tls::from_args(matches, None)?)
     }

@@ -62,7 +62,6 @@ pub(crate) fn arguments() -> [Arg; 5] {
     ]
 }
 
-/// The flag `--token-file`.
 pub(crate) fn token_argument() -> Arg {
     Arg::new(TOKEN_FILE)
         .long(TOKEN_FILE)
@@ -129,7 +128,6 @@ pub(crate) enum Trust {
     OwnNode(NodeFiles),
 }
 
-/// The paths of a node's certificate files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeFiles {
     pub(crate) cert: PathBuf,

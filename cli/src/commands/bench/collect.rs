@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use super::recorder::IntervalStats;
 use super::report::SecondRow;
 
-/// The merged results so far.
 #[derive(Debug)]
 pub(super) struct Collector {
     threads: usize,

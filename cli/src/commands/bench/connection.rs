@@ -20,13 +20,11 @@ pub(super) const IN_FLIGHT_MAX: usize = 10_000;
 /// The size of the send buffer at which further requests are delayed too.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The size of the buffer for one read.
 pub(super) const READ_BYTES: usize = 64 * 1024;
 
 /// The maximum number of consecutive reads from one connection before the others are served.
 const READS_MAX: usize = 16;
 
-/// The delay before a failed connection is reopened.
 const REDIAL_AFTER: Duration = Duration::from_millis(100);
 
 /// The reply to a successful text protocol login.
@@ -51,11 +49,9 @@ pub(super) struct ConnectedSocket {
     pub(super) address: SocketAddr,
     /// The login request to send after a reconnect, if the server requires one.
     pub(super) login: Option<Bytes>,
-    /// The established TLS session, if TLS is used.
     pub(super) security: Option<TlsState>,
 }
 
-/// A non-blocking connection that sends the requests of one workload.
 #[derive(Debug)]
 pub(super) struct LoadConnection {
     address: SocketAddr,
@@ -90,12 +86,10 @@ impl LoadConnection {
         matches!(self.state, ConnectionState::Up(_))
     }
 
-    /// Whether another request may be sent now.
     pub(super) fn has_capacity(&self) -> bool {
         self.is_up() && self.replies.len() < IN_FLIGHT_MAX && self.unsent.len() < UNSENT_BYTES_MAX
     }
 
-    /// Returns the number of requests that await a reply.
     pub(super) fn in_flight(&self) -> usize {
         self.replies.len()
     }

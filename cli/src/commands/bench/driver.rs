@@ -17,7 +17,6 @@ use super::recorder::{FailureKind, IntervalStats, LoadRecorder};
 use super::schedule::{Arrivals, Timeline};
 use super::workload::{RequestMix, Workload};
 
-/// The maximum number of events per poll.
 const EVENTS_MAX: usize = 1024;
 
 /// A load with a fixed number of requests is aborted after this long without any connection. A timed load ends by
@@ -39,14 +38,12 @@ pub(super) enum Pacing {
     Open(Arrivals),
 }
 
-/// The parameters of one load thread.
 #[derive(Clone, Debug)]
 pub(super) struct DriverConfig {
     pub(super) pace: Pacing,
     pub(super) timeline: Timeline,
     /// The number of measured requests that remain to be sent.
     pub(super) budget: u64,
-    /// How long a reply may take.
     pub(super) timeout: Duration,
 }
 
@@ -61,7 +58,6 @@ pub(super) enum DriverEvent {
     Failed(io::Error),
 }
 
-/// The state of one load thread.
 #[derive(Debug)]
 pub(super) struct LoadDriver {
     config: DriverConfig,
@@ -227,7 +223,6 @@ impl LoadDriver {
         arrivals
     }
 
-    /// Sends until the pipeline is full.
     fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
         while self.config.budget > 0
             && self.connections[at].in_flight() < pipeline

@@ -9,13 +9,11 @@ use super::options::BenchPlan;
 use super::workload::RequestMix;
 use crate::remote::servers;
 
-/// The maximum number of sets in one batch.
 const SETS_MAX: u64 = 1000;
 
 /// The total value size at which a batch is sent.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// The timeout of one batch.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fills all servers. An error names the server.

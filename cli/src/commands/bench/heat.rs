@@ -18,7 +18,6 @@ const ROW_BITS: u32 = 3;
 /// Counts by row.
 type Buckets = Box<[u64; ROWS]>;
 
-/// Accumulates the counts of a heat map.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct HeatRecorder {
     /// Slices of time in a column: a power of two.
@@ -27,7 +26,6 @@ pub(super) struct HeatRecorder {
     columns: Vec<(u32, Buckets)>,
 }
 
-/// A heat map as it is written and drawn.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct HeatMap {
     /// The duration of each column. The first one starts with the measurement.
@@ -45,7 +43,6 @@ impl Default for HeatRecorder {
 }
 
 impl HeatRecorder {
-    /// Counts a response that arrived in this time slice with this latency.
     pub(super) fn record(&mut self, slice: u32, nanos: u64) {
         self.column(slice / self.width)[row(nanos / 1000)] += 1;
     }

@@ -10,10 +10,8 @@ const DIGITS: usize = 10;
 /// The number of keys that `DIGITS` digits can represent.
 pub(super) const KEYS_MAX: u64 = 10_000_000_000;
 
-/// The popularity distribution of the keys.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Distribution {
-    /// All keys are equally popular.
     Uniform,
     /// The n-th key n^-exponent times as often as the first.
     Zipf {
@@ -42,12 +40,10 @@ impl KeyFormat {
         Self { prefix: prefix.as_bytes().to_vec() }
     }
 
-    /// Returns the length of every key in bytes.
     pub(super) fn len(&self) -> usize {
         self.prefix.len() + DIGITS
     }
 
-    /// Appends the key with this number to `out`.
     pub(super) fn put(&self, number: u64, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.prefix);
         let mut digits = [b'0'; DIGITS];

@@ -62,7 +62,6 @@ use crate::output::outcome::{self, FAILED, Failure, INTERRUPTED};
 use crate::output::print;
 use crate::remote::servers;
 
-/// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The capacity of the channel from the load threads: a few seconds of events from each.

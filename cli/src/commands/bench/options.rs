@@ -14,7 +14,6 @@ use crate::output::outcome::Failure;
 use crate::remote::servers;
 use crate::remote::servers::Servers;
 
-/// The longest load.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The maximum numbers of connections and threads.
@@ -24,7 +23,6 @@ const THREADS_MAX: u64 = 64;
 /// The deepest pipeline: the limit of requests in flight on one connection.
 const PIPELINE_MAX: u64 = super::connection::IN_FLIGHT_MAX as u64;
 
-/// The most keys of a get.
 const KEYS_PER_GET_MAX: u64 = 1000;
 
 /// The highest rate. Requests are scheduled in nanoseconds, and their times must differ.
@@ -38,7 +36,6 @@ const EXPONENT_MIN: f64 = 0.01;
 const EXPONENT_MAX: f64 = 10.0;
 const EXPONENT_DEFAULT: f64 = 0.99;
 
-/// Whether requests wait for earlier replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoopMode {
     /// Each reply triggers the next request.
@@ -53,25 +50,19 @@ pub(super) enum LoopMode {
     },
 }
 
-/// When a load is over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RunLength {
-    /// After this time.
     For(Duration),
-    /// After this many requests.
     Operations(u64),
 }
 
-/// Where the per-second results are written as CSV.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum CsvTarget {
     /// To standard output, instead of the tables.
     Stdout,
-    /// To this file.
     File(PathBuf),
 }
 
-/// The validated parameters of a benchmark.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct BenchPlan {
     pub(super) servers: Servers,
@@ -83,7 +74,6 @@ pub(super) struct BenchPlan {
     pub(super) sets: u32,
     pub(super) keys_per_get: u16,
     pub(super) ttl_s: u32,
-    /// Whether to speak the binary protocol.
     pub(super) is_binary: bool,
     pub(super) connections: usize,
     pub(super) threads: usize,
@@ -211,7 +201,6 @@ impl BenchPlan {
     }
 }
 
-/// Parses flags by name, and adds the flag and its value to errors.
 struct FlagParser<'a>(&'a ArgMatches);
 
 impl FlagParser<'_> {

@@ -15,10 +15,8 @@ const LATENCY_MAX_NS: u64 = 60_000_000_000;
 
 const LATENCY_DIGITS: u8 = 3;
 
-/// Server error messages are truncated to this length.
 const MESSAGE_BYTES_MAX: usize = 200;
 
-/// Why a request failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FailureKind {
     /// A reconnect failed; counted once per attempt.
@@ -54,7 +52,6 @@ impl FailureKind {
     }
 }
 
-/// The numbers of requests, errors and bytes in an interval.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct RequestCounts {
     /// The numbers of successful gets and sets.
@@ -66,7 +63,6 @@ pub(super) struct RequestCounts {
     pub(super) errors: [u64; FailureKind::ALL.len()],
     pub(super) bytes_sent: u64,
     pub(super) bytes_received: u64,
-    /// The first error message from a server.
     pub(super) first_error: Option<String>,
 }
 
@@ -91,7 +87,6 @@ impl RequestCounts {
     }
 }
 
-/// How long gets and sets took.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Latencies {
     pub(super) gets: Histogram<u64>,
@@ -116,7 +111,6 @@ impl Latencies {
         self.sets.add(&other.sets).expect("the same bounds");
     }
 
-    /// Gets and sets together.
     pub(super) fn all(&self) -> Histogram<u64> {
         let mut all = self.gets.clone();
         all.add(&self.sets).expect("the same bounds");
@@ -124,7 +118,6 @@ impl Latencies {
     }
 }
 
-/// The counts and latencies of an interval.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct IntervalStats {
     pub(super) counts: RequestCounts,
@@ -176,7 +169,6 @@ impl LoadRecorder {
         Self { timeline, interval: IntervalStats::new(has_due_times), second: 0, last_answer: 0 }
     }
 
-    /// Records a reply, unless its request belongs to the warm-up.
     pub(super) fn record_reply(&mut self, sent: InFlightRequest, outcome: ReplyOutcome<'_>, now: u64) {
         if !self.timeline.is_measured(sent.due) {
             return;
@@ -225,7 +217,6 @@ impl LoadRecorder {
         }
     }
 
-    /// Takes the oldest second that has ended, if any.
     pub(super) fn next_complete(&mut self, now: u64) -> Option<(u32, IntervalStats)> {
         (self.timeline.second(now) > self.second).then(|| {
             let complete = self.take();

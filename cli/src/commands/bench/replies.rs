@@ -10,18 +10,16 @@ use super::workload::RequestKind;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct InFlightRequest {
     pub(super) request: RequestKind,
-    /// When it was due.
     pub(super) due: u64,
-    /// When it was sent.
     pub(super) sent: u64,
 }
 
-/// The result of one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReplyOutcome<'a> {
     /// A get was answered, and this many of its keys had a value.
-    Values { hits: u16 },
-    /// The value was stored.
+    Values {
+        hits: u16,
+    },
     Stored,
     /// `ERROR` or `CLIENT_ERROR`, with its message.
     Refused(&'a [u8]),
@@ -33,7 +31,6 @@ pub(super) enum ReplyOutcome<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ProtocolViolation;
 
-/// The requests in flight on one connection, oldest first.
 #[derive(Default, Debug)]
 pub(super) struct ReplyMatcher {
     in_flight: VecDeque<InFlightRequest>,
@@ -60,7 +57,6 @@ impl ReplyMatcher {
         Self { is_binary, ..Self::default() }
     }
 
-    /// Returns the number of requests in flight.
     pub(super) fn len(&self) -> usize {
         self.in_flight.len()
     }
@@ -70,7 +66,6 @@ impl ReplyMatcher {
         self.in_flight.front()
     }
 
-    /// Records that a request has been sent.
     pub(super) fn expect(&mut self, request: RequestKind, due: u64, sent: u64) {
         self.in_flight.push_back(InFlightRequest { request, due, sent });
     }

@@ -10,10 +10,8 @@ use super::heat::HeatMap;
 use super::options::{BenchPlan, LoopMode};
 use super::recorder::{FailureKind, IntervalStats, Latencies};
 
-/// The maximum number of per-second rows in the tables.
 const SECONDS_SHOWN_MAX: usize = 60;
 
-/// The CSV header, with the same names as the JSON fields.
 const CSV_HEADER: &str = "second,operations,hits,misses,errors,p50_us,p99_us,max_us\n";
 
 /// The number of points on the percentile curve between 0 and 50 %, again between 50 and 75 %, and so on.
@@ -34,7 +32,6 @@ pub(super) struct BenchReport {
     misses: u64,
     pub(super) errors_total: u64,
     errors: BTreeMap<String, u64>,
-    /// The first error message from a server.
     first_error: Option<String>,
     bytes_sent: u64,
     bytes_received: u64,
@@ -92,7 +89,6 @@ pub(super) struct Percentiles {
     pub(super) max: f64,
 }
 
-/// The results of one second.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct SecondRow {
     /// The second in which the responses arrived, counted from 1.
@@ -150,7 +146,6 @@ impl BenchReport {
         &self.latency_us.from_due.as_ref().unwrap_or(&self.latency_us.from_sent).all
     }
 
-    /// Whether any request succeeded.
     pub(super) fn has_answers(&self) -> bool {
         self.operations > 0
     }
@@ -159,13 +154,11 @@ impl BenchReport {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 
-    /// The series as CSV, with a header.
     pub(super) fn csv(&self) -> String {
         let rows = self.series.iter().map(SecondRow::csv);
         std::iter::once(CSV_HEADER.to_owned()).chain(rows).collect()
     }
 
-    /// Formats the report as text tables.
     pub(super) fn tables(&self) -> String {
         let mut out = String::new();
         // Writing to a string does not fail.
@@ -240,7 +233,6 @@ impl Parameters {
         format!("{servers}: {}, {keys} keys {distribution}, values of {value_size} bytes", self.traffic())
     }
 
-    /// Returns a description short enough for one line of a plot.
     pub(super) fn brief(&self) -> String {
         format!("{}, values of {} bytes", self.traffic(), self.value_size)
     }
@@ -308,7 +300,6 @@ impl SecondRow {
         }
     }
 
-    /// Formats the row for the progress line.
     pub(super) fn summary(&self) -> String {
         let Self { second, operations, errors, p50_us, p99_us, .. } = self;
         format!("{second} s: {operations} requests, p50 {p50_us:.0} µs, p99 {p99_us:.0} µs, {errors} errors")
@@ -319,7 +310,6 @@ impl SecondRow {
         format!("{second},{operations},{hits},{misses},{errors},{p50_us},{p99_us},{max_us}\n")
     }
 
-    /// A line of the table.
     fn line(&self) -> String {
         let Self { second, operations, errors, p50_us, p99_us, max_us, .. } = self;
         let keys_requested = self.hits + self.misses;
@@ -339,7 +329,6 @@ fn curve(nanos: &Histogram<u64>) -> Vec<(f64, f64)> {
     points.map(|point| (percent(point.quantile_iterated_to()), micros(point.value_iterated_to()))).collect()
 }
 
-/// Nanoseconds as microseconds.
 fn micros(nanos: u64) -> f64 {
     rounded(nanos as f64 / 1000.0)
 }

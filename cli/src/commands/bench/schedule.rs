@@ -20,17 +20,14 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
-    /// Creates the schedule of thread number `thread` out of `threads`.
     pub(super) fn new(rate: u64, thread: u64, threads: u64) -> Self {
         Self { rate, step: threads, next: thread }
     }
 
-    /// When the next request is due.
     pub(super) fn due(&self) -> u64 {
         (u128::from(self.next) * u128::from(NANOS) / u128::from(self.rate)) as u64
     }
 
-    /// Moves on to the next request.
     pub(super) fn advance(&mut self) {
         self.next += self.step;
     }

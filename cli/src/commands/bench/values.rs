@@ -9,16 +9,13 @@ use memring_splitmix::mix;
 
 use super::random::seeded;
 
-/// The largest value size that a load can use.
 pub(super) const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The most sizes in a list.
 const SIZES_MAX: usize = 64;
 
 /// Sizes of values in bytes.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum ValueSizes {
-    /// One size for all keys.
     Fixed(usize),
     /// Uniformly distributed over an inclusive range.
     Range(usize, usize),
@@ -63,7 +60,6 @@ impl ValueSizes {
         }
     }
 
-    /// Returns the largest possible size.
     pub(super) fn largest(&self) -> usize {
         match self {
             Self::Fixed(size) | Self::Range(_, size) => *size,

@@ -12,7 +12,6 @@ use super::keys::{KeyFormat, KeySampler};
 use super::random::seeded;
 use super::values::ValueSizes;
 
-/// What all connections of a load have in common.
 #[derive(Debug)]
 pub(super) struct RequestMix {
     pub(super) names: KeyFormat,
@@ -24,14 +23,12 @@ pub(super) struct RequestMix {
     pub(super) gets: u32,
     pub(super) sets: u32,
     pub(super) keys_per_get: u16,
-    /// The exptime of stored values.
     pub(super) ttl_s: u32,
     /// Whether requests are those of the binary protocol.
     pub(super) is_binary: bool,
     pub(super) seed: u64,
 }
 
-/// The kind of a request, which determines the reply to expect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RequestKind {
     /// A get or multi-get.
@@ -39,7 +36,6 @@ pub(super) enum RequestKind {
         /// The number of keys, which may include duplicates.
         keys: u16,
     },
-    /// A set.
     Set,
 }
 
@@ -53,7 +49,6 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    /// The requests of the connection with this number.
     pub(super) fn new(mix: Arc<RequestMix>, connection: u64) -> Self {
         let random = seeded(mix.seed, connection);
         Self { mix, random, keys: Vec::new() }
@@ -63,7 +58,6 @@ impl Workload {
         self.mix.is_binary
     }
 
-    /// Writes the next request.
     pub(super) fn put_next(&mut self, out: &mut BytesMut) -> RequestKind {
         let mix = &*self.mix;
         self.keys.clear();
@@ -93,7 +87,6 @@ impl Workload {
 }
 
 impl RequestMix {
-    /// Returns the value of the key with this number.
     pub(super) fn value(&self, number: u64) -> &[u8] {
         &self.block[..self.sizes.size_for(number, self.seed)]
     }

@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime};
 
 use memring_tls::{Authority, CertificateInfo, CertifiedKeyPem, Validity};
 
-/// The validity period of a new CA.
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 /// The file modes of private keys and of certificates.
@@ -81,7 +80,6 @@ impl CertDir {
         self.cert_info(name).map(|info| info.expires)
     }
 
-    /// Parses the certificate `name`.
     pub(super) fn cert_info(&self, name: &str) -> Result<CertificateInfo, String> {
         CertificateInfo::read(&self.path(&format!("{name}.crt"))).map_err(|error| error.to_string())
     }
@@ -91,7 +89,6 @@ impl CertDir {
         ["crt", "key"].iter().any(|end| self.path(&format!("{name}.{end}")).exists())
     }
 
-    /// Returns all certificates except the CA's, sorted by name.
     pub(super) fn signed(&self) -> Result<Vec<IssuedCert>, String> {
         let unreadable = |error: io::Error| format!("{}: {error}", self.0.display());
         let mut found = Vec::new();
@@ -112,7 +109,6 @@ impl CertDir {
         self.replace(&format!("{name}.crt"), &signed.cert, PUBLIC)
     }
 
-    /// Creates or replaces a file that holds a secret.
     pub(super) fn replace_private(&self, name: &str, text: &str) -> Result<(), String> {
         self.replace(name, text, PRIVATE)
     }

@@ -11,13 +11,11 @@ pub(super) const FILE: &str = "gossip.keys";
 
 const HEADER: &str = "# Keys that seal gossip between memring nodes: the first one sends, all of them open.\n";
 
-/// The lines of a `gossip.keys` file.
 pub(super) struct GossipKeyFile {
     lines: Vec<String>,
 }
 
 impl GossipKeyFile {
-    /// A file with one new key.
     pub(super) fn new() -> Result<Self, String> {
         let mut own = Self { lines: vec![HEADER.trim_end().to_owned()] };
         own.add()?;

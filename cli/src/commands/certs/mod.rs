@@ -137,7 +137,6 @@ fn days_of(matches: &ArgMatches) -> u32 {
     matches.get_one(DAYS).copied().unwrap_or(365)
 }
 
-/// Returns all values of an argument, without surrounding whitespace.
 fn trimmed_args(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().map(|word| word.trim().to_owned()).collect()
 }
@@ -211,7 +210,6 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Infers the cluster name from the existing certificates.
 fn cluster_of(dir: &CertDir) -> Option<String> {
     let issued = dir.signed().ok()?;
     let names = issued.iter().flat_map(|issued| &issued.info.names);

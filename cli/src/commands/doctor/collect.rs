@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use crate::remote::admin::fetch_status;
 use crate::remote::servers::{self, Servers};
 
-/// How long a peer port may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of nodes queried in addition to those of `--server`.

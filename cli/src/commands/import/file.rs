@@ -24,19 +24,16 @@ use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
 use crate::remote::servers::Servers;
 
-/// The size of the input buffer.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
 /// A batch is full at this many items, or at `BATCH_BYTES` of values.
 const BATCH_ITEMS: usize = 20;
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// The result of validating a file before the import.
 #[derive(Default)]
 struct Validation {
     /// The number of intact items; `None` for a pipe.
     count: Option<u64>,
-    /// The error that follows the intact items, if any.
     damage: Option<ItemFileError>,
 }
 

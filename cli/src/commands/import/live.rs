@@ -26,7 +26,6 @@ use crate::output::outcome::{self, Failure, INTERRUPTED};
 use crate::output::print;
 use crate::remote::servers::Servers;
 
-/// How often the checkpoint is saved.
 const SAVE_EVERY: Duration = Duration::from_millis(500);
 
 /// The first pass copies all keys, and the second those that were stored during the first.
@@ -113,7 +112,7 @@ async fn list(from: &Cache, checkpoint: &mut Checkpoint, progress: &mut CopyProg
     let mut listing = from.list().await;
     while let Some(entry) = listing.next().await? {
         marks[entry.origin].observe(&entry.listed);
-        let is_new = before.get(entry.origin).is_none_or(|mark| mark.is_before(&entry.listed));
+        let is_new = before.get(entry.origin).is_none_or(|mark| mark.may_be_newer(&entry.listed));
         if is_new && entry.listed.key.starts_with(prefix.as_bytes()) {
             keys.add(&entry)?;
             progress.show(keys.count, None);

@@ -65,7 +65,6 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// Prints the result of an import, and returns its exit code.
 fn report(counts: &CopyCounts, as_json: bool, is_complete: bool) -> ExitCode {
     if as_json {
         let CopyCounts { copied, already_there, gone, conflicting, refused } = counts;

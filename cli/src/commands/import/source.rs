@@ -12,7 +12,6 @@ const FROM: &str = "from";
 const USER: &str = "from-user";
 const PASSWORD_FILE: &str = "from-password-file";
 
-/// The common prefix of the flags.
 const FLAG_PREFIX: &str = "--from-";
 
 const TLS: tls::TlsFlags = tls::TlsFlags {
@@ -24,7 +23,6 @@ const TLS: tls::TlsFlags = tls::TlsFlags {
     server_name: "from-server-name",
 };
 
-/// The flag `--from`, and all `--from-*` flags.
 pub(super) fn arguments() -> [Arg; 8] {
     let option = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).conflicts_with("file").help(help)
@@ -52,7 +50,6 @@ pub(super) fn arguments() -> [Arg; 8] {
     ]
 }
 
-/// Returns the source servers, if `--from` was given.
 pub(super) fn from_args(matches: &ArgMatches) -> Result<Option<Servers>, Failure> {
     let Some(list) = matches.get_one::<String>(FROM) else { return Ok(None) };
     let login = servers::login(FLAG_PREFIX, trimmed_arg(matches, USER), trimmed_arg(matches, PASSWORD_FILE))?;

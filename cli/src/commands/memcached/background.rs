@@ -17,7 +17,6 @@ const PARENT_VARIABLE: &str = "MEMRING_BACKGROUND_OF";
 /// What the child writes to its standard output once it listens.
 const READY_SIGNAL: &[u8] = b"\n";
 
-/// Whether this process is the child that `start` spawned.
 pub(super) fn is_daemon_child() -> bool {
     env::var_os(PARENT_VARIABLE).is_some_and(|process| process == *parent_id().to_string())
 }

@@ -9,13 +9,11 @@ use super::UsageError;
 use super::numbers::{leading_decimal, leading_integer, signed, unsigned};
 use super::tls::TlsOptions;
 
-/// A sub-option.
 struct Suboption {
     name: &'static str,
     check: ValueRule,
 }
 
-/// How a sub-option's value is validated.
 #[derive(Clone, Copy)]
 enum ValueRule {
     /// A value is optional, and ignored.
@@ -48,7 +46,6 @@ enum ValueRule {
     /// A decimal without trailing text.
     Decimal,
     OneOf(&'static [&'static str]),
-    /// Anything.
     Text,
     /// `FILE:SIZE[:BUCKET]`
     Storage,
@@ -137,7 +134,6 @@ const SUPPORTED: [&str; 13] = [
     "ssl_session_cache",
 ];
 
-/// The combined values of all `-o` options.
 #[derive(Debug)]
 pub(super) struct ExtendedOptions {
     pub(super) idle_timeout_s: Option<i64>,

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use super::UsageError;
 use super::table::{Arity, OptionRow, ROWS};
 
-/// One option from the command line, with its value.
 #[derive(Debug)]
 pub(super) struct ParsedOption<'a> {
     pub(super) row: &'static OptionRow,

@@ -44,7 +44,6 @@ Examples:
   MEMRING_JOIN=memring-headless memring memcached -m 4096
 ";
 
-/// Returns the text of `-h`.
 pub(super) fn help() -> String {
     let (ignored, refused) = extended::names();
     let mut text = INTRODUCTION.to_owned();
@@ -80,7 +79,6 @@ fn section(text: &mut String, title: &str, support: Option<Support>, suboptions:
 
 const WIDTH: usize = 118;
 
-/// Formats the short and long form of an option, with its value.
 fn flags(row: &OptionRow) -> String {
     let (letter, long) = (row.letter, row.long);
     match row.arity {

@@ -10,12 +10,10 @@ const TAG_BYTES_MAX: usize = 8;
 /// Prefixes that override a listener's TLS mode: plaintext, TLS without client certificates, TLS with them.
 pub(super) const TLS_PREFIXES: [&str; 3] = ["notls:", "btls:", "mtls:"];
 
-/// Prefixes that override a listener's protocol.
 const ASCII: &str = "proto[ascii]:";
 const BINARY: &str = "proto[binary]:";
 const NEGOTIATING: &str = "proto[negotiating]:";
 
-/// Adds the listeners of one `-l` value, skipping duplicates.
 pub(super) fn add(listeners: &mut Vec<String>, value: &str) -> Result<(), String> {
     for part in value.split([',', ';']).filter(|part| !part.is_empty()) {
         for listener in listener(part)? {

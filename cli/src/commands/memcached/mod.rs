@@ -42,7 +42,6 @@ struct UsageError {
 }
 
 impl UsageError {
-    /// An unknown option or a missing value, with memcached's exit code.
     fn unknown(line: String) -> Self {
         Self { line, code: 1 }
     }

@@ -49,7 +49,6 @@ pub(super) fn signed(text: &str) -> Option<i64> {
     (is_terminated && !digits.is_empty()).then(|| leading_integer(text, 10).number)
 }
 
-/// The longest decimal that is parsed.
 const DECIMAL_BYTES_MAX: usize = 64;
 
 fn decimal(text: &str) -> Option<f64> {

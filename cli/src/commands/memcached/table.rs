@@ -1,7 +1,6 @@
 //! The table of memcached's options: their syntax, and whether memring supports them. `translate` interprets their
 //! values.
 
-/// One of memcached's options.
 #[derive(Debug)]
 pub(super) struct OptionRow {
     /// The short flag, which every memcached option has. The code identifies options by it.
@@ -14,7 +13,6 @@ pub(super) struct OptionRow {
     pub(super) help: &'static str,
 }
 
-/// Whether a flag takes a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Arity {
     Nothing,
@@ -34,7 +32,6 @@ pub(super) enum Support {
 use Arity::{Nothing, Optional, Value};
 use Support::{Ignored, Supported};
 
-/// All options, in the order of the help.
 #[rustfmt::skip]
 pub(super) const ROWS: &[OptionRow] = &[
     row('p', "port", Value("NUMBER"), Supported, "TCP port; -1 for any free port [11211]"),

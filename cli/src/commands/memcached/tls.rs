@@ -17,7 +17,6 @@ const TRANSLATIONS: [(&str, &str); 6] = [
     ("ssl_ciphers", "tls-ciphers"),
 ];
 
-/// The TLS options on a memcached command line.
 #[derive(Debug, Default)]
 pub(super) struct TlsOptions {
     /// `-Z`, as it was written.

@@ -13,7 +13,6 @@ use super::listen;
 use super::numbers::{ParsedNumber, leading_decimal, leading_integer};
 use super::table::Support;
 
-/// What a command line requests.
 #[derive(Debug)]
 pub(super) enum Invocation {
     Help,
@@ -22,12 +21,10 @@ pub(super) enum Invocation {
     Serve(Translation),
 }
 
-/// The settings of a server, translated from memcached's options.
 #[derive(Debug, Default)]
 pub(super) struct Translation {
     /// Options of `memring serve`, each once.
     pub(super) options: Vec<TranslatedOption>,
-    /// Warnings for the user, one line each.
     pub(super) warnings: Vec<String>,
     /// `-u`
     pub(super) user: Option<String>,
@@ -44,7 +41,6 @@ pub(super) struct Translation {
 /// Above this memcached warns, and so do we.
 const THREADS_USUAL_MAX: i64 = 64;
 
-/// The most workers of `memring serve`.
 const THREADS_MAX: i64 = config::THREADS_MAX as i64;
 
 pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> {
@@ -61,7 +57,6 @@ pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> 
     translator.finish().map(Invocation::Serve)
 }
 
-/// The state accumulated from the options parsed so far.
 #[derive(Debug)]
 struct Translator {
     translation: Translation,
@@ -81,7 +76,6 @@ struct Translator {
     protocol: Option<&'static str>,
     extended: ExtendedOptions,
     ignored: Vec<String>,
-    /// Values of which only the beginning was a number.
     partial: Vec<String>,
 }
 

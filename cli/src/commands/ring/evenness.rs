@@ -12,7 +12,6 @@ use super::Painter;
 /// A share that deviates from the fair one by more than this fraction is highlighted.
 const UNEVEN_THRESHOLD: f64 = 0.1;
 
-/// The distribution of a ring's partitions over its members.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(super) struct Evenness {
     cluster: String,
@@ -26,7 +25,6 @@ pub(super) struct Evenness {
     of_fair_first: ShareStats,
 }
 
-/// One member's share of the partitions.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 struct MemberShare {
     name: String,

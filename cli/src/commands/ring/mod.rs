@@ -63,7 +63,6 @@ async fn ring(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Colours text with ANSI escapes, if enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Painter {
     on: bool,

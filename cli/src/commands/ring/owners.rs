@@ -20,7 +20,6 @@ pub(super) struct Owners {
     next: Option<Vec<String>>,
 }
 
-/// One replica of the key, with the reason that it was chosen.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 struct OwnerRow {
     name: String,

@@ -21,7 +21,6 @@ const DETAILS: [StatsGroup; 2] = [StatsGroup::HotKeys, StatsGroup::Slow];
 /// The additional group for an address at which a different node may answer; it includes the node's name.
 const IDENTITY: [StatsGroup; 1] = [StatsGroup::Settings];
 
-/// Statistics summed over all nodes.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Totals {
     pub(super) alive: usize,
@@ -35,7 +34,6 @@ pub(super) struct Totals {
     pub(super) operations_per_s: Option<f64>,
     pub(super) hit_rate: Option<f64>,
     pub(super) evictions_per_s: Option<f64>,
-    /// The p99 latency of the slowest node.
     pub(super) p99_us: Option<u64>,
 }
 
@@ -78,7 +76,6 @@ pub(super) struct ClusterMonitor {
     history: VecDeque<Totals>,
     /// The node whose page is open.
     inspected: Option<String>,
-    /// Whether `stats usage` is polled from all nodes.
     polls_usage: bool,
 }
 
@@ -101,12 +98,10 @@ impl ClusterMonitor {
         }
     }
 
-    /// When `on_time` has something to do again.
     pub(super) fn next_round(&self) -> Duration {
         self.next_round
     }
 
-    /// Starts a round of queries, if one is due.
     pub(super) fn on_time(&mut self, now: Duration) {
         if now < self.next_round {
             return;
@@ -126,14 +121,12 @@ impl ClusterMonitor {
         }
     }
 
-    /// Starts or stops polling `stats usage` from all nodes.
     pub(super) fn set_polls_usage(&mut self, enabled: bool) {
         let begins = enabled && !self.polls_usage;
         self.polls_usage = enabled;
         self.nodes.values_mut().for_each(|node| node.is_due |= begins);
     }
 
-    /// Whether `stats usage` is polled.
     pub(super) fn polls_usage(&self) -> bool {
         self.polls_usage
     }
@@ -158,7 +151,6 @@ impl ClusterMonitor {
         queries
     }
 
-    /// Applies the result of a query.
     pub(super) fn on_answer(&mut self, now: Duration, query: &PollQuery, answer: Result<PollResponse, PollError>) {
         match (&query.subject, answer) {
             (Subject::Cluster, answer) => {
@@ -243,7 +235,6 @@ impl ClusterMonitor {
         self.nodes.values().map(|node| node.row(seen_at)).collect()
     }
 
-    /// Returns the totals over all nodes.
     pub(super) fn totals(&self) -> Totals {
         Totals::of(&self.rows())
     }
@@ -253,12 +244,10 @@ impl ClusterMonitor {
         self.history.iter()
     }
 
-    /// All nodes, by name.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &NodeMonitor> {
         self.nodes.values()
     }
 
-    /// A node by its name.
     pub(super) fn node(&self, name: &str) -> Option<&NodeMonitor> {
         self.nodes.get(name)
     }

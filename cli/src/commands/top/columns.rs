@@ -7,7 +7,6 @@ use ratatui::text::Span;
 use super::format::{bytes, count, micros, natural_cmp, percent};
 use super::node::NodeRow;
 
-/// A column of the node table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Column {
     Name,
@@ -55,7 +54,6 @@ const DROP_ORDER: [Column; 9] = [
 const NAME_CHARS: usize = 16;
 
 impl Column {
-    /// Returns the column's header.
     pub(super) fn header(self) -> &'static str {
         match self {
             Self::Name => "NAME",
@@ -149,14 +147,12 @@ impl Column {
         }
     }
 
-    /// Returns the column `steps` to the right, wrapping around.
     pub(super) fn cycle(self, steps: usize) -> Self {
         let at = ALL.iter().position(|column| *column == self).unwrap_or_default();
         ALL[(at + steps) % ALL.len()]
     }
 }
 
-/// The visible columns with their widths, and the gap between them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct TableLayout {
     pub(super) columns: Vec<(Column, usize)>,
@@ -198,7 +194,6 @@ impl TableLayout {
         Self { columns, gap: 1 }
     }
 
-    /// Formats one line, aligning each cell in its column.
     pub(super) fn line(&self, cell: impl Fn(Column) -> String) -> String {
         let cells = self.columns.iter().map(|&(column, width)| {
             let cell = truncate(cell(column), width);
@@ -209,7 +204,6 @@ impl TableLayout {
     }
 }
 
-/// Truncates text to a display width, marking the cut with an ellipsis.
 pub(super) fn truncate(text: String, width: usize) -> String {
     if Span::raw(&text).width() <= width {
         return text;

@@ -47,7 +47,6 @@ pub(super) const PAGE_KEYS: &str = "q quit  ? help  Esc back  ←→ part  ↑�
 pub(super) const USAGE_KEYS: &str = "q quit  ? help  Esc back";
 pub(super) const HELP_KEYS: &str = "q quit  any other key: back";
 
-/// The minimum terminal height at which the footer is shown.
 const FOOTER_HEIGHT_MIN: u16 = 4;
 
 /// A node's page always shows its title, tabs and column header. Next in priority are `PAGE_LINES_MIN` lines of
@@ -55,7 +54,6 @@ const FOOTER_HEIGHT_MIN: u16 = 4;
 const PAGE_HEADER_LINES: usize = 3;
 const PAGE_LINES_MIN: usize = 4;
 
-/// The maximum number of lines for error messages.
 const ERROR_LINES_MAX: usize = 4;
 
 /// Writes lines into an area from the top down.
@@ -70,7 +68,6 @@ impl LineWriter<'_> {
         usize::from(self.area.width)
     }
 
-    /// Returns the number of lines not yet written.
     fn lines_left(&self) -> usize {
         usize::from(self.area.height)
     }
@@ -120,7 +117,6 @@ impl LineWriter<'_> {
 const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 const REVERSED: Style = Style::new().add_modifier(Modifier::REVERSED);
 
-/// Draws the whole screen.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &UiState, has_colours: bool) {
     let [area, last] = split_footer(frame.area());
     let mut out = LineWriter { buffer: frame.buffer_mut(), area, has_colours };
@@ -149,7 +145,6 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &UiState, has_colours: bool) {
     out.bar(&line, REVERSED);
 }
 
-/// Splits off the last line for the footer, if the area is high enough.
 fn split_footer(area: Rect) -> [Rect; 2] {
     let height = area.height - u16::from(area.height >= FOOTER_HEIGHT_MIN);
     [Rect { height, ..area }, Rect { y: area.y + height, height: area.height - height, ..area }]
@@ -187,7 +182,6 @@ fn pack_lines(pieces: &[String], width: usize) -> Vec<String> {
     lines
 }
 
-/// Wraps text at a width, breaking between words where possible.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_inclusive(' ') {

@@ -19,14 +19,12 @@ const QUEUE_CAPACITY: usize = 64;
 /// forever.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The number of lines that Page Up and Page Down move.
 const PAGE_LINES: isize = 10;
 
 /// An input for the event loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TerminalEvent {
     Pressed(KeyAction),
-    /// The terminal was resized.
     Resized,
     /// The process has resumed after being stopped (SIGCONT).
     Continued,
@@ -49,7 +47,6 @@ pub(super) fn listen() -> io::Result<Receiver<TerminalEvent>> {
     Ok(receiver)
 }
 
-/// Forwards terminal events until input fails or the receiver is dropped.
 fn read_keys(events: &Sender<TerminalEvent>) {
     while let Ok(event) = read() {
         let event = match event {
@@ -63,7 +60,6 @@ fn read_keys(events: &Sender<TerminalEvent>) {
     }
 }
 
-/// Maps a key to its action.
 fn key_binding(key: KeyEvent) -> Option<KeyAction> {
     if key.kind == KeyEventKind::Release {
         return None;

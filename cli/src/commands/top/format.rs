@@ -15,7 +15,6 @@ pub(super) fn bytes(number: u64) -> String {
     scaled(number as f64, 1024.0, &["B", "K", "M", "G", "T", "P"])
 }
 
-/// Formats a duration given in microseconds.
 pub(super) fn micros(number: u64) -> String {
     scaled(number as f64, 1000.0, &["µs", "ms", "s", "ks"])
 }

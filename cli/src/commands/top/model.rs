@@ -4,7 +4,6 @@ use super::cluster::ClusterMonitor;
 use super::columns::{self, Column};
 use super::node::NodeRow;
 
-/// The action that a key is bound to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum KeyAction {
     /// Move by this many lines; negative is up.
@@ -20,11 +19,9 @@ pub(super) enum KeyAction {
     Help,
     Quit,
     Suspend,
-    /// A key without a binding.
     Other,
 }
 
-/// What the event loop does after a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoopControl {
     Continue,
@@ -32,7 +29,6 @@ pub(super) enum LoopControl {
     Suspend,
 }
 
-/// The tabs of a node's page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tab {
     HotKeys,
@@ -43,7 +39,6 @@ pub(super) enum Tab {
 /// From left to right.
 pub(super) const TABS: [Tab; 3] = [Tab::HotKeys, Tab::Slow, Tab::Statistics];
 
-/// The page of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct NodePage {
     pub(super) node: String,

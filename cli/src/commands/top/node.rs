@@ -54,7 +54,6 @@ enum Reachability {
     },
 }
 
-/// The polling state and latest statistics of one node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct NodeMonitor {
     pub(super) member: MemberView,
@@ -98,7 +97,6 @@ impl NodeMonitor {
         self.answers.get(&group).is_some_and(Result::is_err)
     }
 
-    /// Applies this node's entry in the cluster status.
     pub(super) fn on_member(&mut self, member: MemberView, now: Duration) {
         match member.load {
             Some(load) => self.reported.push(CounterSample { at: now, load, evictions: None }),
@@ -107,7 +105,6 @@ impl NodeMonitor {
         self.member = member;
     }
 
-    /// Applies the node's own statistics.
     pub(super) fn on_answer(&mut self, groups: Vec<(StatsGroup, StatsReply)>, now: Duration) {
         let stats_of = |requested| groups.iter().find(|(group, _)| *group == requested)?.1.as_ref().ok();
         let other = stats_of(StatsGroup::Settings).and_then(|stats| {
@@ -196,7 +193,6 @@ impl NodeMonitor {
         self.answers.get(&group)
     }
 
-    /// Returns the latest statistics of a group.
     pub(super) fn stats(&self, group: StatsGroup) -> Option<&Stats> {
         self.answer(group)?.as_ref().ok()
     }
@@ -209,7 +205,6 @@ impl NodeMonitor {
         (grown > 0 && !elapsed.is_zero()).then(|| grown as f64 / elapsed.as_secs_f64())
     }
 
-    /// Builds the node's table row.
     pub(super) fn row(&self, seen_at: Option<Duration>) -> NodeRow {
         let state = self.state(seen_at).to_owned();
         // The last report of a stopped process is obsolete.

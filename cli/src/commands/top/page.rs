@@ -15,7 +15,6 @@ use super::sample::{Stats, parse_stat};
 const WAITING: &str = "…";
 
 impl Tab {
-    /// Returns the title of the tab.
     pub(super) fn title(self) -> &'static str {
         match self {
             Self::HotKeys => "Hot keys",

@@ -38,7 +38,6 @@ impl QueryPool {
         Self { servers: Arc::new(servers), running: JoinSet::new(), idle: BTreeMap::new() }
     }
 
-    /// Starts a query in the background.
     pub(super) fn start(&mut self, query: PollQuery) {
         if query.subject == Subject::Cluster {
             // A new round begins. Connections that the last round did not use lead to nodes that have left.

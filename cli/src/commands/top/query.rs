@@ -2,14 +2,12 @@
 
 use super::sample::Stats;
 
-/// A query to one server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PollQuery {
     pub(super) subject: Subject,
     pub(super) address: String,
 }
 
-/// What a query is about.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Subject {
     /// All members, as the queried server sees them.
@@ -18,7 +16,6 @@ pub(super) enum Subject {
     Node(String, Vec<StatsGroup>),
 }
 
-/// A group of a node's statistics.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum StatsGroup {
     Counts,
@@ -46,7 +43,6 @@ impl StatsGroup {
 /// A group of statistics, or the error message with which the node refused it.
 pub(super) type StatsReply = Result<Stats, String>;
 
-/// The response to a query.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum PollResponse {
     /// The cluster status as JSON; `None` from a server that has no cluster support.
@@ -55,7 +51,6 @@ pub(super) enum PollResponse {
     Node(Vec<(StatsGroup, StatsReply)>),
 }
 
-/// A failed query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PollError {
     pub(super) kind: PollErrorKind,

@@ -12,12 +12,10 @@ pub(super) type Stats = Vec<(String, String)>;
 /// Samples that are closer together than this give no meaningful rate.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// Returns the numeric value of a statistic.
 pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> {
     stats.iter().find(|(name, _)| name == stat)?.1.parse().ok()
 }
 
-/// A node's counters at one moment.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CounterSample {
     pub(super) at: Duration,

@@ -54,7 +54,6 @@ impl Screen {
         Ok(())
     }
 
-    /// Returns the current size of the terminal.
     pub(super) fn area(&self) -> Rect {
         self.terminal.size().map(|size| Rect::new(0, 0, size.width, size.height)).unwrap_or_default()
     }

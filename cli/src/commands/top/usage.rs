@@ -7,7 +7,6 @@ use super::format::{bytes, count, percent, sanitize};
 use super::page::refused;
 use super::query::StatsGroup;
 
-/// The sum over the nodes that report their usage.
 pub(super) struct ClusterUsage {
     pub(super) report: UsageReport,
     /// Why other nodes are not in the sum.

@@ -21,7 +21,6 @@ pub(super) struct StatusView {
     pub(super) members: Vec<MemberView>,
 }
 
-/// One member in the cluster status.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct MemberView {

@@ -71,7 +71,6 @@ impl Chart<'_> {
         self.shapes.push(Shape::Text { x, y, anchor, ink, text: text.into() });
     }
 
-    /// Draws the legend of the runs, with their headline numbers.
     fn table(&mut self) {
         self.y += 14.0;
         for (x, name) in COLUMNS {

@@ -37,7 +37,6 @@ pub(super) struct Font {
     starts: Vec<usize>,
 }
 
-/// The columns of the strip that hold one glyph.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Glyph {
     start: usize,
@@ -74,7 +73,6 @@ impl Font {
         text.chars().map(|letter| self.glyph(letter).advance()).sum::<usize>() as f64 / SCALE as f64
     }
 
-    /// Truncates a text with an ellipsis if it is wider than `width_max`.
     pub(super) fn truncated(&self, text: &str, width_max: f64) -> String {
         if self.width(text) <= width_max {
             return text.to_owned();

@@ -6,7 +6,6 @@ use super::picture::{Area, ColourRole, Shape};
 /// The shares of a column's requests at which the next opacity begins.
 const THRESHOLDS: [f64; 6] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3];
 
-/// The opacity of each level, in increasing order.
 pub(super) const OPACITIES: [f64; THRESHOLDS.len() + 1] = [0.16, 0.26, 0.36, 0.48, 0.62, 0.8, 1.0];
 
 /// The minimum cell size. Smaller cells are merged, because they would look like noise.

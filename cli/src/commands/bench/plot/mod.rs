@@ -27,21 +27,17 @@ use crate::output::outcome::{self, Failure};
 /// The error message for a load in which no request succeeded.
 pub(super) const NO_DATA: &str = "no request was answered: there is nothing to draw";
 
-/// The name of the flag and of the command.
 const PLOT: &str = "plot";
 
-/// The file format of a plot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ImageFormat {
     Svg,
     Png,
 }
 
-/// The opened output files of `--plot`.
 #[derive(Debug)]
 pub(super) struct Plots(Vec<(ImageFormat, OutputFile)>);
 
-/// The flag `--plot`.
 pub(super) fn argument() -> Arg {
     Arg::new(PLOT)
         .long(PLOT)
@@ -76,7 +72,6 @@ impl Plots {
         paths.iter().map(open).collect::<Result<_, String>>().map(Self).map_err(Failure::Usage)
     }
 
-    /// Draws one or two runs that had answers.
     pub(super) fn draw(self, runs: &[BenchRun]) -> Result<(), Failure> {
         if self.0.is_empty() {
             return Ok(());

@@ -3,11 +3,9 @@
 /// What a shape stands for, which decides its colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ColourRole {
-    /// Primary text.
     Text,
     /// Secondary text, such as axis labels.
     Muted,
-    /// Grid lines.
     Grid,
     /// One of the runs, by its number.
     Run(usize),
@@ -20,7 +18,6 @@ pub(super) type Colour = [u8; 3];
 pub(super) const BACKGROUND: (Colour, Colour) = ([0xff, 0xff, 0xff], [0x14, 0x18, 0x1d]);
 
 impl ColourRole {
-    /// All roles, with their CSS class names.
     pub(super) const ALL: [(Self, &str); 5] = [
         (Self::Text, "text"),
         (Self::Muted, "muted"),
@@ -46,7 +43,6 @@ impl ColourRole {
     }
 }
 
-/// The horizontal alignment of a text relative to its position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Anchor {
     Start,
@@ -54,7 +50,6 @@ pub(super) enum Anchor {
     End,
 }
 
-/// A rectangle.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Area {
     pub(super) left: f64,

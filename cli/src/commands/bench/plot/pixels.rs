@@ -100,7 +100,6 @@ fn pixel(length: f64) -> usize {
     (length * SCALE as f64).round().max(0.0) as usize
 }
 
-/// Returns the distance from a point to a line segment.
 fn distance((x, y): (f64, f64), ends: &[(f64, f64)]) -> f64 {
     let ((x1, y1), (x2, y2)) = (ends[0], ends[1]);
     let (dx, dy) = (x2 - x1, y2 - y1);

@@ -26,7 +26,6 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The byte order marks of UTF-16, which some Windows shells write.
 const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// The runs of these files, each named after its file.
 pub(super) fn read(paths: &[&Path]) -> Result<Vec<BenchRun>, String> {
     let stem = |path: &Path| path.file_stem().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
     // Files in different directories can have the same name.
