@@ -55,11 +55,11 @@ impl AvailabilityTracker {
             membership.members().map(|view| (view.id.name.clone(), view)).collect();
         self.listed_at.retain(|name, _| config.member_named(name).is_some());
         self.logged.retain(|name, _| config.member_named(name).is_some());
-        let of = |member: &RingMember| {
+        let presence_of = |member: &RingMember| {
             let is_new = now.since(*self.listed_at.entry(member.name.clone()).or_insert(now)) < DISCOVERY_TIME;
             (member.slot, presence(shared, layout, member, known.get(&member.name), is_new))
         };
-        let presence: BTreeMap<Slot, Presence> = config.members.iter().map(of).collect();
+        let presence: BTreeMap<Slot, Presence> = config.members.iter().map(presence_of).collect();
         if presence.values().any(|presence| *presence != Presence::Ready) {
             self.due_at = self.due_at.min(now.after(UPDATE_EVERY));
         }

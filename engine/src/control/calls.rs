@@ -18,14 +18,13 @@ const CALLS_FROM: u64 = 0xffff << 48;
 /// The most open calls; further ones are not sent.
 const CALLS_MAX: usize = 4096;
 
-/// What a fetch in flight has stated to its source.
+/// What recovery has stated in a request to another replica. The reply leaves that out, so it is needed to read it.
 #[derive(Debug, Default)]
 pub(super) struct PendingFetch {
     /// The recovery attempt for which each partition was requested.
     pub(super) attempts: Vec<(Partition, Option<u64>)>,
     /// For each query of a delta request, the tokens that it stands for.
     pub(super) listed: Vec<Vec<Token>>,
-    /// The ranges of a plain fetch or a refetch.
     pub(super) ranges: Vec<FetchRange>,
     /// Token and version of the entries that come without their values.
     pub(super) known: Vec<(u64, Version)>,
@@ -57,7 +56,6 @@ struct OpenCall {
     expires: Mono,
 }
 
-/// The control thread's open requests, by id.
 #[derive(Debug, Default)]
 pub(super) struct ControlCalls {
     open: BTreeMap<RequestId, OpenCall>,
@@ -65,7 +63,6 @@ pub(super) struct ControlCalls {
 }
 
 impl ControlCalls {
-    /// Sends a request, unless too many are open.
     pub(super) fn send(
         &mut self,
         now: Now,
@@ -83,12 +80,10 @@ impl ControlCalls {
         effects.push(Effect::Send(peer, Message::Request(id, request)));
     }
 
-    /// Closes the call that a reply belongs to, if it was sent to this peer.
     pub(super) fn close(&mut self, peer: SocketAddr, id: RequestId) -> Option<CallKind> {
         self.open.extract_if(id..=id, |_, call| call.peer == peer).next().map(|(_, call)| call.kind)
     }
 
-    /// Closes all calls to a peer.
     pub(super) fn close_all_to(&mut self, peer: SocketAddr) -> Vec<CallKind> {
         self.open.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call.kind).collect()
     }
@@ -105,7 +100,6 @@ impl ControlCalls {
         self.open.retain(|_, call| call.expires > now);
     }
 
-    /// Drops all calls, so that their replies are ignored.
     pub(super) fn clear(&mut self) {
         self.open.clear();
     }

@@ -1,4 +1,8 @@
-//! This node's part in cluster time: it samples other clocks first, and then follows them.
+//! Keeps this node on *cluster time*, the time that all nodes agree on for stamps, expiry and flushes.
+//!
+//! Each clock is represented by its *base*: the unix milliseconds that it would have shown when this process's
+//! monotonic clock was zero. A base stays constant while its clock runs evenly, so samples from different moments are
+//! comparable.
 //!
 //! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
 //! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it follows the ring's time,
@@ -21,7 +25,7 @@ use crate::effect::Effect;
 use crate::now::{ClusterTime, LocalClock, Mono, Now};
 use crate::state::Shared;
 
-/// How often the log repeats reason no ring is founded.
+/// How often the log repeats that differing clocks prevent the founding of a ring.
 const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a node that knows of a ring waits for the clock of any of its members.
@@ -47,7 +51,7 @@ pub(super) struct TimeSync {
     /// Whether the node uses the cluster's time.
     is_synchronized: bool,
     /// A config that arrived before the node knew the time, and when the first such config came.
-    held: Option<(Arc<RingConfig>, Mono)>,
+    held_config: Option<(Arc<RingConfig>, Mono)>,
     skew_logged_at: Option<Mono>,
     has_warned: bool,
 }
@@ -57,36 +61,33 @@ impl TimeSync {
         Self { is_standalone, ..Self::default() }
     }
 
-    /// Whether the node uses the cluster's time.
     pub(super) fn is_synchronized(&self) -> bool {
         self.is_synchronized
     }
 
     /// Keeps a ring config for [`TimeSync::take_config`], replacing any earlier one.
     pub(super) fn hold_config(&mut self, now: Now, config: Arc<RingConfig>) {
-        let since = self.held.take().map_or(now.mono, |(_, since)| since);
-        self.held = Some((config, since));
+        let since = self.held_config.take().map_or(now.mono, |(_, since)| since);
+        self.held_config = Some((config, since));
     }
 
-    /// Takes the held ring config, once the node knows the time.
     pub(super) fn take_config(&mut self) -> Option<Arc<RingConfig>> {
-        self.held.take_if(|_| self.is_synchronized).map(|(config, _)| config)
+        self.held_config.take_if(|_| self.is_synchronized).map(|(config, _)| config)
     }
 
-    /// Drops the held ring config.
     pub(super) fn drop_config(&mut self) {
-        self.held = None;
+        self.held_config = None;
     }
 
     /// Synchronizes or adjusts cluster time. Runs at each tick, and before anything else at the start.
     pub(super) fn on_tick(&mut self, now: Now, shared: &Shared, keeper: &mut RingKeeper, effects: &mut Vec<Effect>) {
-        let shown = now.cluster.0.saturating_sub(now.mono.0 / 1000);
-        let (own, time) = *self.own.get_or_insert((shown, ClusterTime::of_base(shown)));
+        let reading = now.cluster.0.saturating_sub(now.mono.0 / 1000);
+        let (own, time) = *self.own.get_or_insert((reading, ClusterTime::of_base(reading)));
         if self.is_synchronized {
             let time = time.caught_up(now.mono);
             let base = self.clocks.follow(now.mono, time.base(now.mono));
             self.set_time(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
-            return self.agree_on_wall(now, shared);
+            return self.update_wall_offset(now, shared);
         }
         if self.is_standalone {
             return self.synchronize(now, shared, own, effects);
@@ -94,11 +95,11 @@ impl TimeSync {
         match self.decide_startup(now, own, keeper) {
             // The node that sent the ring config has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
-            StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held.is_some() => {
+            StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held_config.is_some() => {
                 self.synchronize(now, shared, base, effects);
             }
             // The clocks agreed when the ring was founded.
-            StartupDecision::Skewed(_) if self.held.is_some() => self.synchronize(now, shared, own, effects),
+            StartupDecision::Skewed(_) if self.held_config.is_some() => self.synchronize(now, shared, own, effects),
             StartupDecision::Skewed(reason)
                 if self.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) =>
             {
@@ -131,12 +132,12 @@ impl TimeSync {
             time = ClusterTime::of_base(own);
         }
         self.set_time(time, effects);
-        self.agree_on_wall(now, shared);
+        self.update_wall_offset(now, shared);
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.
     fn awaits_ring_clock(&self, now: Now) -> bool {
-        self.held.as_ref().is_some_and(|(config, since)| {
+        self.held_config.as_ref().is_some_and(|(config, since)| {
             config.members.len() > 1
                 && self.clocks.has_no_samples(now.mono)
                 && now.mono.since(*since) < RING_CLOCK_TIMEOUT
@@ -163,7 +164,7 @@ impl TimeSync {
     fn synchronize(&mut self, now: Now, shared: &Shared, base: u64, effects: &mut Vec<Effect>) {
         self.is_synchronized = true;
         self.set_time(ClusterTime::of_base(base), effects);
-        self.agree_on_wall(now, shared);
+        self.update_wall_offset(now, shared);
     }
 
     fn set_time(&mut self, time: ClusterTime, effects: &mut Vec<Effect>) {
@@ -174,7 +175,7 @@ impl TimeSync {
     }
 
     /// Finds the wall clock that clients' times refer to, and how far off this node's own is.
-    fn agree_on_wall(&mut self, now: Now, shared: &Shared) {
+    fn update_wall_offset(&mut self, now: Now, shared: &Shared) {
         let Some((own, time)) = self.own else { return };
         let base = time.base(now.mono);
         let members = shared.topology().layout().map_or(1, |layout| layout.config.members.len());
@@ -195,16 +196,14 @@ impl TimeSync {
         self.has_warned = is_off;
     }
 
-    /// What this node's own wall clock shows.
     pub(super) fn own_wall(&self, now: Now) -> Option<UnixMillis> {
         self.own.map(|(own, _)| UnixMillis(own.saturating_add(now.mono.0 / 1000)))
     }
 
-    /// Records the clocks in the reply to a ping that was sent at `sent`.
     pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
         let wall = status.wall.unwrap_or(status.now);
-        let shown = ReportedClocks { time: status.now, wall, is_synchronized: status.is_cluster_time };
-        self.clocks.record(&status.name, &shown, sent, now.mono);
+        let reading = ReportedClocks { time: status.now, wall, is_synchronized: status.is_cluster_time };
+        self.clocks.record(&status.name, &reading, sent, now.mono);
     }
 
     /// Chooses the nodes whose clocks count, and returns their addresses. A new one must be sampled before a ring is
@@ -223,8 +222,8 @@ impl TimeSync {
         sources.into_iter().map(|(_, peer)| peer).collect()
     }
 
-    /// The nodes whose clocks count. With the cluster's time these are all visible nodes. Before, they are the next
-    /// ones by name, and members of the ring if this node has heard of one.
+    /// The nodes whose clocks count: all visible nodes once this node is synchronized. Before that, the few that follow
+    /// it in name order, preferably members of the held ring config.
     fn clock_sources(&self, membership: &Membership) -> Vec<(NodeName, SocketAddr)> {
         let own = &membership.me().name;
         let seen = membership.members().filter(|member| {
@@ -234,7 +233,7 @@ impl TimeSync {
         if self.is_synchronized {
             return seen;
         }
-        if let Some((config, _)) = &self.held {
+        if let Some((config, _)) = &self.held_config {
             let is_member = |(name, _): &(NodeName, SocketAddr)| config.member_named(name).is_some();
             if seen.iter().any(is_member) {
                 seen.retain(is_member);

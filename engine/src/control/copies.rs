@@ -1,8 +1,16 @@
 //! This node's copies: which partitions it owns, and the recovery of those that are incomplete.
 //!
-//! A copy counts only while it is marked as synced. It loses the mark when the node stops owning the partition or must
-//! assume that it has missed writes, and regains it only when `cluster::recovery` finds that enough sources have sent
-//! theirs. Before that, it takes over their promises and eviction marks, and drops the entries that they do not prove.
+//! A copy counts in quorums only while it is *synced*: known to reflect every acknowledged write. A copy that is new,
+//! or that may have missed writes, is recovered:
+//!
+//! 1. The node fetches *pages* of entries from the other replicas, its *sources*. A page also has the source's
+//!    *promise* (the lowest leader ballot that it still accepts) and its *eviction mark* (a bound on the versions that
+//!    it has evicted). This copy takes over both.
+//! 2. `cluster::recovery` waits for so many sources that one of them has stored each acknowledged write.
+//! 3. That source may have evicted the write, while another sends an older version. So an entry is kept only if enough
+//!    sources are its *witnesses*: they cannot have stored a newer version. Then the copy is synced.
+//!
+//! A *saved copy* was loaded from this node's last planned stop, and fetches only the differences (*deltas*).
 //!
 //! A source reports if it had to drop tombstones early for lack of memory. A replica that was absent meanwhile might
 //! bring deleted items back, so it empties such a copy and fetches all of it.
@@ -38,7 +46,7 @@ use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};
 use crate::store::{DiskRead, KnownEntries, LoadOutcome};
 
-/// How many unverified values one tick drops: a few milliseconds of work.
+/// How many unverified values (left on disk by an earlier run) one tick drops: a few milliseconds of work.
 const DROPPED_PER_TICK: usize = 50_000;
 
 /// The allowance for the skew between two nodes in the times of a saved copy. It must stay well below
@@ -59,9 +67,9 @@ pub(super) struct LocalCopies {
     was_complete: Vec<bool>,
     /// Whether recovery has changed since the last check for complete copies.
     has_progress: bool,
-    /// The statuses of the sources at that check.
+    /// The statuses of the sources at the last check for complete copies.
     last_statuses: BTreeMap<Slot, SourceStatus>,
-    /// The epoch for which the keeper knows that all copies are complete.
+    /// The last epoch (ring config number) for which this node has reported that all its copies are complete.
     reported_epoch: Epoch,
 }
 
@@ -82,7 +90,6 @@ impl LocalCopies {
         }
     }
 
-    /// Whether any copy is being recovered.
     pub(super) fn is_recovering(&self) -> bool {
         !self.recovery.is_empty()
     }
@@ -132,8 +139,8 @@ impl LocalCopies {
             return;
         }
         let replicas = layout.replicas(partition);
-        // If a member leaves without a successor, its copy may be one of the majority that holds a write, and from then
-        // on one copy fewer exists. So the remaining replicas compare theirs first. They count meanwhile.
+        // If a member leaves without a successor, its copy may be one of the majority that holds a write. So the
+        // remaining replicas fetch from each other first. Their copies count in quorums meanwhile.
         let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
         let is_complete = roles.is_synced(partition);
         if shrinks || !is_complete {
@@ -183,7 +190,6 @@ impl LocalCopies {
         self.shared.cluster.synced_permille.store(permille as u16, Ordering::Relaxed);
     }
 
-    /// Sends fetches for the incomplete copies.
     pub(super) fn fetch(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         self.fetcher.send(now, &mut self.recovery, &self.saved, calls, effects);
     }
@@ -210,16 +216,16 @@ impl LocalCopies {
         self.fetcher.on_page(bytes);
         self.shared.telemetry.counters.control.recovery_bytes.add(bytes as u64);
         self.log.on_page(page.entries.len(), bytes);
-        self.refuse_restarted(&mut page, fetch);
+        self.refuse_restarted_partitions(&mut page, fetch);
         let mut tokens = self.tokens_shown(now, &mut page, &fetch.ranges);
         tokens.extend(self.apply_delta(from, &page, &fetch.listed));
         tokens.sort_unstable();
-        self.take_known(now, &mut page, &fetch.known);
+        self.confirm_known_values(now, &mut page, &fetch.known);
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
             self.shared.store.apply_cold(now.cluster, key, None, entry);
-            // At once, because the rest of the page may evict the item.
+            // Raise the popularity now, because storing the rest of the page may evict the item.
             let token = key.digest().token();
             if let Ok(index) = page.popular.binary_search_by_key(&token, |(token, _)| *token) {
                 self.shared.store.raise_popularity(token, page.popular[index].1);
@@ -239,11 +245,11 @@ impl LocalCopies {
     ///
     /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that
     /// time. If this copy has changed since, the partition is fetched again.
-    fn tokens_shown(&self, now: Now, page: &mut FetchReply, wants: &[FetchRange]) -> Vec<Token> {
+    fn tokens_shown(&self, now: Now, page: &mut FetchReply, ranges: &[FetchRange]) -> Vec<Token> {
         let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
-        for (fetched, want) in page.partitions.iter_mut().zip(wants) {
+        for (fetched, range) in page.partitions.iter_mut().zip(ranges) {
             let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
-            let was_skipped = want.cursor == 0 && want.digest == state.digest && state.digest != 0;
+            let was_skipped = range.cursor == 0 && range.digest == state.digest && state.digest != 0;
             if !was_skipped || state.eviction_mark == EvictionMark::NONE {
                 continue;
             }
@@ -257,9 +263,9 @@ impl LocalCopies {
         tokens
     }
 
-    /// Marks a page as refused for the partitions that have started again since it was requested. It leaves out what
-    /// this node held then, and may come from a saved copy that nothing proves any more.
-    fn refuse_restarted(&self, page: &mut FetchReply, fetch: &PendingFetch) {
+    /// Marks a page as refused for the partitions whose recovery has restarted since the request. The page leaves out
+    /// entries that this node no longer holds, and may come from a saved copy that nothing proves any more.
+    fn refuse_restarted_partitions(&self, page: &mut FetchReply, fetch: &PendingFetch) {
         for (index, fetched) in page.partitions.iter_mut().enumerate() {
             if fetch.attempts.get(index) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
                 fetched.state = Err(Refusal::Busy);
@@ -268,8 +274,7 @@ impl LocalCopies {
         }
     }
 
-    /// Applies the results of a delta request besides its entries. Returns the tokens that they show the source to
-    /// hold.
+    /// Applies the per-partition results of a delta request. Returns the tokens that the source holds but did not send.
     fn apply_delta(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
         let Some(delta) = &page.delta else { return Vec::new() };
         self.saved.note_single_copies(delta.acknowledges_single_copies);
@@ -277,9 +282,10 @@ impl LocalCopies {
         for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
             let partition = fetched.partition;
             match result {
-                DeltaResult::Rebuilt => self.give_up_saved(partition),
+                DeltaResult::Rebuilt => self.discard_saved(partition),
                 _ if fetched.state.is_err() => continue,
                 DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
+                // The source withholds versions that this copy's eviction mark would refuse. Older local ones must go.
                 DeltaResult::Compared { withheld, .. } => {
                     for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
                         self.evict_if_contested(token, version);
@@ -309,14 +315,14 @@ impl LocalCopies {
 
     /// Removes the items that came without their values from a page, and confirms their local values. If one is gone
     /// since it was listed, that part is fetched again.
-    fn take_known(&self, now: Now, page: &mut FetchReply, known: &[(u64, Version)]) {
-        let named = page.entries.extract_if(.., |(key, entry)| {
+    fn confirm_known_values(&self, now: Now, page: &mut FetchReply, known: &[(u64, Version)]) {
+        let valueless = page.entries.extract_if(.., |(key, entry)| {
             matches!(entry.body, Body::Item(_))
                 && entry.value_len() == 0
                 && known.binary_search(&(key.digest().token().0, entry.version)).is_ok()
         });
         let store = &self.shared.store;
-        for (key, entry) in named.filter(|(key, _)| self.owned[key.partition().index()]) {
+        for (key, entry) in valueless.filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
             if store.version(now.cluster, &key, false) < Some(entry.version)
                 && !store.confirm_unverified(now.cluster, &key, &entry)
@@ -333,7 +339,7 @@ impl LocalCopies {
         for fetched in partitions {
             let partition = fetched.partition;
             if fetched.state.is_ok() && !is_delta {
-                self.give_up_saved(partition);
+                self.discard_saved(partition);
             }
             let has_dropped = fetched.state.as_ref().is_ok_and(|state| state.dropped > Stamp::ZERO);
             if has_dropped && self.recovery.must_empty(partition) {
@@ -361,7 +367,7 @@ impl LocalCopies {
                 let status = |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down);
                 let single_copies = self.saved.knows_single_copies();
                 if self.saved.has_candidates() {
-                    self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.give_up_saved(of));
+                    self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.discard_saved(of));
                 }
                 let recovered = self.recovery.take_recovered(single_copies, status);
                 recovered.iter().for_each(|recovered| self.mark_synced(now, epoch, recovered, repair));
@@ -392,14 +398,14 @@ impl LocalCopies {
         if !self.shared.roles.is_synced(partition) && self.saved.on_complete(now.cluster, partition) {
             self.log.on_kept();
         }
-        // Before the copy gets its new number: a replica that sees the number compares with what is known of the copy.
+        // Forget the agreements before the copy gets its new id: a replica that sees the id relies on them.
         repair.on_copy_rebuilt(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
         self.shared.store.reset_settled(partition, latest);
-        // In a new ring nobody has any data, so nothing is lost.
-        let lost = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
-        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(lost));
+        // A re-founded copy is synced although too few sources were left. In a new ring that loses nothing.
+        let may_have_lost_writes = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
+        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(may_have_lost_writes));
     }
 
     /// Drops unverified values on disk that no replica will confirm any more. Runs at each tick.
@@ -423,7 +429,6 @@ impl LocalCopies {
         self.recovery.restart(partition, witnesses_to_copy(replicas));
     }
 
-    /// Answers a plain fetch or a refetch.
     pub(super) fn send_page(
         &mut self,
         now: Now,
@@ -442,7 +447,6 @@ impl LocalCopies {
         self.pages.send(to, page, effects);
     }
 
-    /// Answers a delta request.
     pub(super) fn send_delta(
         &mut self,
         now: Now,
@@ -450,25 +454,22 @@ impl LocalCopies {
         request: &DeltaRequest,
         effects: &mut Vec<Effect>,
     ) {
-        let offer = |of| self.saved.offer(of, self.shared.roles.is_synced(of), request.saved);
-        let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &offer);
+        let can_serve = |of| self.saved.check_can_serve(of, self.shared.roles.is_synced(of), request.saved);
+        let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &can_serve);
         if let Some(delta) = &mut page.0.delta {
             delta.acknowledges_single_copies = self.acknowledges_single_copies();
         }
         self.pages.send(to, page, effects);
     }
 
-    /// Continues a page that waits for a value from disk.
     pub(super) fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.pages.on_read(now.mono, read, loaded, effects);
     }
 
-    /// How this node last stopped.
     pub(super) fn last_stop(&self) -> &LastStop {
         self.saved.last_stop()
     }
 
-    /// Records how a founder of the ring last stopped.
     pub(super) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
         self.saved.on_last_stop(from, stop);
     }
@@ -500,8 +501,8 @@ impl LocalCopies {
     fn apply_verdict(&mut self, verdict: SavedCopyVerdict) {
         let dropped = match verdict {
             SavedCopyVerdict::Keep(saved) => {
-                // Not earlier: the flushes must not reach another ring, and only now is the clock right for a delayed
-                // one.
+                // The saved flushes apply only now: they must not reach another ring, and a delayed one needs cluster
+                // time.
                 self.shared.merge_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
                 let mut partitions = saved.partitions;
@@ -518,8 +519,7 @@ impl LocalCopies {
         }
     }
 
-    /// Empties a partition if its copy is a saved one that does not count yet.
-    fn give_up_saved(&mut self, partition: Partition) {
+    fn discard_saved(&mut self, partition: Partition) {
         if self.saved.quorum(partition).is_some() {
             self.log.on_dropped();
             self.start_empty(partition);

@@ -2,12 +2,12 @@
 
 use crate::now::Mono;
 
-/// Statistics of the recovery in progress, for the log.
 #[derive(Debug, Default)]
 pub(super) struct CopyLog {
     began: Option<Mono>,
     entries: usize,
     bytes: usize,
+    /// How many copies that were saved at the last stop were kept, and how many were dropped.
     kept: usize,
     dropped: usize,
 }
@@ -41,12 +41,10 @@ impl CopyLog {
         self.bytes += bytes;
     }
 
-    /// Counts a saved copy that was kept.
     pub(super) fn on_kept(&mut self) {
         self.kept += 1;
     }
 
-    /// Counts a saved copy that was dropped.
     pub(super) fn on_dropped(&mut self) {
         self.dropped += 1;
     }

@@ -1,7 +1,7 @@
 //! The control thread's state machine: membership, the ring, liveness, recovery and repair.
 //!
 //! It turns gossip and ring configs into the topology that all threads use, pings its peers, copies what this node
-//! lacks, and compares what it has. Must not touch a client's request.
+//! lacks, and compares what it has. It never handles a client's request.
 //!
 //! [`Control`] passes each input to the part that it concerns. The parts keep their state private.
 //!
@@ -76,7 +76,7 @@ const RESTING_TICK: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 
 /// Bytes of the store that each [`TICK`] searches for expired items: a few milliseconds of this thread.
-const TIDY_BYTES: usize = 4 << 20;
+const SWEEP_BYTES: usize = 4 << 20;
 
 /// The state machine that does everything in a process except serving clients. There is one per process.
 pub struct Control {
@@ -94,10 +94,9 @@ pub struct Control {
     availability: AvailabilityTracker,
     /// `None` before the first timer.
     last_tick: Option<Mono>,
-    /// Whether the last tick found nothing to do.
     is_resting: bool,
     members_changed: bool,
-    /// Whether the node's copies are being saved: see [`Control::seal`].
+    /// Whether all input is ignored, because the node's copies are being saved: see [`Control::seal`].
     is_sealed: bool,
     /// Whether all hints must go to the disk because this node stops.
     saves_hints: bool,
@@ -346,7 +345,6 @@ impl Control {
         others.into_iter().flatten().chain([tick]).min().filter(|_| !self.is_sealed)
     }
 
-    /// Does the periodic work, unless it was done less than [`TICK`] ago.
     fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let since = self.last_tick.map_or(TICK, |last| now.mono.since(last));
         if since < TICK {
@@ -366,7 +364,7 @@ impl Control {
         self.peers.publish_flush_sync();
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
-        let is_read = popularity::report(now, &self.shared, &mut self.calls, effects);
+        let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
             self.advance_departure(now, effects);
@@ -376,12 +374,12 @@ impl Control {
         // A wrong clock would expire saved items.
         if self.time.is_synchronized() && self.shared.crawler.is_enabled() {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
-            self.shared.store.maintain(now.cluster, ticks * TIDY_BYTES);
+            self.shared.store.maintain(now.cluster, ticks * SWEEP_BYTES);
         }
-        let reclaims = self.prefix_sync.on_tick(now, &self.shared);
+        let is_reclaiming = self.prefix_sync.on_tick(now, &self.shared);
         let repairs = self.shared.repair.pending.load(Ordering::Relaxed);
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
-        self.is_resting = !(has_work || is_pinging || is_read || reclaims);
+        self.is_resting = !(has_work || is_pinging || has_reported_reads || is_reclaiming);
     }
 
     fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -501,7 +499,7 @@ fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
         remove_after: settings.remove_after,
     };
     let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
-    // Until the node knows the time.
+    // The node founds no ring until it knows the cluster time.
     keeper.hold_founding(true);
     keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
     keeper

@@ -5,7 +5,9 @@
 //! are. A node whose status has changed pings every peer once, so that no node must poll all others.
 //!
 //! The replies, and what the workers have seen, decide which peers this node avoids and which it queries last. Together
-//! with gossip's verdicts they also show whether this node is in contact with a majority of the ring.
+//! with gossip they also show whether this node is in contact with a majority of the ring. That matters because after
+//! `--refound-after`, a majority gives an absent replica up as lost and continues without it. So only a node with a
+//! majority may give a replica up, and a node that was cut off for that long must recover its copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -40,13 +42,12 @@ const USED_FOR: Duration = CALL_TIMEOUT;
 /// How often a node without a ring samples other clocks. A sample stays valid for longer.
 const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
-/// With fewer replies than this in a window, pings show how fast a peer is.
+/// If the workers got fewer replies from a peer in a measuring window, its latency is taken from pings instead.
 const REPLIES_MIN: u64 = 8;
 
 /// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the control thread has seen of one peer.
 #[derive(Debug, Default)]
 struct PeerRecord {
     health: PeerHealth,
@@ -82,7 +83,7 @@ pub(super) struct PeerMonitor {
     /// When a majority of the ring last answered, as far as this node knows.
     majority_seen_at: Mono,
     /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
-    counts_majority: bool,
+    is_proving_majority: bool,
 }
 
 impl PeerMonitor {
@@ -99,11 +100,10 @@ impl PeerMonitor {
             status_version: 0,
             absent_since: BTreeMap::new(),
             majority_seen_at: Mono(0),
-            counts_majority: false,
+            is_proving_majority: false,
         }
     }
 
-    /// The status that this node advertises in pings and pongs.
     pub(super) fn status(&self, now: Now, time: &TimeSync) -> NodeStatus {
         NodeStatus {
             name: self.shared.settings().name.clone(),
@@ -149,15 +149,15 @@ impl PeerMonitor {
     fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
         self.update_status_version();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
-        // Each node begins its list after itself: see `PingSchedule::due`.
+        // Each node begins its list after itself, so that not all nodes ping the same peer at once.
         let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
         let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
         let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));
-        let counted_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
+        let count_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
         let pinged = up.map(|(slot, peer)| {
             let peer = peer.address;
-            let is_counted = || !self.counts_majority || self.answered_at(peer).is_some_and(|at| at >= counted_since);
+            let is_counted = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= count_since);
             PingCandidate {
                 peer,
                 last_ping: self.last_ping(peer),
@@ -196,11 +196,10 @@ impl PeerMonitor {
         }
     }
 
-    /// Records the reply to the ping that was sent to `from` at `sent`.
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
         // Apply lost links first: if a worker has lost its link since, this answer is older than the loss.
-        self.take_lost();
-        self.change(from, |record| {
+        self.apply_lost_links();
+        self.update(from, |record| {
             record.health.on_pong(now.mono, sent);
             record.answered_at = record.answered_at.max(Some(sent));
             record.pongs.0 += 1;
@@ -225,14 +224,13 @@ impl PeerMonitor {
         (record.acked_version, record.has_status) = (status_version.max(record.acked_version), true);
     }
 
-    /// Records that a connection to a peer was refused, reset or closed.
     pub(super) fn on_link_lost(&mut self, now: Now, peer: SocketAddr) {
-        self.change(peer, |record| record.health.on_lost(now.mono));
+        self.update(peer, |record| record.health.on_lost(now.mono));
     }
 
-    fn take_lost(&mut self) {
+    fn apply_lost_links(&mut self) {
         for (peer, at) in self.shared.peers.take_lost() {
-            self.change(peer, |record| record.health.on_lost(at));
+            self.update(peer, |record| record.health.on_lost(at));
         }
     }
 
@@ -241,11 +239,11 @@ impl PeerMonitor {
         if was_paused {
             self.awake_since = now.mono;
         }
-        self.take_lost();
+        self.apply_lost_links();
         let (slots, awake_since) = (self.slots(), self.awake_since);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
             let unanswered_since = slots.get(&peer).and_then(|slot| self.shared.peers.waiting_since(*slot));
-            self.change(peer, |record| record.health.evaluate(now.mono, unanswered_since, awake_since));
+            self.update(peer, |record| record.health.evaluate(now.mono, unanswered_since, awake_since));
         }
         if now.mono >= self.window_ends {
             self.window_ends = now.mono.after(WINDOW);
@@ -280,10 +278,10 @@ impl PeerMonitor {
     }
 
     /// Updates the state of a peer, and notifies the workers if they must treat it differently.
-    fn change<T>(&mut self, peer: SocketAddr, what: impl FnOnce(&mut PeerRecord) -> T) {
+    fn update<T>(&mut self, peer: SocketAddr, change: impl FnOnce(&mut PeerRecord) -> T) {
         let record = self.peers.entry(peer).or_default();
         let before = (record.health.trips(), record.health.trust());
-        what(record);
+        change(record);
         let (trips, trust) = (record.health.trips(), record.health.trust());
         // Only on a change: a worker may have lost its link since.
         if (trips, trust) != before {
@@ -301,7 +299,6 @@ impl PeerMonitor {
         self.peers.get(&peer).is_some_and(|record| record.health.is_awaited())
     }
 
-    /// Whether a peer answers, as far as this node knows.
     pub(super) fn is_responsive(&self, peer: SocketAddr) -> bool {
         self.peers.get(&peer).is_none_or(|record| record.health.is_responsive())
     }
@@ -386,8 +383,8 @@ impl PeerMonitor {
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         if topology.was_paused() {
             let woke_at = *self.woke_at.get_or_insert(now.mono);
-            let is_known = self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at > woke_at));
-            if !is_known && now.mono.since(woke_at) < RESUME_TIMEOUT {
+            let majority_answered = self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at > woke_at));
+            if !majority_answered && now.mono.since(woke_at) < RESUME_TIMEOUT {
                 return;
             }
             self.woke_at = None;
@@ -396,8 +393,7 @@ impl PeerMonitor {
         self.shared.note_running(now.mono, members.len() > 1);
     }
 
-    /// Whether a majority has answered within the last round of fast pings.
-    fn has_counted_majority(&self, now: Now) -> bool {
+    fn has_recent_majority(&self, now: Now) -> bool {
         let since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64));
         self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at >= since))
     }
@@ -418,12 +414,10 @@ impl PeerMonitor {
         (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
     }
 
-    /// When a majority of the ring last answered, as far as this node knows.
     pub(super) fn majority_seen_at(&self) -> Mono {
         self.majority_seen_at
     }
 
-    /// Forgets any time that this node has spent without a majority.
     pub(super) fn reset_isolation(&mut self, now: Now) {
         self.majority_seen_at = now.mono;
     }
@@ -445,13 +439,13 @@ impl PeerMonitor {
     pub(super) fn source_statuses(&mut self, now: Now) -> BTreeMap<Slot, SourceStatus> {
         let topology = Arc::clone(&self.shared.topology());
         let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
-        self.counts_majority = members().any(|member| self.is_long_absent(now, member.slot));
+        self.is_proving_majority = members().any(|member| self.is_long_absent(now, member.slot));
         members().map(|member| (member.slot, self.source_status(now, member.slot))).collect()
     }
 
     /// Ends the additional pings that [`PeerMonitor::source_statuses`] has started.
     pub(super) fn stop_counting_majority(&mut self) {
-        self.counts_majority = false;
+        self.is_proving_majority = false;
     }
 
     /// Whether a member has been absent for as long as the others wait for a missing replica.
@@ -465,7 +459,7 @@ impl PeerMonitor {
         if self.shared.is_usable(&topology, slot) {
             return SourceStatus::Reachable;
         }
-        let is_lost = self.is_long_absent(now, slot) && self.has_counted_majority(now);
+        let is_lost = self.is_long_absent(now, slot) && self.has_recent_majority(now);
         if is_lost { SourceStatus::Lost } else { SourceStatus::Down }
     }
 }

@@ -1,4 +1,4 @@
-//! Reports to the other replicas which items are read here. `store::popularity` says which reads are reported.
+//! Reports to the other replicas which items are read here, so that they do not evict those items as unread.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effect
     let topology = Arc::clone(&shared.topology());
     let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
     let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
-    // Above two copies the last copy of an item is seldom proven, so replicas should evict alike. With two,
-    // different choices among the items that were read once let the cache hold more keys.
-    let is_shared = |(_, popularity): &(Token, Popularity)| {
+    // With more than two replicas, an item's last copy is usually a miss, so all should evict the same items. With two,
+    // items that were read only once are not reported: different choices let the cache hold more keys.
+    let is_reported = |(_, popularity): &(Token, Popularity)| {
         layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
     };
-    for item in popular.into_iter().filter(is_shared) {
+    for item in popular.into_iter().filter(is_reported) {
         for replica in layout.all_replicas(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me()) {
             match reports.iter_mut().find(|(slot, _)| *slot == replica) {
                 Some((_, items)) => items.push(item),

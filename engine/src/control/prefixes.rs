@@ -1,8 +1,13 @@
-//! Keeps the table of prefix flushes equal to the other members', retires flushes, and reclaims their memory.
+//! Spreads prefix flushes among the members, retires old ones, and reclaims the memory of flushed items.
 //!
-//! A pong carries only the digest of its sender's table. If that differs from this node's, the two exchange their
-//! tables. The pong renews the flush sync with that peer only when that is done, so that a leader orders no write on
-//! top of flushed data.
+//! A *prefix flush* invalidates all older items whose keys begin with a prefix. It is a row in a table that each node
+//! keeps. A pong carries the digest of its sender's table. If that differs from this node's, the two exchange and merge
+//! their tables. Equal digests or a finished exchange mean that the two are *in sync*, which has two uses:
+//!
+//! - A leader orders writes only while it was recently in sync with a majority of the replicas (`Shared::flush_sync`).
+//!   One of those knows each acknowledged flush, so the leader never applies a write to a flushed value.
+//! - A row is *retired*, or removed, once every member has had it for the retention time. Before that, a member that
+//!   has missed the flush could bring the flushed items back.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,42 +25,41 @@ use crate::state::{Shared, Topology};
 /// Entries that one tick searches for flushed prefixes: a few milliseconds of this thread.
 const SEARCHED_ENTRIES_PER_TICK: usize = 16_384;
 
-/// The control thread's part in prefix flushes.
 #[derive(Debug, Default)]
 pub(super) struct PrefixSync {
-    /// When the last comparison with each member began that left both with the other's flushes.
-    compared: BTreeMap<NodeName, Mono>,
+    /// By member: when this node sent the last ping or table exchange that left the two in sync.
+    in_sync_at: BTreeMap<NodeName, Mono>,
     retention: PrefixRetention,
 }
 
 impl PrefixSync {
-    /// Runs at each tick. Returns whether memory is being reclaimed.
+    /// Retires the flushes that are due, and removes some flushed items. Returns whether memory is being reclaimed.
     pub(super) fn on_tick(&mut self, now: Now, shared: &Shared) -> bool {
         let newest = shared.store.prefixes().table().newest();
-        let compared = newest.and_then(|_| self.all_compared(now.mono, &shared.topology()));
-        if let Some(ended) = self.retention.on_tick(now.mono, newest, compared, shared.settings().prefix_retention) {
+        let in_sync_at = newest.and_then(|_| self.oldest_sync(now.mono, &shared.topology()));
+        if let Some(ended) = self.retention.on_tick(now.mono, newest, in_sync_at, shared.settings().prefix_retention) {
             tracing::debug!(stamp = ended.0, "prefix flushes have ended");
+            // Merging this empty table removes the rows up to the stamp. Exchanges carry the removal to the others.
             shared.merge_prefixes(&PrefixTable::ended_at(ended));
         }
         shared.store.reclaim_prefixes(now.cluster, SEARCHED_ENTRIES_PER_TICK)
     }
 
-    /// Records that the peer and this node have each other's flushes, as of `sent`.
-    fn on_compared(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono) {
+    fn record_in_sync(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono) {
         let topology = shared.topology();
         let Some((layout, slot)) = topology.layout().zip(topology.slot_at(peer)) else { return };
         let Some(member) = layout.config.member(slot) else { return };
         shared.flush_sync.note(slot, sent);
-        if self.compared.insert(member.name.clone(), sent).is_none() {
-            self.compared.retain(|name, _| layout.config.member_named(name).is_some());
+        if self.in_sync_at.insert(member.name.clone(), sent).is_none() {
+            self.in_sync_at.retain(|name, _| layout.config.member_named(name).is_some());
         }
     }
 
-    /// The time since which this node has compared its table with that of every other member.
-    fn all_compared(&self, now: Mono, topology: &Topology) -> Option<Mono> {
+    /// The oldest time in `in_sync_at` among the other members; `None` if one of them has never been in sync.
+    fn oldest_sync(&self, now: Mono, topology: &Topology) -> Option<Mono> {
         let (layout, me) = (topology.layout()?, topology.me()?);
         let mut others = layout.config.members.iter().filter(|member| member.slot != me);
-        others.try_fold(now, |oldest, member| Some(oldest.min(*self.compared.get(&member.name)?)))
+        others.try_fold(now, |oldest, member| Some(oldest.min(*self.in_sync_at.get(&member.name)?)))
     }
 
     /// Handles the digest in the answer to a ping that was sent at `sent`.
@@ -73,7 +77,7 @@ impl PrefixSync {
         shared.cluster.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
         let own = shared.store.prefixes();
         match status.prefix_digest {
-            Some(digest) if digest == own.digest() => self.on_compared(shared, peer, sent),
+            Some(digest) if digest == own.digest() => self.record_in_sync(shared, peer, sent),
             Some(_) => {
                 let request = shared.prefix_request((**own.table()).clone());
                 calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
@@ -83,9 +87,8 @@ impl PrefixSync {
         }
     }
 
-    /// Completes an exchange of tables that began at `sent`.
     pub(super) fn on_reply(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono, reply: &PrefixReply) {
         shared.merge_prefix_reply(reply);
-        self.on_compared(shared, peer, sent);
+        self.record_in_sync(shared, peer, sent);
     }
 }

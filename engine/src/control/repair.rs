@@ -1,5 +1,9 @@
-//! Compares this node's copies with those of the other replicas, in the background and when a write may have been
-//! missed.
+//! Anti-entropy: compares this node's copies with other replicas', in the background and after a possibly missed write.
+//!
+//! In each *pair* of replicas, the one with the lower slot (member number) sends the queries. They narrow a difference
+//! down in three steps: digests of partitions, digests of a partition's *buckets* (token ranges), and lists of the
+//! versions in differing buckets. The result is an *agreement*: a stamp (logical time) up to which both have been
+//! offered every entry. The lowest agreement of a partition is its *settled* stamp, below which tombstones may go.
 //!
 //! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. A worker
 //! sends the missing entries as it replays hints. A node without anti-entropy refuses the queries and is retried later,
@@ -21,7 +25,6 @@ use crate::now::Now;
 use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
 use crate::state::{Layout, Shared};
 
-/// What an anti-entropy query in flight is about.
 #[derive(Debug)]
 enum PendingQuery {
     Digests(Vec<Partition>),
@@ -53,8 +56,7 @@ impl AntiEntropy {
         self.scheduler.on_copy_rebuilt(partition);
     }
 
-    /// Marks the partitions of replicas that are back or suspected, and sends each replica its next query. Runs at each
-    /// tick.
+    /// Marks all partitions of replicas that are back for comparison, and sends each replica its next query.
     pub(super) fn on_tick(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         self.mark_hint_gaps(now, calls, effects);
         let topology = Arc::clone(&self.shared.topology());
@@ -74,7 +76,7 @@ impl AntiEntropy {
 
     /// Sets the partitions that this node compares with each other replica.
     pub(super) fn set_layout(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
-        let mut shared: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
+        let mut by_replica: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
         let mut agreements = self.shared.repair.agreements.lock();
         for partition in Partition::all() {
             let all = layout.all_replicas(partition);
@@ -82,17 +84,15 @@ impl AntiEntropy {
             self.shared.store.set_settled(partition, agreements.set_replicas(partition, others));
             let replicas = layout.replicas(partition);
             let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
-            // In each pair the replica with the lower slot sends the queries.
             for other in replicas.iter().filter(|other| **other > me) {
-                shared.entry(*other).or_default().insert(partition);
+                by_replica.entry(*other).or_default().insert(partition);
             }
         }
         drop(agreements);
-        self.queries.retain(|slot, _| shared.contains_key(slot));
-        self.scheduler.set_shared(now.mono, shared);
+        self.queries.retain(|slot, _| by_replica.contains_key(slot));
+        self.scheduler.set_shared(now.mono, by_replica);
     }
 
-    /// Sends a replica the next query, if it is time.
     fn send_query(&mut self, now: Now, slot: Slot, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let topology = Arc::clone(&self.shared.topology());
         let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
@@ -170,7 +170,6 @@ impl AntiEntropy {
         self.send_query(now, from, calls, effects);
     }
 
-    /// Schedules a retry after a query was lost.
     pub(super) fn on_lost(&mut self, now: Now, from: Slot) {
         self.queries.remove(&from);
         if let Some(pair) = self.scheduler.pair(from) {
@@ -178,7 +177,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Marks suspected partitions for comparison, here or at the other replica if that one sends the pair's queries.
+    /// Has the partitions compared for which a hint (a note of a missed write) was dropped. If the other replica sends
+    /// the queries of the pair, it is asked to start.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
         let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();

@@ -1,5 +1,9 @@
-//! Connects membership and the ring keeper to the rest of the node: carries out their effects, adopts ring configs, and
-//! merges rings.
+//! Connects *membership* (gossip: who is alive) and the *keeper* (agreement on the ring config) to the rest of the
+//! node.
+//!
+//! This file carries out their effects and adopts new configs. It also performs a *merge*: if `--join` leads to a
+//! second ring, the nodes of one ring drop their items and join the other. If clients have written to the abandoned
+//! ring, the other ring may hold values that they have replaced, so it is flushed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,13 +36,13 @@ const FLUSH_MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct RingChanges {
     merge: Option<RingMerge>,
+    /// Nodes that are still in the ring that this one has replaced. They are offered the new config.
     in_old_ring: Vec<NodeName>,
     /// The number of clients' writes before this node had its ring.
     writes_before: u64,
 }
 
 impl Control {
-    /// Calls membership, and carries out its effects.
     pub(super) fn with_membership(
         &mut self,
         effects: &mut Vec<Effect>,
@@ -59,7 +63,7 @@ impl Control {
                         "others counted this node as failed: it joins them again"
                     );
                 }
-                MembershipEffect::NameContested(other) => self.doubt_copies(&other),
+                MembershipEffect::NameContested(other) => self.recover_after_name_conflict(&other),
                 MembershipEffect::NameLost { to, had_name } => self.yield_name(&to, had_name, effects),
                 MembershipEffect::ForeignPacket { ring, from, is_first } => {
                     self.shared.telemetry.counters.control.foreign_packets.increment();
@@ -73,7 +77,6 @@ impl Control {
         }
     }
 
-    /// Calls the ring keeper, and carries out its effects.
     pub(super) fn with_keeper(
         &mut self,
         now: Now,
@@ -102,7 +105,6 @@ impl Control {
         self.membership.members().find(|member| member.id.name == *name).map(|member| member.id.peer)
     }
 
-    /// Adopts a config now, or as soon as the node knows the time.
     pub(super) fn adopt_when_synchronized(&mut self, now: Now, config: Arc<RingConfig>) {
         self.time.hold_config(now, config);
         self.adopt_held(now);
@@ -178,7 +180,7 @@ impl Control {
     }
 
     /// Recovers all copies, because the others have sent writes to a later process with this node's name.
-    fn doubt_copies(&mut self, other: &NodeId) {
+    fn recover_after_name_conflict(&mut self, other: &NodeId) {
         let (name, there) = (&other.name, other.peer);
         tracing::warn!("other nodes have used another process named {name}, at {there}: comparing all copies");
         self.copies.recover_all();

@@ -45,11 +45,8 @@ pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName
 /// Describes zones of different size or without a name. Copies go to different zones first in any case.
 pub(super) fn uneven_zones(config: &RingConfig) -> Option<String> {
     let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
-    for member in config
-        .members
-        .iter()
-        .filter(|member| matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)))
-    {
+    let is_full = |status: &MemberStatus| matches!(status, MemberStatus::Active | MemberStatus::ChangingReplicas(_));
+    for member in config.members.iter().filter(|member| is_full(&member.standing)) {
         *zones.entry(&member.share.zone).or_default() += member.share.weight;
     }
     let without = zones.remove("");

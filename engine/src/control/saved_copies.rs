@@ -1,10 +1,16 @@
-//! Tracks the copies that a member saved at a planned stop, from its next start until each of them counts or is
-//! dropped.
+//! Tracks the copies that a member saved at a planned stop, from its next start until each counts or is dropped.
 //!
-//! Saved items are in the store from the start, but their partitions are not synced, so no client sees them. The first
-//! ring config decides which of them are *candidates*. Recovery then compares a candidate with the other replicas,
-//! saved or running, and it counts once it has its [`SavedCopyQuorum`]. Otherwise it is emptied, and recovered like any
-//! other copy.
+//! A *saved copy* has missed the writes since the stop, so no client sees its items until it is *synced* (complete):
+//!
+//! 1. The first ring config decides which saved copies are *candidates*: those whose partitions this node still holds.
+//!    If the whole cluster had stopped, the members of the new ring, its *founders*, first report how they last
+//!    stopped.
+//! 2. Recovery compares a candidate with the other replicas, saved or running. It counts once it has its
+//!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and fetched
+//!    anew.
+//!
+//! A copy's *provenance* says since when it was complete, and until when the others cannot have given it up as lost. If
+//! another copy was rebuilt after that, it may lack the tombstones of items that the saved copy would bring back.
 //!
 //! While a replica has a candidate, it answers ordinary fetches with "busy" instead of "recovering". So no other
 //! replica starts the partition empty, and no item returns after a client has seen a miss.
@@ -33,7 +39,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
-/// The query to the founders of a new ring for how they last stopped.
 struct LastStopQuery {
     founders: Vec<NodeName>,
     stops: BTreeMap<NodeName, LastStop>,
@@ -41,7 +46,6 @@ struct LastStopQuery {
     give_up_at: Mono,
 }
 
-/// What the owner must do with the saved items.
 pub(super) enum SavedCopyVerdict {
     /// Clear the partitions that are no candidates, and apply what was saved beside the items.
     Keep(Box<SavedCopies>),
@@ -49,14 +53,12 @@ pub(super) enum SavedCopyVerdict {
     Drop(Vec<Partition>, SavedCopyError),
 }
 
-/// The state of a node's saved copies.
 pub(super) struct SavedCopyTracker {
     last_stop: LastStop,
     /// The saved copies, until there is a verdict.
     undecided: Option<Box<SavedCopies>>,
     query: Option<LastStopQuery>,
-    /// The first config that this run has adopted.
-    first: Option<(RingId, Epoch)>,
+    first_config: Option<(RingId, Epoch)>,
     provenance: Option<Provenance>,
     candidates: BTreeMap<Partition, SavedCopyQuorum>,
     /// Whether a member is known to have acknowledged writes that only one replica held.
@@ -78,7 +80,7 @@ impl SavedCopyTracker {
         Self {
             last_stop,
             query: None,
-            first: None,
+            first_config: None,
             provenance: saved.as_ref().map(|saved| saved.provenance),
             candidates: BTreeMap::new(),
             single_copies: saved.as_ref().is_some_and(|saved| saved.single_copies),
@@ -94,7 +96,8 @@ impl SavedCopyTracker {
     /// Checks a ring config against the saved copies. Call it before the node uses the config.
     pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
         let config = &*layout.config;
-        if let Some((ring, epoch)) = self.first {
+        if let Some((ring, epoch)) = self.first_config {
+            // A later config: the candidates survive only in the same ring, and for one more epoch.
             let reason = if ring != config.ring_id {
                 SavedCopyError::OtherRing
             } else if config.epoch.0 > epoch.0 + 1 {
@@ -104,7 +107,7 @@ impl SavedCopyTracker {
             };
             return self.drop_all(reason);
         }
-        self.first = Some((config.ring_id, config.epoch));
+        self.first_config = Some((config.ring_id, config.epoch));
         let saved = self.undecided.as_ref()?;
         if saved.config.ring_id == config.ring_id {
             return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
@@ -129,7 +132,6 @@ impl SavedCopyTracker {
         self.query.is_some()
     }
 
-    /// The founders to query now for how they last stopped.
     pub(super) fn founders_to_query(&mut self, now: Mono) -> Vec<NodeName> {
         let Some(query) = self.query.as_mut().filter(|query| query.request_at <= now) else { return Vec::new() };
         query.request_at = now.after(RETRY_AFTER);
@@ -153,19 +155,19 @@ impl SavedCopyTracker {
 
     fn decide(
         &mut self,
-        succession: Result<SavedPlacement, SavedCopyError>,
+        placement: Result<SavedPlacement, SavedCopyError>,
         layout: &Layout,
         me: &NodeName,
     ) -> Option<SavedCopyVerdict> {
-        let (succession, me) = match (succession, layout.config.member_named(me)) {
-            (Ok(succession), Some(member)) => (succession, member.slot),
+        let (placement, me) = match (placement, layout.config.member_named(me)) {
+            (Ok(placement), Some(member)) => (placement, member.slot),
             (Ok(_), None) => return self.drop_all(SavedCopyError::Moved),
             (Err(reason), _) => return self.drop_all(reason),
         };
         let saved = self.undecided.take()?;
         let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
         self.candidates =
-            held.filter_map(|partition| Some((partition, succession.quorum_for(partition, me)?))).collect();
+            held.filter_map(|partition| Some((partition, placement.quorum_for(partition, me)?))).collect();
         Some(SavedCopyVerdict::Keep(saved))
     }
 
@@ -181,7 +183,6 @@ impl SavedCopyTracker {
         self.candidates.get(&partition)
     }
 
-    /// Where the candidates come from.
     pub(super) fn provenance(&self) -> Option<Provenance> {
         self.provenance
     }
@@ -191,7 +192,6 @@ impl SavedCopyTracker {
         self.is_querying() || self.candidates.contains_key(&partition)
     }
 
-    /// Whether any saved copy is still waiting for its quorum.
     pub(super) fn has_candidates(&self) -> bool {
         !self.candidates.is_empty()
     }
@@ -213,16 +213,15 @@ impl SavedCopyTracker {
     }
 
     /// Whether this node may send its copy to a replica whose own is empty, or was saved with this provenance.
-    pub(super) fn offer(
+    pub(super) fn check_can_serve(
         &self,
         partition: Partition,
         is_synced: bool,
         requester: Option<Provenance>,
     ) -> Result<(), Denial> {
         if is_synced {
-            let is_rebuilt =
-                requester.is_some_and(|requester| self.complete_since(partition) > requester.counted_until);
-            return if is_rebuilt { Err(Denial::Remade) } else { Ok(()) };
+            let is_rebuilt = requester.is_some_and(|theirs| self.complete_since(partition) > theirs.counted_until);
+            return if is_rebuilt { Err(Denial::Rebuilt) } else { Ok(()) };
         }
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));
@@ -230,7 +229,7 @@ impl SavedCopyTracker {
         match (self.provenance, requester) {
             (Some(own), Some(requester)) if !self.is_querying() => {
                 if own.ring != requester.ring || own.complete_since > requester.counted_until {
-                    Err(Denial::Remade)
+                    Err(Denial::Rebuilt)
                 } else if requester.complete_since > own.counted_until {
                     // This copy is the outdated one, as this node will learn from its own request.
                     Err(Denial::Refused(Refusal::Recovering))
@@ -242,7 +241,6 @@ impl SavedCopyTracker {
         }
     }
 
-    /// Whether a member is known to have acknowledged writes that only one replica held.
     pub(super) fn knows_single_copies(&self) -> bool {
         self.single_copies
     }

@@ -1,7 +1,8 @@
-//! The store's side of anti-entropy: compares this node's copies with another replica's by digests, buckets and version
-//! lists, and queues the entries that the other one lacks.
+//! The store's side of anti-entropy: compares this node's copies with another replica's, and queues what that one
+//! lacks.
 //!
-//! Both the requesting and the answering side are here. `cluster::repair` decides whether and when to compare.
+//! A comparison narrows down from digests of partitions, to digests of their *buckets* (ranges of key hashes, or
+//! *tokens*), to lists of tokens and versions. `cluster::repair` decides when to compare. Both sides are here.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -22,14 +23,12 @@ use crate::store::VersionPage;
 /// A new list is only started if the message can take this many more entries.
 const LIST_ENTRIES_MIN: usize = 64;
 
-/// The replica that sent a request, and its ring config.
 #[derive(Clone, Copy)]
 struct Sender {
     slot: Slot,
     epoch: Epoch,
 }
 
-/// Answers another replica's anti-entropy request.
 pub(crate) fn answer(
     shared: &Shared,
     topology: &Topology,
@@ -38,7 +37,7 @@ pub(crate) fn answer(
 ) -> AntiEntropyReply {
     shared.clock.observe(request.latest);
     let sender = Sender { slot: request.sender, epoch: request.epoch };
-    let found = match request.query {
+    let result = match request.query {
         AntiEntropyQuery::Digests(agreements) => AntiEntropyResult::Digests(
             agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect(),
         ),
@@ -49,15 +48,15 @@ pub(crate) fn answer(
             lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
         ),
         AntiEntropyQuery::Start(partitions) => {
-            let mut suspects = shared.repair.hint_gaps.lock();
+            let mut to_compare = shared.repair.hint_gaps.lock();
             let shared_partitions =
                 partitions.into_iter().filter(|of| check_comparable(shared, topology, sender, *of).is_ok());
-            suspects.extend(shared_partitions.map(|partition| (sender.slot, partition)));
+            to_compare.extend(shared_partitions.map(|partition| (sender.slot, partition)));
             AntiEntropyResult::Accepted
         }
     };
-    // Read last: later stamps are above it.
-    AntiEntropyReply { latest: shared.clock.latest(), result: found }
+    // Read the clock last, so that every entry that this node stamps after the comparison is above `latest`.
+    AntiEntropyReply { latest: shared.clock.latest(), result }
 }
 
 /// Checks that both nodes are replicas of the partition, and that the local copy is complete.
@@ -79,8 +78,8 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
     }
     // Read the copy's number first. If the copy is rebuilt in between, the reply has the old number, and the other
     // replica retries.
-    let copy = shared.roles.copy(partition);
-    Ok(CopyDigest { digest: shared.store.digest(partition), copy_id: copy })
+    let copy_id = shared.roles.copy(partition);
+    Ok(CopyDigest { digest: shared.store.digest(partition), copy_id })
 }
 
 fn buckets(
@@ -110,24 +109,17 @@ fn compare_list(
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = diff_lists(list, &covered, mine.evicted);
-    let QueuedEntries { count: gives, deferred: left, is_complete: whole } =
+    let QueuedEntries { count: to_send, deferred, is_complete } =
         queue_repairs(shared, topology, sender.slot, partition, &found.gives, list.all);
-    Ok(CopyDifference {
-        missing: found.lacks,
-        to_send: gives,
-        too_recent: found.young,
-        deferred: left,
-        is_complete: whole,
-    })
+    Ok(CopyDifference { missing: found.lacks, to_send, too_recent: found.young, deferred, is_complete })
 }
 
-/// A list that was sent.
 #[derive(Debug)]
 pub(crate) struct SentList {
     pub(crate) partition: Partition,
     /// Where the partition's next list begins.
     pub(crate) next: Option<u64>,
-    /// See [`VersionList::all`].
+    /// Whether to send even the entries that a third replica wrote, and will most likely send too.
     pub(crate) all: bool,
 }
 
@@ -162,9 +154,9 @@ pub(crate) fn queue_repairs(
     tokens: &[u64],
     all: bool,
 ) -> QueuedEntries {
-    let mut owed = QueuedEntries { count: 0, deferred: 0, is_complete: true };
+    let mut queued = QueuedEntries { count: 0, deferred: 0, is_complete: true };
     if tokens.is_empty() {
-        return owed;
+        return queued;
     }
     let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
     let others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
@@ -177,13 +169,13 @@ pub(crate) fn queue_repairs(
         let authors = [Some(version.stamp.slot()), version.ballot.holder()];
         let is_made_here = topology.me().is_some_and(|me| authors.contains(&Some(me)));
         if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {
-            owed.deferred += 1;
+            queued.deferred += 1;
         } else {
-            owed.count += 1;
-            owed.is_complete &= repairs.keep(target, &key, version);
+            queued.count += 1;
+            queued.is_complete &= repairs.keep(target, &key, version);
         }
     }
-    owed
+    queued
 }
 
 /// Whether the repair queue has space for the entries that a list may find missing.

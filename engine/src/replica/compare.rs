@@ -15,11 +15,11 @@ pub(crate) fn holds_versions<'k>(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
-    (epoch, noticed): (Epoch, bool),
-    mut holdings: impl Iterator<Item = KeyVersion<'k>>,
+    (epoch, is_access): (Epoch, bool),
+    mut versions: impl Iterator<Item = KeyVersion<'k>>,
 ) -> bool {
     loop {
-        let batch: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> = holdings.by_ref().take(PREFETCH_KEYS_MAX).collect();
+        let batch: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> = versions.by_ref().take(PREFETCH_KEYS_MAX).collect();
         if batch.is_empty() {
             return true;
         }
@@ -28,7 +28,7 @@ pub(crate) fn holds_versions<'k>(
         let is_same = |(key, version): &KeyVersion<'_>| {
             admit(topology, epoch, key.partition()).is_ok()
                 && shared.counts_in_quorum(topology, key.partition())
-                && shared.store.version(now, *key, noticed) == *version
+                && shared.store.version(now, *key, is_access) == *version
         };
         if !batch.iter().all(is_same) {
             return false;

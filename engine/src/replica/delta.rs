@@ -1,8 +1,14 @@
 //! Finds what a recovering replica lacks, so that each value travels once. Both sides of the exchange are here.
 //!
-//! The recovering replica first sends a few digests of a partition. For the buckets that differ it then lists a fingerprint of
-//! each entry that it holds, and the source sends the other entries. So an unchanged item costs about half a byte, or nine bytes
-//! if a neighbour has changed.
+//! A partition's *tokens* (key hashes) are divided into 64 *buckets*, so a `u64` is a set of buckets.
+//!
+//! 1. The recovering replica sends a few digests, each over a range of buckets. The *source* replies which buckets
+//!    differ.
+//! 2. For those it lists a *fingerprint* (a hash of token and version) of each entry that it holds. The source sends
+//!    the other entries, and a bitmap of the fingerprints that it shares. It *withholds* an entry that the requester
+//!    would refuse as already evicted, and sends only its token and version.
+//!
+//! So an unchanged item costs about half a byte, or nine bytes if a neighbour has changed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -40,36 +46,34 @@ pub(crate) struct DeltaPosition {
     pub(crate) differing: Option<u64>,
 }
 
-/// Why a source does not serve its copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Denial {
     Refused(Refusal),
     /// See [`DeltaResult::Rebuilt`].
-    Remade,
+    Rebuilt,
 }
 
-/// Builds the delta requests for as many of these partitions as fit into a message. Also returns, for each, the tokens
-/// that it covers.
-pub(crate) fn wants(
+/// Builds the queries for as many of these partitions as fit into a message, and the tokens that each one covers.
+pub(crate) fn build_queries(
     store: &Store,
     now: UnixMillis,
     positions: impl Iterator<Item = DeltaPosition>,
 ) -> (Vec<(Partition, DeltaQuery)>, Vec<Vec<Token>>) {
-    let (mut wants, mut listed) = (Vec::new(), Vec::new());
+    let (mut queries, mut listed) = (Vec::new(), Vec::new());
     let (mut budget, mut walked) = (FINGERPRINTS_MAX, 0);
     for DeltaPosition { partition, cursor, differing } in positions {
         if budget < BUCKETS || walked >= WALKED_MAX {
             break;
         }
         if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
-            wants.push((partition, DeltaQuery::All));
+            queries.push((partition, DeltaQuery::All));
             listed.push(Vec::new());
             continue;
         }
         let buckets = differing.unwrap_or(u64::MAX);
         let mut held = store.versions(now, partition, buckets, Token(cursor), usize::MAX).entries;
         walked += held.len();
-        let want = if differing.is_none() && cursor == 0 && !held.is_empty() {
+        let query = if differing.is_none() && cursor == 0 && !held.is_empty() {
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
             budget -= count;
             DeltaQuery::Buckets(digests(&held, count))
@@ -82,16 +86,15 @@ pub(crate) fn wants(
             let evicted = Version { ballot, stamp };
             DeltaQuery::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
         };
-        wants.push((partition, want));
+        queries.push((partition, query));
         listed.push(held.into_iter().map(|(token, _)| token).collect());
     }
-    (wants, listed)
+    (queries, listed)
 }
 
-/// Returns the tokens that a finding proves its source to hold, besides those in the page. `listed` holds the tokens
-/// that the request covered.
-pub(crate) fn tokens_found(finding: &DeltaResult, listed: &[Token]) -> Vec<Token> {
-    match finding {
+/// The tokens that `result` proves the source to hold besides those in the page. The query covered `listed`.
+pub(crate) fn tokens_found(result: &DeltaResult, listed: &[Token]) -> Vec<Token> {
+    match result {
         DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
         DeltaResult::Differing(buckets) => {
             listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
@@ -104,54 +107,53 @@ pub(crate) fn tokens_found(finding: &DeltaResult, listed: &[Token]) -> Vec<Token
     }
 }
 
-/// Builds the reply to a delta request, and returns it with the entries whose values are still on disk. `offer` decides
-/// whether a partition may be served.
+/// Builds the reply to a delta request, and returns it with the entries whose values are still on disk. `can_serve`
+/// decides whether a partition may be served.
 pub(crate) fn answer(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
     request: &DeltaRequest,
-    offer: &dyn Fn(Partition) -> Result<(), Denial>,
+    can_serve: &dyn Fn(Partition) -> Result<(), Denial>,
 ) -> (FetchReply, Vec<MissingValue>) {
     let store = &shared.store;
-    let (mut answer, mut partitions, mut findings) = (DeltaReplyBuilder::default(), Vec::new(), Vec::new());
-    for (partition, want) in &request.queries {
+    let (mut builder, mut partitions, mut results) = (DeltaReplyBuilder::default(), Vec::new(), Vec::new());
+    for (partition, query) in &request.queries {
         let partition = *partition;
         let not_paused = if topology.was_paused() { Err(Refusal::Busy) } else { Ok(()) };
         let admitted = admit(topology, request.epoch, partition).and(not_paused).map_err(Denial::Refused);
-        let (state, cursor, finding) = match admitted.and_then(|()| offer(partition)) {
+        let (state, cursor, result) = match admitted.and_then(|()| can_serve(partition)) {
             Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
-            Err(Denial::Remade) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
+            Err(Denial::Rebuilt) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
             Ok(()) => {
                 // Read before the entries: a later write under this ballot also goes to the requesting replica.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
-                let (cursor, finding) = match want {
+                let (cursor, result) = match query {
                     _ if store.digest(partition) == 0 => {
                         (None, DeltaResult::Compared { shared: Vec::new(), withheld: Vec::new() })
                     }
-                    DeltaQuery::All => answer.add_entries(store, now, partition, &HeldEntries::default()),
-                    DeltaQuery::Buckets(theirs) => answer.compare_buckets(store, now, partition, theirs),
-                    DeltaQuery::Entries(held) => answer.add_entries(store, now, partition, held),
+                    DeltaQuery::All => builder.add_entries(store, now, partition, &HeldEntries::default()),
+                    DeltaQuery::Buckets(theirs) => builder.compare_buckets(store, now, partition, theirs),
+                    DeltaQuery::Entries(held) => builder.add_entries(store, now, partition, held),
                 };
                 // Read after the entries, so that the mark covers all that the page lacks.
                 let eviction_mark = store.eviction_mark(partition);
-                (Ok(PartitionState { promised, digest: 0, dropped, eviction_mark }), cursor, finding)
+                (Ok(PartitionState { promised, digest: 0, dropped, eviction_mark }), cursor, result)
             }
         };
         partitions.push(FetchedPartition { partition, state, cursor });
-        findings.push(finding);
-        if answer.bytes >= FETCH_REPLY_BYTES || answer.walked >= WALKED_MAX {
+        results.push(result);
+        if builder.bytes >= FETCH_REPLY_BYTES || builder.walked >= WALKED_MAX {
             break;
         }
     }
-    let EntryPage { entries, disk_reads: on_disk, mut popular, .. } = answer.page;
+    let EntryPage { entries, disk_reads, mut popular, .. } = builder.page;
     popular.truncate(POPULAR_ITEMS_MAX);
-    let delta = Some(Box::new(Delta { results: findings, acknowledges_single_copies: false }));
+    let delta = Some(Box::new(Delta { results, acknowledges_single_copies: false }));
     let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
-    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, on_disk)
+    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, disk_reads)
 }
 
-/// A reply that is being put together.
 #[derive(Default)]
 struct DeltaReplyBuilder {
     page: EntryPage,
@@ -161,6 +163,7 @@ struct DeltaReplyBuilder {
 }
 
 impl DeltaReplyBuilder {
+    /// Step 1. Like step 2, it returns the token at which the next query continues, if one is needed.
     fn compare_buckets(
         &mut self,
         store: &Store,
@@ -179,6 +182,7 @@ impl DeltaReplyBuilder {
         ((buckets != 0).then_some(0), DeltaResult::Differing(buckets))
     }
 
+    /// Step 2: adds the entries that the requester lacks to the page.
     fn add_entries(
         &mut self,
         store: &Store,
@@ -212,9 +216,8 @@ impl DeltaReplyBuilder {
         self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
         self.bytes += on_disk.iter().map(|hole| hole.read.value_len()).sum::<usize>();
         let before = self.page.entries.len();
-        self.page
-            .disk_reads
-            .extend(on_disk.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole }));
+        let holes = on_disk.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole });
+        self.page.disk_reads.extend(holes);
         self.page.entries.extend(entries);
         self.page.popular.extend(popular);
         (next, DeltaResult::Compared { shared, withheld })

@@ -1,8 +1,12 @@
 //! Answers peers' requests from this node's own copy, without waiting for any other node.
 //!
-//! Requests have no deadline here: they are answered in the step in which they arrive, in order. After a pause, a node
-//! finds stale requests in its sockets. Answering one costs microseconds, less than finding out whether its sender
-//! still waits. Must not wait for anyone: writes go to the leader.
+//! A partition's leader numbers its term with a *ballot*, and sends it with writes (as their *fence*) and lookups. A
+//! replica *promises* the highest ballot that it has seen: it refuses lower ones as *fenced*, so a replaced leader
+//! reaches no majority. A copy that is not *synced* (complete) stores writes, but says that it does not count. Its
+//! *eviction mark* bounds the versions that it has evicted, which tells "never stored" from "perhaps evicted".
+//!
+//! Requests have no deadline here, and are answered in order as they arrive. After a pause a node finds stale requests
+//! in its sockets, but answering one costs less than finding out whether its sender still waits.
 
 pub(crate) mod anti_entropy;
 pub(crate) mod compare;
@@ -33,12 +37,12 @@ pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
 /// The result for a value that is on disk alone. It is not absent: an older copy elsewhere would then be the newest.
 pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 
-/// The options that all keys of one read message share.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ReadOptions {
     /// The ring config in which the sender chose the replicas.
     pub(crate) epoch: Epoch,
     pub(crate) want: ReadMode,
+    /// Whether the read counts as an access to the item, for eviction.
     pub(crate) noticed: bool,
 }
 
@@ -58,9 +62,8 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
-            let CompareRequest { epoch, is_access: noticed, versions: holdings } = &compare;
-            let same = holds_versions(shared, topology, now, (*epoch, *noticed), holdings.iter());
-            Some(Reply::Compare(same))
+            let CompareRequest { epoch, is_access, versions } = &compare;
+            Some(Reply::Compare(holds_versions(shared, topology, now, (*epoch, *is_access), versions.iter())))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {
@@ -122,7 +125,6 @@ pub(crate) fn answer_read(
     results
 }
 
-/// Lets the store prefetch the first [`PREFETCH_KEYS_MAX`] of these keys, if there are several.
 pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
     let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
     if keys.len() > 1 {
@@ -245,7 +247,7 @@ fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchR
 #[inline(always)]
 fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held: Acknowledgement) -> Acknowledgement {
     match applied {
-        // A node that has copied from here since this topology was loaded may lack the entry.
+        // The ring has changed meanwhile. A new replica may have copied the partition before the entry was stored.
         ApplyOutcome::Stored | ApplyOutcome::Superseded if !shared.is_current(topology) => {
             Acknowledgement::Refused(Refusal::Epoch(shared.epoch()))
         }
@@ -269,7 +271,7 @@ fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partit
     }
 }
 
-/// Pages of partitions, and the entries in them whose values are on disk.
+/// Builds a page of entries for a recovering replica. Also returns its *holes*: entries whose values are on disk.
 pub(crate) fn answer_fetch(
     shared: &Shared,
     topology: &Topology,

@@ -1,4 +1,4 @@
-//! Holds the pages that another replica fetches until their values have been read from disk.
+//! Holds the *pages* (batches of entries) that another replica fetches, until their *holes* (values on disk) are read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,27 +14,26 @@ use crate::store::{DiskRead, LoadOutcome, MissingValue};
 /// The most pages that wait. Each replica requests one at a time; further requests are refused and retried.
 const PAGES_MAX: usize = 64;
 
-/// If the disk has been late for every page for this long, pages are sent without its values: a disk that hangs must
-/// not keep other replicas incomplete.
-const LATE_MAX: Duration = Duration::from_secs(10);
+/// If disk reads have timed out for every page for this long, pages are sent without those values: a disk that hangs
+/// must not keep other replicas incomplete.
+const TIMING_OUT_MAX: Duration = Duration::from_secs(10);
 
 struct PendingPage {
     link: LinkId,
     id: RequestId,
     reply: FetchReply,
-    missing: usize,
+    holes_left: usize,
     /// Entries whose values could not be read.
     lost: Vec<MissingValue>,
-    is_late: bool,
+    has_timed_out: bool,
 }
 
-/// The fetch replies that wait for disk reads.
 #[derive(Default)]
 pub(crate) struct PendingPages {
     pages: BTreeMap<u64, PendingPage>,
     holes: BTreeMap<DiskRead, Vec<(u64, MissingValue)>>,
-    next: u64,
-    late_since: Option<Mono>,
+    last_page_number: u64,
+    timing_out_since: Option<Mono>,
 }
 
 impl PendingPages {
@@ -45,22 +44,22 @@ impl PendingPages {
         (reply, holes): (FetchReply, Vec<MissingValue>),
         effects: &mut Vec<Effect>,
     ) {
-        let page = PendingPage { link, id, reply, missing: holes.len(), lost: Vec::new(), is_late: false };
+        let page = PendingPage { link, id, reply, holes_left: holes.len(), lost: Vec::new(), has_timed_out: false };
         if holes.is_empty() {
             return effects.push(page.answer());
         }
         if self.pages.len() >= PAGES_MAX {
             return effects.push(page.refuse());
         }
-        self.next += 1;
+        self.last_page_number += 1;
         for hole in holes {
             let waiting = self.holes.entry(hole.read).or_default();
-            waiting.push((self.next, hole));
+            waiting.push((self.last_page_number, hole));
             if waiting.len() == 1 {
                 effects.push(Effect::ReadDisk(hole.read));
             }
         }
-        self.pages.insert(self.next, page);
+        self.pages.insert(self.last_page_number, page);
     }
 
     pub(crate) fn on_read(&mut self, now: Mono, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
@@ -70,13 +69,13 @@ impl PendingPages {
                 (Body::Item(item), LoadOutcome::Value(value)) => item.value = value.clone(),
                 _ => page.lost.push(hole),
             }
-            page.is_late |= matches!(loaded, LoadOutcome::TimedOut);
-            page.missing -= 1;
-            if page.missing == 0
+            page.has_timed_out |= matches!(loaded, LoadOutcome::TimedOut);
+            page.holes_left -= 1;
+            if page.holes_left == 0
                 && let Some(page) = self.pages.remove(&number)
             {
-                self.late_since = page.is_late.then(|| self.late_since.unwrap_or(now));
-                let may_recover = self.late_since.is_some_and(|since| now.since(since) < LATE_MAX);
+                self.timing_out_since = page.has_timed_out.then(|| self.timing_out_since.unwrap_or(now));
+                let may_recover = self.timing_out_since.is_some_and(|since| now.since(since) < TIMING_OUT_MAX);
                 effects.push(if may_recover { page.refuse() } else { page.answer() });
             }
         }
@@ -100,10 +99,9 @@ impl PendingPage {
     fn refuse(mut self) -> Effect {
         self.reply.entries.clear();
         self.lost.clear();
-        self.reply
-            .partitions
-            .iter_mut()
-            .for_each(|fetched| (fetched.state, fetched.cursor) = (Err(Refusal::Busy), None));
+        for fetched in &mut self.reply.partitions {
+            (fetched.state, fetched.cursor) = (Err(Refusal::Busy), None);
+        }
         self.answer()
     }
 }

@@ -1,4 +1,4 @@
-//! Rejects stamps and ballots from peers that are far ahead of this node's clock.
+//! Rejects stamps (times of writes) and ballots (numbers of leaders' terms) that are far ahead of this node's clock.
 //!
 //! Hybrid clocks only rise. A broken or hostile peer that sent the highest stamp would exhaust every clock that it
 //! reaches. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
@@ -70,12 +70,10 @@ fn horizon(now: UnixMillis) -> Horizon {
     Horizon { latest_ms: now.0.saturating_add(AHEAD_MAX_MS) }
 }
 
-/// Whether to believe a stamp.
 pub(crate) fn is_plausible_stamp(now: UnixMillis, stamp: Stamp) -> bool {
     horizon(now).stamp(stamp)
 }
 
-/// Whether to believe the times in a request.
 pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
     let horizon = horizon(now);
     match request {
@@ -114,7 +112,6 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
     }
 }
 
-/// Whether to believe the times in a replicate.
 pub(crate) fn is_plausible_replicate(now: UnixMillis, replicate: &ReplicateRef<'_>) -> bool {
     let horizon = horizon(now);
     replicate.fence.is_none_or(|fence| horizon.ballot(fence))
