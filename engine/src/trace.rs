@@ -20,7 +20,6 @@ use crate::state::Settings;
 /// The most keys that one line names. It gives the number of the others.
 const KEYS_MAX: usize = 4;
 
-/// Whether trace logging is enabled.
 #[inline]
 pub(crate) fn is_on() -> bool {
     tracing::enabled!(Level::TRACE)
@@ -51,7 +50,6 @@ impl<'a> Tracer<'a> {
         TracedKeys { keys: keys.collect(), shown: self.settings.traces_keys }
     }
 
-    /// Logs a client's command.
     pub(crate) fn command(self, ticket: Ticket, command: &Command<'_>) {
         let keys = match command.keys() {
             CommandKeys::Several(keys) => Some(format!(" {}", self.keys(keys.iter()))),
@@ -62,7 +60,6 @@ impl<'a> Tracer<'a> {
         self.log(format_args!("client {}/{} requests: {what}", ticket.connection, ticket.sequence));
     }
 
-    /// Logs a peer's request.
     pub(crate) fn request(self, link: LinkId, id: RequestId, request: &Request) {
         self.log(format_args!("link {} requests ({:x}): {}", link.0, id.0, self.describe_request(request)));
     }
@@ -72,17 +69,14 @@ impl<'a> Tracer<'a> {
         self.log(format_args!("link {} requests ({:x}): {what} {}", link.0, id.0, self.keys(keys)));
     }
 
-    /// Logs a peer's reply.
     pub(crate) fn reply(self, from: SocketAddr, id: RequestId, reply: &Reply) {
         self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_reply(reply)));
     }
 
-    /// Logs a replica's acknowledgement of a write.
     pub(crate) fn acknowledgement(self, from: SocketAddr, id: RequestId, ack: Acknowledgement) {
         self.log(format_args!("{from} answers ({:x}): {}", id.0, describe_ack(ack)));
     }
 
-    /// Logs the effects of one step.
     pub(crate) fn effects(self, effects: &[Effect]) {
         for effect in effects {
             match effect {
@@ -155,7 +149,6 @@ impl<'a> Tracer<'a> {
     }
 }
 
-/// Keys in the form in which a line shows them.
 struct TracedKeys<'k> {
     keys: Vec<&'k [u8]>,
     shown: bool,
@@ -177,7 +170,6 @@ impl Display for TracedKeys<'_> {
     }
 }
 
-/// Keeps only the first word that is written to it.
 struct FirstWord(String);
 
 impl fmt::Write for FirstWord {

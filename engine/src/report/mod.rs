@@ -1,7 +1,6 @@
 //! What a node reports about itself: `stats`, values for metrics, its view of the cluster, and node lists for clients.
 //!
-//! These are plain functions over the shared state. Must not query other nodes, and must not change anything except
-//! what `stats reset` clears.
+//! These are plain functions over the shared state. They query no other node, and only `stats reset` changes anything.
 
 pub(crate) mod discovery;
 mod dump;

@@ -150,11 +150,9 @@ fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), us
     let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));
     let (mut synced, mut recovering, mut led) = (0, 0, 0);
     for partition in mine {
-        if shared.roles.is_synced(partition) {
-            synced += 1
-        } else {
-            recovering += 1
-        }
+        let is_synced = shared.roles.is_synced(partition);
+        synced += usize::from(is_synced);
+        recovering += usize::from(!is_synced);
         led += usize::from(shared.roles.term(partition).is_some());
     }
     ((synced, recovering), led)

@@ -177,24 +177,23 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
 
 fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::RingMember) -> MemberRow {
     let settings = shared.settings();
-    let mine = Some(member.slot) == topology.me();
+    let is_me = Some(member.slot) == topology.me();
     let peer = topology.peer(member.slot);
-    let state = if mine { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
-    let report = if mine {
+    let state = if is_me { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
+    let report = if is_me {
         let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
+        let advertised_port = settings.advertised_client_port;
         PingReport {
             generation: settings.generation,
             epoch: topology.epoch(),
             synced_permille,
-            client_port: Some(settings.advertised_client_port)
-                .filter(|port| *port != 0)
-                .unwrap_or(settings.client_port),
+            client_port: if advertised_port == 0 { settings.client_port } else { advertised_port },
             admin_port: settings.advertised_admin_port,
         }
     } else {
         shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
     };
-    let address = if mine { Some(settings.peer) } else { peer.map(|peer| peer.address) };
+    let address = if is_me { Some(settings.peer) } else { peer.map(|peer| peer.address) };
     let at = |port: Option<u16>| match (address, port) {
         (Some(address), None) => address.to_string(),
         (Some(address), Some(port)) if port != 0 => std::net::SocketAddr::new(address.ip(), port).to_string(),

@@ -31,7 +31,7 @@ use crate::now::Mono;
 /// (`cluster::membership`).
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// A process without peers never counts as paused.
+/// The value of `running_until` for a process without peers, which never counts as paused.
 pub(crate) const ALWAYS: u64 = u64::MAX;
 
 /// The address of the process that owns each node name, and this node's ring. Shared by all threads.
@@ -171,7 +171,6 @@ impl Shared {
         }
     }
 
-    /// Records a heartbeat of the control thread.
     pub(crate) fn note_running(&self, now: Mono, has_others: bool) {
         let until = if has_others { now.after(PAUSE_THRESHOLD).0 } else { ALWAYS };
         self.running_until.store(until, Ordering::Relaxed);

@@ -1,4 +1,5 @@
-//! Whether this node and the other members hold their copies, and the cluster's health, as the control thread last found them.
+//! Whether this node and the other members hold their copies, and the cluster's health, as the control thread last
+//! found them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

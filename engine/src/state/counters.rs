@@ -71,8 +71,9 @@ macro_rules! optional {
 
 /// Declares a set of counters. `stats reset` clears those in the first block.
 ///
-/// The `own` block also declares [`OWN_STATS`]. A row has a help text of one line, the names in `stats` and in `/metrics`
-/// (`_` for none), and either `counted in FIELD`, which adds a counter to the set, or `=` and a [`StatSource`].
+/// The `own` block also declares [`OWN_STATS`]. A row has a help text of one line, the names in `stats` and in
+/// `/metrics` (`_` for none), and either `counted in FIELD`, which adds a counter to the set, or `=` and a
+/// [`StatSource`].
 macro_rules! counters {
     ($(#[$type_doc:meta])* $type:ident {
         $($(#[$doc:meta])* $name:ident,)*
@@ -92,7 +93,6 @@ macro_rules! counters {
         }
 
         impl $type {
-            /// Adds the counts of another set.
             fn add_set(&self, other: &Self) {
                 $(self.$name.add(other.$name.value());)*
                 $($($(self.$field.add(other.$field.value());)?)*)?
@@ -342,7 +342,6 @@ counters! {
 }
 
 impl Counters {
-    /// The counters of the class of items of so many bytes.
     pub(crate) fn class_of(&self, item_size: usize) -> &ClassCounters {
         self.class(class_of(item_size))
     }
@@ -398,7 +397,8 @@ impl CounterSets {
         sums
     }
 
-    /// How many commands since the start can have made a value in another ring outdated. A delete that finds nothing is one.
+    /// How many commands since the start can have made a value in another ring outdated. A delete that finds nothing is
+    /// one.
     pub(crate) fn write_commands(&self) -> u64 {
         let writes = |set: &Arc<Counters>| {
             let numeric = [&set.incr_hits, &set.incr_misses, &set.decr_hits, &set.decr_misses];
@@ -408,7 +408,6 @@ impl CounterSets {
         self.registry.lock().workers.values().map(writes).sum()
     }
 
-    /// Starts the counts of clients' commands at zero.
     pub(crate) fn reset(&self) {
         let mut registry = self.registry.lock();
         registry.at_reset = self.totals(&registry);

@@ -20,7 +20,6 @@ impl PartitionDemand {
         Self { counting: AtomicBool::new(false), counts }
     }
 
-    /// Starts or stops counting.
     pub(crate) fn set_counting(&self, counting: bool) {
         self.counting.store(counting, Ordering::Relaxed);
     }

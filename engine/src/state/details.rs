@@ -15,7 +15,6 @@ const DELIMITER: u8 = b':';
 /// The most prefixes; later ones are not counted. With 250 bytes each this is about a megabyte.
 const PREFIXES_MAX: usize = 4096;
 
-/// What was done to the keys of one prefix.
 #[derive(Debug, Default)]
 pub(crate) struct PrefixCounts {
     pub(crate) gets: u64,
@@ -24,7 +23,6 @@ pub(crate) struct PrefixCounts {
     pub(crate) deletes: u64,
 }
 
-/// The counts of all prefixes.
 #[derive(Debug, Default)]
 pub(crate) struct DetailStats {
     on: AtomicBool,
@@ -36,7 +34,6 @@ impl DetailStats {
         self.on.load(Ordering::Relaxed)
     }
 
-    /// Counts a storage command.
     pub(crate) fn note_store(&self, key: &[u8]) {
         if self.is_on() {
             count(&mut self.prefixes.lock(), key, |counts| counts.sets += 1);
@@ -50,7 +47,6 @@ impl DetailStats {
         }
     }
 
-    /// Counts reads, each with whether it was a hit.
     pub(crate) fn note_reads<'k>(&self, reads: impl Iterator<Item = (&'k Key, bool)>) {
         if !self.is_on() {
             return;
@@ -64,17 +60,14 @@ impl DetailStats {
         }
     }
 
-    /// Forgets all prefixes.
     pub(crate) fn clear(&self) {
         self.prefixes.lock().clear();
     }
 
-    /// Switches counting on or off.
     pub(crate) fn set_on(&self, on: bool) {
         self.on.store(on, Ordering::Relaxed);
     }
 
-    /// All prefixes, in their order, each with its counts.
     pub(crate) fn each(&self, mut show: impl FnMut(&[u8], &PrefixCounts)) {
         self.prefixes.lock().iter().for_each(|(prefix, counts)| show(prefix, counts));
     }

@@ -63,8 +63,8 @@ impl Shared {
         self.drain_obstacle().or_else(|| self.quorum_lost_by_drain())
     }
 
-    /// Whether a member is down, as far as an operator is concerned. A node that has lost all others without a reset of their links
-    /// has nobody to confirm their failure, so a suspect that does not answer counts too.
+    /// Whether a member is down, as far as an operator is concerned. A node that has lost all others without a reset of
+    /// their links has nobody to confirm their failure, so a suspect that does not answer counts too.
     pub(crate) fn is_down(&self, topology: &Topology, slot: Slot) -> bool {
         let is_suspect = topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Suspect);
         !topology.is_up(slot) || (is_suspect && !self.is_usable(topology, slot))

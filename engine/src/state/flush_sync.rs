@@ -1,13 +1,12 @@
-//! Tracks which members have recently sent this node their flush state.
+//! Keeps a leader that has missed a flush from writing on top of flushed data, such as by an `append` to an old value.
 //!
-//! A flush is acknowledged once a majority of the replicas of every partition has it, and the other replicas have been
-//! silent for longer than [`FLUSH_SYNC_TTL`]. A replica orders writes only while a majority of the partition's
-//! replicas, itself included, has answered within that time. So a replica that was cut off never orders a write on top
-//! of flushed data. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the
-//! leader.
+//! A member's *flush state* (the flushes that it knows) is *fresh* here for [`FLUSH_SYNC_TTL`] after this node asked
+//! for it. A replica orders writes only while it has a fresh state from a majority of the partition's replicas, itself
+//! included. A flush is acknowledged once a majority of every partition's replicas has it, and the others have been
+//! silent for longer than that time. The two majorities overlap, so a leader has either learned of the flush or
+//! stopped. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the leader.
 //!
-//! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself
-//! (`worker::write::flush_sync`).
+//! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -19,7 +19,8 @@ const KEPT_MAX: usize = 1024;
 /// Slots of [`DroppedKeys`], in 32 KiB.
 const DROPPED_SLOTS: usize = 4096;
 
-/// Recent tombstones that this node has made as a leader without a client's delete. It has no lock, because the leader holds a shard's.
+/// Recent tombstones that this node has made as a leader without a client's delete. It has no lock, because the leader
+/// holds a shard's. A slot holds the key's hash XOR the tombstone's time, and a later key may overwrite it.
 #[derive(Debug)]
 pub(crate) struct DroppedKeys(Box<[AtomicU64]>);
 
@@ -44,7 +45,8 @@ impl DroppedKeys {
     }
 }
 
-/// The latest writes that this node has answered with an error. Each kind has its own queue, so that the failures of an outage do not displace the rare values that are too large.
+/// The latest writes that this node has answered with an error. Each kind has its own queue, so that the failures of an
+/// outage do not displace the rare values that are too large.
 #[derive(Debug, Default)]
 pub(crate) struct FailedWrites {
     too_large: RecentKeys,
@@ -62,7 +64,6 @@ impl FailedWrites {
         self.unmet.push(key, now);
     }
 
-    /// The latest failed write of a key.
     pub(super) fn latest(&self, key: &Key) -> Option<KeyEvent> {
         let queues = [(&self.too_large, KeyEventKind::TooLarge), (&self.unmet, KeyEventKind::WriteUnmet)];
         let events = queues.into_iter().filter_map(|(queue, kind)| Some(KeyEvent { kind, at_ms: queue.find(key)?.0 }));

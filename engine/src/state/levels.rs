@@ -1,5 +1,6 @@
-//! Resolves the consistency level for a key: that of its namespace, else the node's, else the default. A level in the
-//! request itself overrides all of these.
+//! Resolves the *level* of a key: how many copies a read or write waits for (`one`, `quorum`, `all` or a number).
+//!
+//! The request's own level comes first, then that of the key's namespace, then the node's, then the default.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,7 +62,6 @@ impl Shared {
         allows || self.levels.allowed_single_copies.load(Ordering::Relaxed)
     }
 
-    /// The read level for a key.
     #[inline(always)]
     pub(crate) fn read_level(&self, topology: &Topology, key: &[u8]) -> Level {
         self.levels.read(key).unwrap_or_else(|| default_level(topology))
@@ -81,7 +81,6 @@ impl Shared {
             && self.counts_in_quorum(topology, partition)
     }
 
-    /// The write level for a key.
     #[inline(always)]
     pub(crate) fn write_level(&self, topology: &Topology, key: &[u8]) -> Level {
         self.levels.write(key).unwrap_or_else(|| default_level(topology))
@@ -110,7 +109,6 @@ impl Shared {
         prefixes.all(|key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one())
     }
 
-    /// The levels in force.
     pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
         let levels = self.levels();
         let namespaces = levels.namespaces.iter().map(|namespace| NamespaceView {

@@ -15,7 +15,6 @@ pub(crate) struct ListVersion {
     pub(crate) digest: u64,
 }
 
-/// The last node list that this node advertised.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AdvertisedList {
     pub(crate) list: ListVersion,

@@ -13,8 +13,8 @@ impl Shared {
         self.store.limit_bytes()
     }
 
-    /// Sets the memory limit, and scales the shares that are percentages of it. Returns false, and changes nothing, if the
-    /// store cannot shrink so far. After lowering the limit, call [`Shared::shrink`] until it returns true.
+    /// Sets the memory limit, and scales the shares that are percentages of it. Returns false, and changes nothing, if
+    /// the store cannot shrink so far. After lowering the limit, call [`Shared::shrink`] until it returns true.
     pub fn set_memory_limit(&self, bytes: usize) -> bool {
         let is_set = self.store.set_limit(bytes);
         if is_set {

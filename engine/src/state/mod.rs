@@ -110,7 +110,6 @@ pub struct Shared {
     addresses: Arc<PeerAddresses>,
     /// Until when this process is known not to have been paused, on the monotonic clock.
     pub(crate) running_until: AtomicU64,
-    /// The health of peers, as seen in this node's own traffic.
     pub(crate) peers: PeerHealth,
     pub(crate) repair: RepairState,
     pub(crate) cluster: ClusterState,
@@ -122,24 +121,19 @@ pub struct Shared {
 /// What this node knows about the cluster besides the topology. The control thread writes nearly all of it.
 #[derive(Default)]
 pub(crate) struct ClusterState {
-    /// The last ping report of each node, by name.
     pub(crate) ping_reports: SharedMap<String, PingReport>,
     pub(crate) synced_permille: AtomicU16,
-    /// The version of the last node list that clients were given.
     pub(crate) advertised_list: Mutex<AdvertisedList>,
     pub(crate) prefix_support: PrefixSupport,
     availability: ArcSwap<Availability>,
-    /// What this node waits for while it has no ring and wants one.
     pub(crate) waiting: ArcSwapOption<WaitReason>,
-    /// The other rings that `--join` leads to.
     pub(crate) other_rings: Mutex<Vec<OtherRing>>,
     /// How far the clients' wall clock is ahead of cluster time: see `wall_clock`.
     pub(crate) wall_ahead_ms: AtomicI64,
-    /// How far that clock is ahead of this node's own.
+    /// How far the clients' wall clock is ahead of this node's own.
     pub(crate) clock_offset_ms: AtomicI64,
 }
 
-/// The state of this process's start and stop.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     /// Whether the store has items of the process's last run.
@@ -216,7 +210,6 @@ impl Shared {
         self.topology.load()
     }
 
-    /// Returns a per-thread cache of the topology, which follows later changes.
     pub(crate) fn follow_topology(&self) -> TopologyCache {
         Cache::new(Arc::clone(&self.topology))
     }
@@ -242,7 +235,6 @@ impl Shared {
         self.topology_version.load(Ordering::Acquire) == topology.version()
     }
 
-    /// The number of the ring config.
     pub(crate) fn epoch(&self) -> Epoch {
         Topology::epoch_of(self.topology_version.load(Ordering::Acquire))
     }
@@ -290,7 +282,8 @@ impl Shared {
         self.repair.hints.lock().is_unsaved()
     }
 
-    /// Records that another replica has all of this node's entries of a partition, up to a stamp.
+    /// Records that another replica has all of this node's entries of a partition up to a stamp. Tombstones below the
+    /// lowest such stamp of all replicas, the *settled* stamp, may be dropped.
     pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
         // Held until the store has the result: two threads must not report in the wrong order.
         let mut agreements = self.repair.agreements.lock();

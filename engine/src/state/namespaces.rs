@@ -17,7 +17,6 @@ use crate::store::{MemoryShare, NamespaceStats};
 /// The configured minimum and maximum memory of a namespace.
 pub(super) type ShareConfig = (Option<MemoryPortion>, Option<MemoryPortion>);
 
-/// Keys that were read in one namespace.
 #[derive(Debug, Default)]
 struct HitCounts {
     hits: Counter,
@@ -36,7 +35,6 @@ impl NamespaceReads {
         Self { each: (0..len).map(|_| HitCounts::default()).collect() }
     }
 
-    /// Whether no namespace is configured.
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.each.is_empty()
@@ -50,7 +48,6 @@ impl NamespaceReads {
     }
 }
 
-/// The reads of all workers.
 #[derive(Debug, Default)]
 pub(crate) struct NamespaceSets {
     namespaces: usize,
@@ -67,7 +64,6 @@ impl NamespaceSets {
         Arc::clone(workers.entry(worker).or_insert_with(|| Arc::new(NamespaceReads::new(self.namespaces))))
     }
 
-    /// Returns a namespace's hits and misses over all workers.
     fn sums(&self, number: usize) -> (u64, u64) {
         let workers = self.workers.lock();
         let reads = workers.values().filter_map(|reads| reads.each.get(number));
@@ -91,7 +87,6 @@ pub struct NamespaceReport {
 }
 
 impl Shared {
-    /// Returns the number of a key's namespace, or 0 if it has none.
     pub(crate) fn namespace_number(&self, key: &[u8]) -> usize {
         self.store.namespace_of(key)
     }

@@ -1,8 +1,9 @@
 //! The health of peers as seen in this process's own traffic: which to avoid, which are slow, and how fast each
 //! answers.
 //!
-//! Workers record what they see, and the control thread evaluates it once per tick (`cluster::health`,
-//! `cluster::slow_peers`). So a request that stays on its node pays nothing for it.
+//! Workers record what they see, and the control thread evaluates it once per tick. So a request that stays on its node
+//! pays nothing for it. A peer's circuit breaker is its `Trust`: `Trusted` (closed), `Doubted` (a last choice) or
+//! `Silent`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -78,22 +79,18 @@ pub(crate) struct PeerHealth {
 }
 
 impl PeerHealth {
-    /// How far a peer is trusted.
     pub(crate) fn trust_of(&self, peer: SocketAddr) -> Trust {
         self.doubted.trust_of(peer)
     }
 
-    /// Sets the control thread's verdict.
     pub(crate) fn set_trust(&self, peer: SocketAddr, trust: Trust) {
         self.doubted.set(peer, trust);
     }
 
-    /// Whether a peer answers much later than others.
     pub(crate) fn is_slow(&self, peer: SocketAddr) -> bool {
         self.slow.trust_of(peer) != Trust::Trusted
     }
 
-    /// Whether no peer is slow.
     pub(crate) fn none_is_slow(&self) -> bool {
         self.slow.is_empty()
     }
@@ -110,7 +107,6 @@ impl PeerHealth {
         self.lost.insert(peer, now);
     }
 
-    /// The links that workers have lost since the last call.
     pub(crate) fn take_lost(&self) -> Vec<(SocketAddr, Mono)> {
         if self.lost.is_empty() {
             return Vec::new();
@@ -119,7 +115,6 @@ impl PeerHealth {
         peers.into_iter().filter_map(|peer| self.lost.remove(&peer)).collect()
     }
 
-    /// Keeps only what is known of these addresses.
     pub(crate) fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
         self.doubted.retain(&keep);
         self.slow.retain(&keep);
@@ -168,6 +163,7 @@ const NOT_WAITING: u64 = u64::MAX;
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
 struct PeerReplyStats {
+    /// The number of open requests.
     waiting: AtomicU64,
     /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
     since: AtomicU64,
@@ -269,21 +265,18 @@ impl Shared {
         topology.is_up(slot) && self.may_query(topology, slot)
     }
 
-    /// Whether a member is known to be silent or failed.
     pub(crate) fn is_unreachable(&self, topology: &Topology, slot: Slot) -> bool {
         topology
             .peer(slot)
             .is_some_and(|peer| peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent)
     }
 
-    /// Whether no replica of a partition will answer soon.
     pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         topology.has_lost(partition)
             || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_unreachable(topology, *slot))
     }
 
-    /// Whether a member answers much later than the others.
     pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {
         !self.peers.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.peers.is_slow(peer.address))
     }

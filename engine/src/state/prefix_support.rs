@@ -18,7 +18,6 @@ impl PrefixSupport {
         }
     }
 
-    /// What is known of the members of this ring.
     pub(crate) fn of_members(&self, config: &RingConfig) -> Vec<(Slot, bool)> {
         let known = self.0.lock();
         config.members.iter().filter_map(|member| Some((member.slot, *known.get(&member.name)?))).collect()

@@ -1,4 +1,4 @@
-//! Reads, merges and exchanges a node's table of prefix flushes.
+//! Reads, merges and exchanges a node's table of prefix flushes. Each row invalidates the older items under a prefix.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
 use super::Shared;
 
 impl Shared {
-    /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run begins with.
+    /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run
+    /// begins with.
     pub fn export_prefix_flushes(&self) -> Vec<u8> {
         let ahead = self.wall_ahead();
         self.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
@@ -50,7 +51,6 @@ impl Shared {
         Some(Arc::clone(self.store.prefixes().table())).filter(|table| !table.is_empty())
     }
 
-    /// Merges the flushes of both kinds that came with a page.
     pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
         self.merge_flush(page.flush);
         if let Some(table) = &page.prefixes {

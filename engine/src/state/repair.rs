@@ -1,4 +1,4 @@
-//! What other replicas lack: hints, the repair queue, and how far anti-entropy has found the copies to agree.
+//! What other replicas lack: *hints* (notes of missed writes), and what anti-entropy (comparing copies) has found.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicUsize;
@@ -51,7 +51,6 @@ impl RepairState {
         }
     }
 
-    /// Whether any hint or repair of a partition is queued for `target`.
     pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
         let repairs = self.queue.lock().has_any(target, partition);
         repairs || self.hints.lock().has_any(target, partition)

@@ -1,5 +1,6 @@
-//! This node's role in each partition: whether its copy is complete, which term it leads, and which replica takes its
-//! writes.
+//! This node's role in each partition: whether its copy is *synced* (complete), and who takes the partition's writes.
+//!
+//! A replica becomes the leader by a *takeover*, and then orders the writes for a *term*, which a *ballot* numbers.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,7 +10,6 @@ use memring_protocol::version::{Ballot, Slot};
 
 use crate::now::Mono;
 
-/// The term in which this node leads a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
@@ -17,11 +17,11 @@ pub(crate) struct Term {
     pub(crate) digests_match: bool,
 }
 
-/// This node's role in each partition.
+/// One atomic per partition in each field, so that all threads read them without a lock.
 #[derive(Debug)]
 pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
-    copies: Box<[AtomicU64]>,
+    copy_ids: Box<[AtomicU64]>,
     ballots: Box<[AtomicU64]>,
     digests_match: Box<[AtomicBool]>,
     taking_over: Box<[AtomicBool]>,
@@ -73,7 +73,7 @@ impl PartitionRoles {
         let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
         Self {
             synced: flags(),
-            copies: numbers(),
+            copy_ids: numbers(),
             ballots: numbers(),
             digests_match: flags(),
             taking_over: flags(),
@@ -83,7 +83,6 @@ impl PartitionRoles {
         }
     }
 
-    /// Whether this node's copy is complete.
     pub(crate) fn is_synced(&self, partition: Partition) -> bool {
         self.synced[partition.index()].load(Ordering::Acquire)
     }
@@ -92,18 +91,17 @@ impl PartitionRoles {
         self.synced[partition.index()].store(synced, Ordering::Release);
     }
 
-    /// The copy is complete from now on. `copy` is a number that it has not had before.
+    /// Marks the copy as synced under a new id, by which other replicas notice that it was rebuilt.
     pub(crate) fn set_copied(&self, partition: Partition, copy: u64) {
-        self.copies[partition.index()].store(copy, Ordering::Release);
+        self.copy_ids[partition.index()].store(copy, Ordering::Release);
         self.set_synced(partition, true);
     }
 
-    /// The number of a complete copy.
+    /// The id that the copy got when it last became synced.
     pub(crate) fn copy(&self, partition: Partition) -> u64 {
-        self.copies[partition.index()].load(Ordering::Acquire)
+        self.copy_ids[partition.index()].load(Ordering::Acquire)
     }
 
-    /// The term in which this node leads the partition, if it does.
     pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
         let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
         let digests_match = self.digests_match[partition.index()].load(Ordering::Acquire);
@@ -119,8 +117,8 @@ impl PartitionRoles {
 
     /// The term `ballot` is over. A later term that another thread has begun stays.
     pub(crate) fn end_term(&self, partition: Partition, ballot: Ballot) {
-        let lead = &self.ballots[partition.index()];
-        let _ = lead.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
+        let current = &self.ballots[partition.index()];
+        let _ = current.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// This node is no longer a replica of the partition, and leads no term of it.
@@ -136,7 +134,7 @@ impl PartitionRoles {
         if self.taking_over[partition.index()].swap(true, Ordering::AcqRel) {
             return false;
         }
-        let leads = self.term(partition).is_some_and(|lead| lead.ballot > above);
+        let leads = self.term(partition).is_some_and(|current| current.ballot > above);
         if leads {
             self.end_takeover(partition);
         }
@@ -157,13 +155,11 @@ impl PartitionRoles {
         self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The number of changes that have ended. While [`PartitionRoles::changes_begun`] returns the same, none has been
-    /// in flight since.
+    /// The number of ended changes. As long as `changes_begun` equals it, no change has been in flight since this call.
     pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
         self.changes_ended[partition.index()].load(Ordering::SeqCst)
     }
 
-    /// The number of changes that this node has ordered.
     pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
         self.changes_begun[partition.index()].load(Ordering::SeqCst)
     }
@@ -178,7 +174,6 @@ impl PartitionRoles {
         self.note_written(partition, slot, Mono(0));
     }
 
-    /// Records the replica that has just answered a write.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
         self.writer[partition.index()].store(LastWriter { slot, answered: now }.pack(), Ordering::Relaxed);
     }

@@ -8,8 +8,9 @@
 //! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
 //! ```
 //!
-//! All numbers are little-endian. Only a complete copy can be a witness in recovery, so nothing is used if a section is
-//! missing. An entry that does not fit into memory counts as evicted.
+//! All numbers are little-endian. A *ballot* numbers a leader's term, and an *eviction mark* bounds the versions that a
+//! copy has evicted. Recovery takes a missing key above the mark as never written, so nothing is used if a section is
+//! missing, and an entry that does not fit into memory raises the mark.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,8 +41,8 @@ pub const BEFORE_ITEM_BYTES: usize = 10;
 
 const MARK_BYTES: usize = 26;
 
-/// A copy does not take back what its eviction mark covers. So if the file of values has lost more than one in so many, it is
-/// better to fetch everything.
+/// A lost value counts as evicted, and recovery does not fetch evicted versions again. So if more than one in this many
+/// values on disk is lost, it is better to drop the copies and fetch everything.
 const LOST_VALUES_ONE_IN: u64 = 100;
 
 /// Why saved sections cannot be used.
@@ -66,7 +67,7 @@ pub struct SectionWriter<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
     handover: Option<Handover>,
-    /// How many of the partitions have given their tombstones and stubs; `None` after the last section.
+    /// How many partitions have had their tombstones and on-disk items written; `None` after the last section.
     walked: Option<usize>,
     sections: Sections,
 }
@@ -88,7 +89,7 @@ impl<'a> SectionWriter<'a> {
     }
 
     /// Adds some entries, or the last section. False after that.
-    fn advance(&mut self) -> bool {
+    fn write_more(&mut self) -> bool {
         let Self { shared: Shared { store, .. }, saved, sections, .. } = self;
         if let Some(handover) = &mut self.handover {
             let put = |handed: &HandoverItem<'_>| {
@@ -127,7 +128,7 @@ impl Iterator for SectionWriter<'_> {
     type Item = SnapshotPage;
 
     fn next(&mut self) -> Option<SnapshotPage> {
-        while self.sections.full.is_empty() && self.advance() {}
+        while self.sections.full.is_empty() && self.write_more() {}
         self.sections.full.pop_front()
     }
 }
@@ -204,8 +205,8 @@ impl<'a> SectionLoader<'a> {
         Ok(Self { shared, saved, marks: Mutex::new(None), on_disk: AtomicU64::new(0), lost_on_disk: AtomicU64::new(0) })
     }
 
-    /// Takes any other section. `value` is that of its only item, if it is not in `section`. Items that are loaded later are
-    /// evicted later.
+    /// Takes any other section. `value` is that of its only item, if it is not in `section`. Items that are loaded
+    /// later are evicted later.
     pub fn load(&self, section: &[u8], value: &Bytes) -> Result<RestoreStats, LoadError> {
         let mut restored = RestoreStats::default();
         match section.split_first() {

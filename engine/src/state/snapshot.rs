@@ -212,7 +212,7 @@ pub(super) struct ItemHead<'a> {
 }
 
 impl<'a> ItemHead<'a> {
-    /// With its moments on a clock that is so far ahead of cluster time.
+    /// Converts the times to a clock that is `ahead` of cluster time.
     pub(super) fn of(handed: &HandoverItem<'a>, ahead: WallOffset) -> Self {
         let HandoverItem { key, version, access: reads, item, .. } = handed;
         Self {

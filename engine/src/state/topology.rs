@@ -1,5 +1,8 @@
-//! The topology: an immutable snapshot of the ring config, the placement and the members' liveness. A change replaces
-//! it entirely.
+//! The topology: an immutable snapshot of the ring config, the placement and the members' liveness, replaced as a
+//! whole.
+//!
+//! A *slot* is a member's number, and the *epoch* is the config's. During a *move* (a member joins, leaves or changes
+//! its share) a partition has a current and a next set of replicas.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -131,12 +134,10 @@ impl Topology {
         Self { peers: by_slot.into(), address_changes, ..self.clone() }
     }
 
-    /// Returns the same topology with [`Topology::was_paused`] set or cleared.
     pub(crate) fn with_paused(&self, was_paused: bool) -> Self {
         Self { was_paused, ..self.clone() }
     }
 
-    /// Whether this process was paused for long, and has heard from too few members since.
     #[inline]
     pub(crate) fn was_paused(&self) -> bool {
         self.was_paused

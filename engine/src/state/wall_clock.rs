@@ -16,7 +16,6 @@ impl Shared {
         WallOffset(self.cluster.wall_ahead_ms.load(Ordering::Relaxed))
     }
 
-    /// Returns a function that converts the exptimes that clients send at `now`.
     pub(crate) fn exptimes(&self, now: UnixMillis) -> impl Fn(i64) -> Expiry + Copy + use<> {
         let ahead = self.wall_ahead();
         move |exptime| Expiry::from_exptime(exptime, now, ahead)

@@ -62,8 +62,8 @@ pub struct ReplicaRow {
     pub note: Option<String>,
 }
 
-/// Explains a key from this node's own state and the answers of other members, by name. A member without an answer counts as
-/// silent. The error is for a node that has no ring.
+/// Explains a key from this node's own state and the answers of other members, by name. A member without an answer
+/// counts as silent. The error is for a node that has no ring.
 pub fn explain(
     shared: &Shared,
     topology: &Topology,
@@ -116,7 +116,6 @@ impl Explanation {
     }
 }
 
-/// One replica of the key, with its answer.
 #[derive(Clone, Copy, Debug)]
 struct ReplicaReport<'a> {
     name: &'a str,

@@ -7,13 +7,12 @@ use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, U
 
 use super::{MemberAnswer, ReplicaReport};
 
-/// A set that is too large deletes the old value. A tombstone that is at most this much younger than the refusal is its effect.
+/// A set that is too large deletes the old value. A deletion within this time after the refusal is taken as its effect.
 const FAILED_WRITE_MS: u64 = 1000;
 
 /// The reason for a miss, `None` for a hit, and the sentence that says so.
 pub(super) type MissReason = (Option<&'static str>, String);
 
-/// All that is known about a key.
 pub(super) struct Evidence<'a> {
     pub(super) replicas: &'a [ReplicaReport<'a>],
     /// The answers of all members, whether they are replicas or not.
@@ -26,7 +25,7 @@ pub(super) struct Evidence<'a> {
 
 impl Evidence<'_> {
     pub(super) fn verdict(&self) -> MissReason {
-        let known = self.unmet_read().or_else(|| self.hit()).or_else(|| self.latest_event());
+        let known = self.too_few_replicas().or_else(|| self.hit()).or_else(|| self.latest_event());
         known.or_else(|| self.likely_loss()).unwrap_or_else(|| self.unknown())
     }
 
@@ -38,7 +37,8 @@ impl Evidence<'_> {
         })
     }
 
-    fn older_replicas(&self) -> Vec<&str> {
+    /// The replicas that serve reads, but run an older release that cannot report on a key.
+    fn unsupporting_replicas(&self) -> Vec<&str> {
         let older = self.replicas.iter().filter(|replica| replica.answer == MemberAnswer::Unsupported);
         older.map(|replica| replica.name).collect()
     }
@@ -47,9 +47,9 @@ impl Evidence<'_> {
         self.reports().filter(|(_, report)| report.was_evicted).map(|(name, _)| name).collect()
     }
 
-    fn unmet_read(&self) -> Option<MissReason> {
+    fn too_few_replicas(&self) -> Option<MissReason> {
         let (available, all, needed) =
-            (self.reports().count() + self.older_replicas().len(), self.replicas.len(), self.needed);
+            (self.reports().count() + self.unsupporting_replicas().len(), self.replicas.len(), self.needed);
         let summary =
             format!("Quorum not reached: {available} of {all} replicas can answer, and a read needs {needed}.");
         (available < needed).then_some((Some("quorum_not_reached"), summary))
@@ -59,7 +59,7 @@ impl Evidence<'_> {
         let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
         let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
         let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
-        let older = self.older_replicas();
+        let older = self.unsupporting_replicas();
         let caveat = if !older.is_empty() {
             format!("; {}", cannot_answer(&older))
         } else if holders < self.needed {
@@ -71,24 +71,31 @@ impl Evidence<'_> {
         (holders > 0).then_some((None, summary))
     }
 
-    fn latest_event(&self) -> Option<MissReason> {
+    /// The latest expiry, flush or deletion that a replica remembers. At equal times a deletion ranks last.
+    fn latest_removal(&self) -> Option<KeyEvent> {
         // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has
         // requested. The leader reports that, unless it has forgotten.
         let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
         let removals = self.reports().filter_map(|(_, report)| report.removal);
         let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted));
-        let removal = removal.filter(|event| !(is_evicted && event.kind == KeyEventKind::Deleted));
+        removal.filter(|event| !(is_evicted && event.kind == KeyEventKind::Deleted))
+    }
+
+    /// Explains the miss by the latest removal or the latest failed write, whichever came later.
+    fn latest_event(&self) -> Option<MissReason> {
+        let removal = self.latest_removal();
         let failed_writes = self.answers.iter().filter_map(|(name, answer)| match answer {
             MemberAnswer::Report(report) => Some((name.as_str(), report.failed_write?)),
             MemberAnswer::Unsupported | MemberAnswer::Silent => None,
         });
-        let is_latest = |(_, failed): &(&str, KeyEvent)| {
+        let outranks_removal = |(_, failed): &(&str, KeyEvent)| {
             removal.is_none_or(|removal| {
-                let is_effect = removal.kind == KeyEventKind::Deleted && failed.kind == KeyEventKind::TooLarge;
-                removal.at_ms <= failed.at_ms.saturating_add(if is_effect { FAILED_WRITE_MS } else { 0 })
+                let caused_removal = removal.kind == KeyEventKind::Deleted && failed.kind == KeyEventKind::TooLarge;
+                removal.at_ms <= failed.at_ms.saturating_add(if caused_removal { FAILED_WRITE_MS } else { 0 })
             })
         };
-        let failed = failed_writes.max_by_key(|(_, event)| event.at_ms).filter(is_latest);
+        let failed = failed_writes.max_by_key(|(_, event)| event.at_ms).filter(outranks_removal);
+        // Only the sentences about failed writes name a node.
         let (node, event) = failed.or(removal.map(|removal| ("", removal)))?;
         let (ago, limit) = (ago(event.at_ms, self.now), self.item_bytes_max);
         let (reason, summary) = match event.kind {
@@ -120,7 +127,7 @@ impl Evidence<'_> {
         }
         // A replica that has lost nothing, or that cannot answer, may contradict the others.
         let losses: Option<Vec<UntrackedLoss>> = self.reports().map(|(_, report)| report.untracked).collect();
-        let (reason, cause) = match losses.filter(|_| self.older_replicas().is_empty())?.first()? {
+        let (reason, cause) = match losses.filter(|_| self.unsupporting_replicas().is_empty())?.first()? {
             UntrackedLoss::Evictions => ("probably_evicted", "evicted, because the replicas have run full".to_owned()),
             UntrackedLoss::Flush(at_ms) => ("flushed", format!("flushed {}", ago(*at_ms, self.now))),
         };
@@ -128,7 +135,7 @@ impl Evidence<'_> {
     }
 
     fn unknown(&self) -> MissReason {
-        let older = self.older_replicas();
+        let older = self.unsupporting_replicas();
         let summary = if older.is_empty() {
             "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
         } else {
@@ -138,7 +145,6 @@ impl Evidence<'_> {
     }
 }
 
-/// An event in a few words, such as "expired 5 s ago".
 pub(super) fn describe(event: KeyEvent, now: UnixMillis) -> String {
     let what = match event.kind {
         KeyEventKind::Expired => "expired",

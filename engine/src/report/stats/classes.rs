@@ -1,6 +1,7 @@
 //! `stats items`, `stats slabs` and `stats cachedump`: the store by size class.
 //!
-//! A class has no pages of its own, so its chunks are its items and none is free.
+//! A class has no pages of its own, so its chunks are its items and none is free. memcached's "hot" and "warm" stand
+//! for the small and the main eviction queue.
 
 use std::borrow::Cow;
 
@@ -21,7 +22,7 @@ const CLASS_NUMBER_MAX: u32 = 63;
 /// Where a dump ends, in bytes, as in memcached.
 const DUMP_BYTES_MAX: usize = 2 << 20;
 
-/// The most items of one dump. Even the shortest lines fill its bytes before.
+/// The most items of one dump. Even with the shortest lines, the byte limit is reached first.
 const DUMP_ITEMS_MAX: usize = DUMP_BYTES_MAX / 16;
 
 fn numbered(stats: &[ClassStats]) -> impl Iterator<Item = (u32, &ClassStats)> {

@@ -6,7 +6,6 @@ use memring_protocol::text::{ErrorReply, Response};
 use crate::state::Shared;
 use crate::state::details::PrefixCounts;
 
-/// `stats detail on|off|dump`.
 pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
     match word {
         Some(b"on") => shared.telemetry.details.set_on(true),

@@ -73,7 +73,6 @@ const NOT_SUMMED: &[&str] = &[
     "lru_bumps_dropped",
 ];
 
-/// Whether `stats cluster` sums a statistic over the nodes.
 pub(super) fn is_summed(name: &str) -> bool {
     match OWN_STATS.iter().find(|own| own.stat == Some(name)) {
         Some(own) => matches!(own.source, StatSource::Summed(_) | StatSource::SinceReset(_)),
@@ -87,12 +86,12 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     process_lines(shared, &mut lines);
     command_lines(shared, &inputs, &mut lines);
     traffic_lines(shared, &inputs.store, &mut lines);
-    absent_lines(shared, &mut lines);
+    background_work_lines(shared, &mut lines);
     disks::lines(shared, &mut lines);
     tls_lines(shared, &mut lines);
     NETWORK_QUEUES.iter().for_each(|name| put(&mut lines, name, 0));
     item_lines(&inputs.store, &mut lines);
-    own_lines(shared, &inputs, &mut lines);
+    memring_lines(shared, &inputs, &mut lines);
     lines
 }
 
@@ -113,9 +112,7 @@ fn process_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "rejected_connections", process.rejected_connections.saturating_sub(before.rejected_connections));
     // A connection's structure is freed with it.
     put(lines, "connection_structures", process.curr_connections);
-    for &name in BUFFERS {
-        put(lines, name, 0);
-    }
+    BUFFERS.iter().for_each(|name| put(lines, name, 0));
 }
 
 fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
@@ -174,19 +171,15 @@ fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     put(lines, "hash_is_expanding", 0);
 }
 
-/// Appends the statistics of features that memring lacks, and of the crawler.
-fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
-    for &name in SLAB_MOVES {
-        put(lines, name, 0);
-    }
+/// Appends the statistics of the crawler, and of memcached's background work that memring lacks.
+fn background_work_lines(shared: &Shared, lines: &mut ReportLines) {
+    SLAB_MOVES.iter().for_each(|name| put(lines, name, 0));
     put(lines, "slab_reassign_last_busy_status", "none");
     put(lines, "slab_reassign_running", 0);
     put(lines, "slabs_moved", 0);
     put(lines, "lru_crawler_running", u8::from(shared.crawler.is_crawling()));
     put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawler.crawls.load(Ordering::Relaxed));
-    for &name in THREADS {
-        put(lines, name, 0);
-    }
+    THREADS.iter().for_each(|name| put(lines, name, 0));
 }
 
 /// As in memcached, only with TLS.
@@ -224,8 +217,7 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
     }
 }
 
-/// Appends the statistics that only memring has.
-fn own_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
+fn memring_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
     let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
     for own in OWN_STATS {
         let Some(name) = own.stat else { continue };

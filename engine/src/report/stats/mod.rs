@@ -44,7 +44,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
         Some(b"namespaces") => Response::Stats(namespaces::lines(shared)),
         Some(b"slabs") => Response::Stats(classes::slabs(shared, now)),
         Some(b"sizes") => Response::Stats(vec![(Cow::Borrowed("sizes_status"), "disabled".to_owned())]),
-        // memring has no such storage. memcached answers the same if it was built for it and runs without.
+        // Disks appear in plain `stats`. This is memcached's answer if it was built for extstore and runs without it.
         Some(b"extstore") => Response::Stats(ReportLines::new()),
         Some(b"reset") => {
             reset(shared);
@@ -66,7 +66,6 @@ pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow
     }
 }
 
-/// The counts that can be added up over a cluster's nodes.
 pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let lines = general::lines(shared, now);
     let counts = lines.into_iter().filter(|(name, _)| general::is_summed(name));

@@ -82,7 +82,6 @@ pub(crate) fn add(name: &str, sum: &mut u64, count: u64) {
     *sum = if is_age { count.max(*sum) } else { sum.saturating_add(count) };
 }
 
-/// The namespaces of a sum, by prefix.
 pub(crate) fn rows(sums: &BTreeMap<String, u64>) -> Vec<NamespaceRow> {
     let mut rows = BTreeMap::<&str, BTreeMap<String, u64>>::new();
     for (name, sum) in sums {

@@ -9,34 +9,34 @@ use crate::store::class_bytes;
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let mut lines = ReportLines::new();
-    front_lines(shared, &mut lines);
+    network_lines(shared, &mut lines);
     store_lines(shared, &mut lines);
-    absent_lines(shared, &mut lines);
+    watch_and_extstore_lines(shared, &mut lines);
     tls_lines(shared, &mut lines);
-    closing_lines(&mut lines);
-    own_lines(shared, &mut lines);
+    last_memcached_lines(&mut lines);
+    memring_lines(shared, &mut lines);
     lines
 }
 
 /// A text as one word: an empty one is NULL, and spaces become underscores.
-fn word(text: &str) -> String {
+fn one_word(text: &str) -> String {
     if text.is_empty() {
         return "NULL".to_owned();
     }
     text.chars().map(|letter| if letter.is_whitespace() || letter.is_control() { '_' } else { letter }).collect()
 }
 
-fn front_lines(shared: &Shared, lines: &mut ReportLines) {
+fn network_lines(shared: &Shared, lines: &mut ReportLines) {
     let (settings, process) = (shared.settings(), shared.telemetry.process.load());
     put(lines, "maxbytes", shared.store.limit_bytes());
     put(lines, "maxconns", process.max_connections);
     put(lines, "tcpport", settings.client_port);
     put(lines, "udpport", 0);
-    put(lines, "inter", word(&settings.listen));
+    put(lines, "inter", one_word(&settings.listen));
     put(lines, "verbosity", 0);
     put(lines, "oldest", 0);
     put(lines, "evictions", if settings.store.evict { "on" } else { "off" });
-    put(lines, "domain_socket", settings.socket.as_deref().map_or("NULL".to_owned(), word));
+    put(lines, "domain_socket", settings.socket.as_deref().map_or("NULL".to_owned(), one_word));
     put(lines, "umask", format!("{:o}", settings.socket_mode));
     put(lines, "shutdown_command", yes_no(settings.shutdown_enabled));
     put(lines, "growth_factor", "2.00");
@@ -50,7 +50,7 @@ fn front_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "tcp_backlog", settings.compat.backlog);
     put(lines, "binding_protocol", settings.compat.protocol);
     put(lines, "auth_enabled_sasl", yes_no(settings.auth_file.is_some() && settings.compat.protocol != "ascii"));
-    put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), word));
+    put(lines, "auth_enabled_ascii", settings.auth_file.as_deref().map_or("no".to_owned(), one_word));
     put(lines, "item_size_max", settings.store.item_bytes_max);
     put(lines, "maxconns_fast", "yes");
 }
@@ -72,7 +72,7 @@ fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "hash_algorithm", "sha1");
     put(lines, "lru_maintainer_thread", "no");
     put(lines, "lru_segmented", "no");
-    // The small queue's part of the memory, and the rest for the main queue.
+    // memring evicts by S3-FIFO: "hot" is the share of its small queue, and "warm" that of its main queue.
     put(lines, "hot_lru_pct", 10);
     put(lines, "warm_lru_pct", 90);
     put(lines, "hot_max_factor", "0.00");
@@ -82,7 +82,7 @@ fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "idle_timeout", settings.idle_timeout_s);
 }
 
-fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
+fn watch_and_extstore_lines(shared: &Shared, lines: &mut ReportLines) {
     for (name, value) in [
         // How much a watcher may leave unread.
         ("watcher_logbuf_size", "262144"),
@@ -109,13 +109,13 @@ fn absent_lines(shared: &Shared, lines: &mut ReportLines) {
 fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     let tls = &shared.settings().tls;
     put(lines, "ssl_enabled", yes_no(tls.cert.is_some()));
-    put(lines, "ssl_chain_cert", tls.cert.as_deref().map_or("(null)".to_owned(), word));
-    put(lines, "ssl_key", tls.key.as_deref().map_or("(null)".to_owned(), word));
+    put(lines, "ssl_chain_cert", tls.cert.as_deref().map_or("(null)".to_owned(), one_word));
+    put(lines, "ssl_key", tls.key.as_deref().map_or("(null)".to_owned(), one_word));
     put(lines, "ssl_verify_mode", tls.verify_flags);
     // PEM.
     put(lines, "ssl_keyformat", 1);
     put(lines, "ssl_ciphers", tls.ciphers.as_deref().unwrap_or("NULL"));
-    put(lines, "ssl_ca_cert", word(tls.ca.as_deref().unwrap_or_default()));
+    put(lines, "ssl_ca_cert", one_word(tls.ca.as_deref().unwrap_or_default()));
     // The size of a record.
     put(lines, "ssl_wbuf_size", 16_384);
     // Clients can always resume a session.
@@ -124,13 +124,13 @@ fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "ssl_min_version", if tls.requires_v1_3 { "tlsv1.3" } else { "tlsv1.2" });
 }
 
-fn closing_lines(lines: &mut ReportLines) {
+fn last_memcached_lines(lines: &mut ReportLines) {
     put(lines, "num_napi_ids", 0);
     put(lines, "memory_file", "(null)");
     put(lines, "client_flags_size", 4);
 }
 
-fn own_lines(shared: &Shared, lines: &mut ReportLines) {
+fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     let (settings, topology) = (shared.settings(), shared.topology());
     put(lines, "node_version", env!("CARGO_PKG_VERSION"));
     put(lines, "node_name", &settings.name);
@@ -140,6 +140,7 @@ fn own_lines(shared: &Shared, lines: &mut ReportLines) {
     let levels = shared.levels_view(&topology);
     put(lines, "read_level", levels.read);
     put(lines, "write_level", levels.write);
+    // `unmet`: what a read answers if too few replicas do. `sloppy`: whether hints for absent replicas count as copies.
     put(lines, "unmet", levels.unmet);
     put(lines, "sloppy", if levels.sloppy { "yes" } else { "no" });
     put(lines, "namespaces", levels.namespaces.len());
