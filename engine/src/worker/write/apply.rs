@@ -1,9 +1,14 @@
-//! Applies a write at the leader, under the shard's lock.
+//! Applies a write to the leader's store, under the shard's lock.
 //!
-//! A leader that lacks a key may have evicted it while other replicas kept it, and a new leader may have missed a
-//! write. So it first does a quorum lookup, and uses a version only if that is provably the newest (`cluster::lookup`).
-//! Otherwise the key counts as evicted, and a write that answers "not found" stores a tombstone, so that no old copy
-//! comes back. A key that no replica holds needs no tombstone.
+//! The leader orders a partition's writes for a *term*, numbered by a *ballot*. Each change gets a *version*: that
+//! ballot and a *stamp* from the clock. A command such as `incr` needs the key's newest version, which the leader may
+//! lack: it may have missed a write of an earlier term, or evicted the key. It then first makes a *lookup* on other
+//! replicas.
+//!
+//! They evict too, so each reports its *eviction mark*, a bound on the versions that it has evicted. A version is
+//! *proven* if enough replicas cannot have stored a newer one (`cluster::lookup`). Without a proof the key counts as
+//! absent, and a write stores a tombstone so that the unproven copy cannot return. A key that no replica holds needs no
+//! tombstone.
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
@@ -15,10 +20,10 @@ use super::leader::LeaderWrite;
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::roles::Term;
+use crate::store::EntryChange::Keep;
 use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
-/// The result of applying a write to the leader's store.
 pub(crate) enum ApplyResult {
     /// The term is over.
     Deposed,
@@ -28,7 +33,7 @@ pub(crate) enum ApplyResult {
     OnDisk,
     /// The key has this new entry, which the other replicas must hold.
     Changed(MutationOutcome, Entry),
-    /// Nothing has changed. The other replicas must confirm the term, and hold the entry, which was the newest at this stamp.
+    /// The other replicas must confirm the term and hold the entry, which was the key's newest at this stamp.
     Unchanged(MutationOutcome, Option<(Entry, Stamp)>),
     /// A read has found no provable version, although one may exist on a replica that has not answered.
     Undecided(MutationOutcome),
@@ -42,7 +47,7 @@ pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
     pub(super) look: QuorumLookup,
-    /// How many changes of the partition had ended.
+    /// The partition's count of finished changes. If the count of begun ones still equals it, no write has interfered.
     pub(super) changes_ended: u32,
 }
 
@@ -50,31 +55,21 @@ impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
-        let own = self.own_copy(
-            ctx,
-            key,
-            store.version(ctx.cluster_time(), key, false),
-            store.eviction_mark(key.partition()),
-        );
+        let version = store.version(ctx.cluster_time(), key, false);
+        let own = self.own_copy(ctx, key, version, store.eviction_mark(key.partition()));
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(
-        &self,
-        ctx: &Context<'_>,
-        key: &Key,
-        version: Option<Version>,
-        eviction_mark: EvictionMark,
-    ) -> LeaderCopy {
-        let was_quiet = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
-        LeaderCopy { version, eviction_mark, was_idle: was_quiet }
+    fn own_copy(&self, ctx: &Context<'_>, key: &Key, version: Option<Version>, mark: EvictionMark) -> LeaderCopy {
+        let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
+        LeaderCopy { version, eviction_mark: mark, was_idle }
     }
 }
 
 /// How certain a leader is about a key's newest version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Certainty {
-    /// The newest version that it has found is the newest one.
+    /// The newest version found is proven.
     Newest,
     /// No replica holds the key.
     NoCopy,
@@ -84,37 +79,36 @@ enum Certainty {
     Incomplete,
 }
 
-/// Applies the mutation under the shard's lock, with the ballot of `term`.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
-    let (me, partition, blind) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
+    let (me, partition, ignores_old) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
     let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
         // Checked under the lock, so no write is stored after this node has promised a later ballot.
         if held.promised() != term.ballot {
-            return (store::EntryChange::Keep, ApplyResult::Deposed);
+            return (Keep, ApplyResult::Deposed);
         }
-        let (certainty, found) = if blind || knows_newest(ctx, request, held, term) {
+        let (certainty, found) = if ignores_old || knows_newest(ctx, request, held, term) {
             (Certainty::Newest, None)
         } else if let Some(lookup) = write.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
-            // What has expired here may be newer than what another replica still has.
+            // Compare versions, because a local entry that has expired may still be newer than the one found.
             let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
             (assess_lookup(ctx, request, lookup, held), found)
         } else {
-            return (store::EntryChange::Keep, ApplyResult::NeedsLookup);
+            return (Keep, ApplyResult::NeedsLookup);
         };
         let is_proven = certainty == Certainty::Newest;
         // A plain delete does not look at the value.
-        if is_proven && !blind && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
-            return (store::EntryChange::Keep, ApplyResult::OnDisk);
+        if is_proven && !ignores_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
+            return (Keep, ApplyResult::OnDisk);
         }
-        let base = if is_proven && !blind { newest(held.entry(), found.cloned()) } else { None };
+        let base = if is_proven && !ignores_old { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
         let must_stay_absent = match certainty {
             Certainty::Newest | Certainty::NoCopy => false,
             Certainty::Unprovable => true,
-            // A read may miss now and hit later.
+            // `Confirm` comes from a read, which may miss now and hit later. A write's answer must be final.
             Certainty::Incomplete => request.mutation != Mutation::Confirm,
         };
         let (change, is_dropped) =
@@ -124,28 +118,23 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             shared.roles.begin_change(partition);
         }
-        let noticed = change == KeyChange::MarkRead;
+        let counts_as_read = change == KeyChange::MarkRead;
         let version = |stamp| Version { ballot: term.ballot, stamp };
         match build_update(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
-            // A touch counts as a change too: a client may see its effect, whatever a later attempt meets.
+            // A touch counts as a change too: a client may see its effect, even if a retry then finds no item.
             KeyUpdate::New(outcome, change, entry) => {
                 if is_dropped {
                     shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
                 (change, ApplyResult::Changed(outcome, entry))
             }
-            KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
-                (store::EntryChange::Keep, ApplyResult::Absent(outcome))
-            }
-            KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
-                (store::EntryChange::Keep, ApplyResult::Undecided(outcome))
-            }
+            KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => (Keep, ApplyResult::Absent(outcome)),
+            KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => (Keep, ApplyResult::Undecided(outcome)),
             KeyUpdate::Same(outcome) => {
                 // Move the unchanged entry into this term, so that later writes need no lookup.
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
-                let kept =
-                    entry.as_ref().filter(|entry| !request.is_background || !held.may_have_evicted(entry.version));
-                let change = unchanged(held, kept, noticed);
+                let kept = entry.as_ref().filter(|new| !request.is_background || !held.may_have_evicted(new.version));
+                let change = keep_or_amend(held, kept, counts_as_read);
                 (change, ApplyResult::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
             }
         }
@@ -161,20 +150,20 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
     ApplyResult::Unchanged(outcome, None)
 }
 
-/// What the store does with the entry of a write that has changed nothing.
-fn unchanged<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, noticed: bool) -> store::EntryChange<'a> {
+/// Returns the store's change for a write without a new version. `Bump` records a read of the item.
+fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_read: bool) -> store::EntryChange<'a> {
     match entry {
-        // The same entry, in this term: replicas with an older entry must take it.
+        // Store the entry under this term's ballot, so that it replaces older entries on the other replicas.
         Some(entry) if held.version() < Some(entry.version) => {
-            store::EntryChange::Amend { entry: entry.clone(), bump: noticed }
+            store::EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
         }
-        _ if noticed => store::EntryChange::Bump,
-        _ => store::EntryChange::Keep,
+        _ if counts_as_read => store::EntryChange::Bump,
+        _ => Keep,
     }
 }
 
 /// Whether the leader knows the newest version of a key without a lookup. Every write of its term has passed through
-/// its store.
+/// its store, and `digests_match` means that it had missed no earlier write when it took over.
 fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
         Some(version) => term.digests_match || version.ballot == term.ballot,
@@ -205,9 +194,9 @@ fn assess_lookup(
     }
 }
 
-/// Schedules another confirmation after an undecided background write. A replay ends with that write, although its
-/// replica may still be outdated. So each replica that has not answered gets a hint whose version belongs to no term:
-/// replaying such a hint confirms the key again.
+/// Schedules another `Confirm` of the key after an undecided background one, whose sender will not retry although a
+/// replica may still be outdated. Each silent replica gets a hint (a note to send it the key later) with a ballot just
+/// below this term's. Replaying a hint from before the current term always ends in a `Confirm`.
 #[cold]
 pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
     let (Some(lookup), Some(me), true) = (&write.lookup, ctx.topology.me(), write.request.is_background) else {
@@ -236,7 +225,7 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
         match build_update(&request.mutation, outcome, change, next) {
             KeyUpdate::New(outcome, change, entry) => (change, (outcome, Some(entry))),
-            KeyUpdate::Same(outcome) => (store::EntryChange::Keep, (outcome, None)),
+            KeyUpdate::Same(outcome) => (Keep, (outcome, None)),
         }
     };
     match shared.store.update(now, &request.key, decide) {
@@ -254,12 +243,12 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
         let before = held.version().unwrap_or_default();
         let version = Version { ballot: held.promised().max(before.ballot), stamp };
         if version <= before {
-            return (store::EntryChange::Keep, ());
+            return (Keep, ());
         }
         let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().store.item_bytes_max);
         match build_update(mutation, outcome, change, || version) {
             KeyUpdate::New(_, change, _) => (change, ()),
-            KeyUpdate::Same(_) => (store::EntryChange::Keep, ()),
+            KeyUpdate::Same(_) => (Keep, ()),
         }
     };
     let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
@@ -282,11 +271,8 @@ fn own_slot(ctx: &Context<'_>) -> Slot {
     ctx.topology.me().expect("only members order writes")
 }
 
-/// The effect of a change on a key.
 enum KeyUpdate<'a> {
-    /// A new version.
     New(MutationOutcome, store::EntryChange<'a>, Entry),
-    /// No new version.
     Same(MutationOutcome),
 }
 
@@ -304,11 +290,11 @@ fn build_update(
         }
         KeyChange::Put(put) => {
             let version = next_version();
-            let (amends, noticed) = (put.is_update, put.counts_as_read);
-            let (outcome, item) = stamped(outcome, put, version.stamp);
+            let (amends, counts_as_read) = (put.is_update, put.counts_as_read);
+            let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
             let entry = Entry { version, body: Body::Item(item) };
-            let change = if amends || noticed {
-                store::EntryChange::Amend { entry: entry.clone(), bump: noticed }
+            let change = if amends || counts_as_read {
+                store::EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
             } else {
                 borrowing_change(mutation, &entry)
             };
@@ -317,8 +303,8 @@ fn build_update(
     }
 }
 
-/// The change that stores the entry. It borrows the value from the mutation if possible: the most frequent write then
-/// shares no memory.
+/// Returns the change that stores the entry. If possible it borrows the value from the mutation, so that a plain set
+/// needs no shared reference to it.
 fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::EntryChange<'a> {
     match (mutation, &entry.body) {
         (Mutation::Store(store), Body::Item(item)) if item.value.as_ptr_range() == store.new.value.as_ptr_range() => {
@@ -330,7 +316,7 @@ fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::EntryCh
     }
 }
 
-fn stamped(outcome: MutationOutcome, put: NewItem, stamp: Stamp) -> (MutationOutcome, Item) {
+fn with_stamp_as_cas(outcome: MutationOutcome, put: NewItem, stamp: Stamp) -> (MutationOutcome, Item) {
     if put.stamped { (with_token(outcome, stamp.0), Item { cas: stamp.0, ..put.item }) } else { (outcome, put.item) }
 }
 

@@ -1,9 +1,10 @@
-//! Holds writes at the leader until it knows the recent flush state of a majority of the partition's replicas.
-//! `state::flush_sync` explains why.
+//! Holds writes at the leader until it knows the recent flushes of a majority of the partition's replicas.
 //!
-//! Pings normally keep that state fresh. After an idle period, the first write queries the replicas itself, by fetching
-//! an empty page: every release answers that with the flushes that it knows, on any link. The write resumes when enough
-//! replicas have answered.
+//! A leader that was cut off may have missed a `flush_all`, and would then build on flushed data, as in an `incr`. So
+//! it orders writes only while the partition is *synced*: the *flush state* (the known flushes) of a majority is
+//! *fresh*, which means queried within the last second. A flush that has missed a replica waits longer than that before
+//! it is acknowledged, so the leader has either learned of it or stopped. Pings normally keep the state fresh. After an
+//! idle period, the first write sends an empty fetch, which every release answers with its flush state, on any link.
 
 use std::time::Duration;
 
@@ -21,8 +22,7 @@ use crate::worker::runtime::purpose::Purpose;
 /// A replica that has not answered after this time is queried again, because the query may be lost.
 const QUERY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// The writes that wait for a flush sync, in order of arrival, and the replicas that this thread has queried, with the
-/// time.
+/// The waiting writes in order of arrival, and the replicas that this thread has queried, with the time.
 #[derive(Debug, Default)]
 pub(super) struct FlushSyncQueue {
     waiting: Vec<OpId>,
@@ -45,7 +45,6 @@ impl Leader {
         self.writes.set_timer(wake_at, id, ctx);
     }
 
-    /// Queries the partition's replicas whose flush state is not fresh.
     fn query_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let now = ctx.mono();
         self.flush_sync.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
@@ -65,9 +64,9 @@ impl Leader {
     fn can_sync_flushes(&self, ctx: &Context<'_>, partition: Partition) -> bool {
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         let counts = |replica: &&Slot| {
-            let is_synced =
+            let is_known =
                 Some(**replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(ctx.mono(), **replica);
-            is_synced || self.flush_sync.has_queried(**replica)
+            is_known || self.flush_sync.has_queried(**replica)
         };
         replicas.iter().filter(counts).count() >= majority(replicas.len())
     }
@@ -110,7 +109,6 @@ impl Leader {
 }
 
 impl FlushSyncQueue {
-    /// Whether no write waits.
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()

@@ -1,11 +1,12 @@
 //! The leader's side of a write: orders a partition's writes and has them replicated.
 //!
-//! The leader applies a write to the newest version under the shard's lock, with the ballot of its term. It answers
-//! when a majority of the replicas, or more if the level requires it, holds the result. If nothing changed, it answers
-//! only after a majority has confirmed the term, so a deposed leader never gives a false answer.
+//! One replica leads a partition for a *term*, which is numbered by a *ballot*. A term begins with a *takeover*, in
+//! which a majority of the replicas *promises* to refuse lower ballots (`Fenced`). That *deposes* the previous leader.
 //!
-//! A write passes through the phases of [`WritePhase`], most of them only when needed. It carries its coordinator's
-//! timeout, and the leader gives up at the same time.
+//! The leader applies a write to the key's newest version, after a *lookup* on the other replicas if its own copy may
+//! be outdated. It answers the *coordinator*, the node that the client talks to, when a majority holds the result, or
+//! more if the level requires it. If nothing changed, a majority must still confirm the term, so a deposed leader never
+//! gives a false answer. A write carries its coordinator's timeout, and the leader gives up at the same time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -57,7 +58,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(1000);
 pub(crate) enum WriteOrigin {
     /// A write that this thread coordinates.
     Local(WriteAttempt),
-    /// A peer.
     Remote(LinkId, RequestId),
 }
 
@@ -73,7 +73,6 @@ pub(crate) enum WritePhase {
     AwaitDisk,
     /// Looking the key up on the other replicas: this term has not seen it yet, or this node may have evicted it.
     Lookup(Box<LeaderLookup>),
-    /// Waiting for acknowledgements.
     Replicate(Replication),
 }
 
@@ -92,7 +91,6 @@ pub(crate) struct LeaderWrite {
     pub(crate) notified_at: Mono,
 }
 
-/// The writes that a thread orders, and the takeovers that they wait for.
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(super) writes: Ops<LeaderWrite>,
@@ -112,7 +110,6 @@ impl Leader {
         }
     }
 
-    /// Returns the coordinator of a write.
     pub(crate) fn origin(&self, id: OpId) -> Option<WriteOrigin> {
         self.writes.get(id).map(|write| write.origin)
     }
@@ -137,8 +134,7 @@ impl Leader {
             None
         };
         if let Some(refusal) = refusal {
-            self.answer(ctx, origin, WriteReply::Refused(refusal));
-            return;
+            return self.answer(ctx, origin, WriteReply::Refused(refusal));
         }
         let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
@@ -171,11 +167,12 @@ impl Leader {
         if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
             return self.await_flush_state(ctx, partition, id);
         }
-        // A second pass covers a term that another thread has gained after the first one turned out to be over.
+        // If the term turns out to be over, try once more: another thread of this node may have begun a new one.
         for _ in 0..2 {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
             let Some(write) = self.writes.get(id) else { return };
-            // An earlier attempt may still arrive in this term, so this attempt needs a later one.
+            // The coordinator allows ballots in `(above, upto]`. A lost attempt may still arrive in a term up to
+            // `above`, so this retry needs a later term.
             if term.ballot <= write.request.above {
                 break;
             }
@@ -245,8 +242,8 @@ impl Leader {
         let Some(write) = self.writes.get(id) else { return };
         let (outcome, entry) = apply_unordered(ctx, &write.request);
         let (origin, partition) = (write.origin, write.request.key.partition());
-        // While the only replica gives the key away, or has just done so, both replicas must hold the write, at level
-        // one too.
+        // Level one answers before replicating, unless the partition is moving away from its only replica, or has just
+        // done so. Then the new replica must hold the write first.
         let answers_now = ctx.topology.layout().is_some_and(|layout| {
             layout.replicas(partition).len() > 1
                 || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology))
@@ -312,7 +309,7 @@ impl Leader {
             Some(ReadResult::MaybeEvicted(mark))
                 if mark.ballot == Ballot::NONE && ctx.shared.store.is_flushed(now, &write.request.key, mark.stamp) =>
             {
-                // The mark covers only versions that are flushed here too.
+                // The replica's eviction mark, a bound on the versions that it has evicted, covers only flushed ones.
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
@@ -324,8 +321,7 @@ impl Leader {
             }
             Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
-                // This term is over, and replicas refuse its lookups. The leader of the later term must order the
-                // write.
+                // This term is over, so the leader of the later term must order the write.
                 ctx.shared.store.raise_promised(partition, later);
                 write.phase = WritePhase::AwaitTerm;
                 return self.advance(ctx, id);
@@ -387,8 +383,7 @@ impl Leader {
         }
     }
 
-    /// Extends the deadline because part of a large value was transferred. Returns the coordinator, and whether to
-    /// notify it now.
+    /// Extends the deadline of a large transfer. Returns the coordinator, and whether to notify it now.
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
         let write = self.writes.get_mut(id)?;
         let now = ctx.mono();
@@ -406,7 +401,6 @@ impl Leader {
     }
 }
 
-/// Whether this is a set or delete at level one, which needs no order.
 fn is_unordered(request: &WriteRequest) -> bool {
     request.copies == 1 && is_unordered_at_one(&request.mutation)
 }

@@ -1,12 +1,12 @@
 //! The coordinator's side of a write: find the leader, send it the write, and try the next replica if that is safe.
 //!
-//! A set or delete is safe to retry. An increment is not, so its outcome stays in doubt. Each attempt names the range
-//! of ballots in which it may be ordered, and a retry is ordered only above the ranges of all earlier attempts. So a
-//! delayed message finds no valid term, and an old set cannot land after a newer one. A set that was applied in a term
-//! that has ended is applied again, at most `DOUBTS_MAX` times. A retried delete answers DELETED for a key that is
-//! already gone.
+//! The *coordinator* is the node that the client talks to. The *leader* is the replica that orders a partition's
+//! writes, for a *term* that is numbered by a *ballot*. A write counts only once the leader has ordered it, even if the
+//! coordinator has a copy. An attempt without a clear answer is *in doubt*: it may or may not have been applied.
 //!
-//! The coordinator's own copy is no acknowledgement: a write counts only after its leader has ordered it (`leader`).
+//! A set or delete is then retried. An increment must not run twice, so it stays in doubt. A lost attempt may still
+//! arrive, and must not overwrite a newer write. So each attempt may be ordered only in a ballot in `(above, upto]`,
+//! and the retry of a lost attempt gets a range above that. Once the retry is ordered, the old range has no valid term.
 
 mod apply;
 mod flush_sync;
@@ -48,20 +48,19 @@ const RETRY_AFTER: Duration = Duration::from_millis(15);
 /// After this many redirects in a row the write waits a little.
 const REDIRECTS_AT_ONCE: u8 = 4;
 
-/// How many attempts of a repeatable write may end in doubt before the write does.
+/// How often a repeatable write is retried after the leader has reported it in doubt.
 const DOUBTS_MAX: u8 = 3;
 
-/// An attempt is meant for terms up to this many milliseconds above the node's clock. That covers the time of a
-/// takeover and the difference between clocks.
+/// A ballot's round is the time in milliseconds at which its term began. An attempt accepts rounds up to this far ahead
+/// of this node's clock, which covers the duration of a takeover and the difference between clocks.
 const ROUNDS_AHEAD: u64 = 500;
 
-/// The writes that a thread coordinates, and those that it orders.
 #[derive(Debug)]
 pub(crate) struct Writes<P> {
     pub(super) writes: Ops<WriteOp<P>>,
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) leader: Leader,
-    /// Writes that have ended, for those who wait for them.
+    /// Finished writes, which the dispatcher passes to their parent `P`: the client or operation that waits.
     pub(crate) ended: VecDeque<(WriteOp<P>, WriteResult)>,
 }
 
@@ -71,7 +70,6 @@ impl<P> Writes<P> {
         Self { writes, fetches, leader: Leader::new(), ended: VecDeque::new() }
     }
 
-    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.writes.len() + self.fetches.len() + self.leader.writes.len()
     }
@@ -87,7 +85,6 @@ impl<P> Writes<P> {
         wake_at == Some(at)
     }
 
-    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Write(id) => self.writes.on_timer_fired(id),
@@ -146,8 +143,7 @@ impl<P> Writes<P> {
         if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
             let needed = write.copies;
             let Some(write) = self.writes.close(id, ctx) else { return };
-            self.end(write, WriteResult::Unmet(0, needed));
-            return;
+            return self.end(write, WriteResult::Unmet(0, needed));
         }
         let redirect = write.redirect.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
         let target = redirect.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
@@ -156,8 +152,7 @@ impl<P> Writes<P> {
         let Some((slot, takeover)) = target else {
             write.tried.clear();
             write.sent_to = None;
-            self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
-            return;
+            return self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
         };
         write.sent_to = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
@@ -186,8 +181,8 @@ impl<P> Writes<P> {
         }
     }
 
-    /// The answer to an attempt. An answer to an abandoned attempt does not count, even a success: a later attempt is
-    /// on its way, and would be ordered after the client's next write.
+    /// Handles the reply to an attempt. A reply to an abandoned attempt does not count, even a success: a later attempt
+    /// is on its way, and would be ordered after the client's next write.
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get(id) else { return };
@@ -217,8 +212,7 @@ impl<P> Writes<P> {
                 match refusal {
                     Refusal::Epoch(_) => {
                         write.sent_to = None;
-                        self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
-                        return;
+                        return self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
                     }
                     Refusal::Fenced(ballot) => return self.on_later_term(ctx, id, from, ballot),
                     _ => {}
@@ -226,7 +220,7 @@ impl<P> Writes<P> {
                 write.tried.push(from);
                 self.attempt(ctx, id);
             }
-            // Two replicas that take over from each other disturb each other only for a moment.
+            // A retry is likely to succeed: two replicas that compete for the leadership do so only briefly.
             WriteReply::InDoubt { .. } if is_idempotent(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
                 write.in_doubt = true;
@@ -240,8 +234,7 @@ impl<P> Writes<P> {
         }
     }
 
-    /// Follows a redirect from `from` to the leader `holder`. If this node cannot reach `holder`, `from` must take
-    /// over.
+    /// Follows a redirect from `from` to the leader `holder`. If `holder` is unreachable, `from` must take over.
     fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.roles.set_writer(write.key.partition(), holder);
@@ -288,8 +281,7 @@ impl<P> Writes<P> {
         if sent && !is_idempotent(&write.mutation) {
             let Some(write) = self.writes.close(id, ctx) else { return };
             let needed = write.copies;
-            self.end(write, WriteResult::Unmet(0, needed));
-            return;
+            return self.end(write, WriteResult::Unmet(0, needed));
         }
         if sent {
             write.in_doubt = true;
@@ -329,15 +321,14 @@ impl<P> Writes<P> {
     /// Handles one queued reply from this thread's own leader side. Returns false if there is none.
     pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
         let Some((attempt, reply)) = self.leader.local_replies.pop_front() else { return false };
-        // By the slot that the node had then: it may have left the ring since.
+        // Use the slot (member number) that this node had when it sent the attempt: it may have left the ring since.
         if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.sent_to) {
             self.on_reply(ctx, attempt, me, reply);
         }
         true
     }
 
-    /// Extends the deadline because part of this attempt's large request or reply was transferred. Returns the write's
-    /// parent.
+    /// Extends the deadline because a large request or reply has made progress. Returns the write's parent.
     pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: WriteAttempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
         if write.sent_to != Some(from) || write.attempt != attempt.number {
@@ -356,7 +347,7 @@ impl<P> Writes<P> {
     }
 }
 
-/// Counts the copies of a retried write again if the ring has changed their number: a quorum of two is out of reach for one replica.
+/// Recomputes the copies that a retry needs if the number of replicas has changed: one replica cannot make two copies.
 fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
     let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
     if replicas != 0 && replicas != usize::from(write.replica_count) {

@@ -1,5 +1,7 @@
-//! Handles writes at the leader whose old value is only on disk. A touch proceeds without the value; all other writes
-//! wait for it.
+//! Handles writes at the leader whose old value is only on disk, while a *stub* with its metadata stays in memory.
+//!
+//! Most wait for the value. A touch changes only the stub, and is replicated as the old and the new version. A replica
+//! that cannot apply it that way gets the complete entry.
 
 use std::time::Duration;
 
@@ -31,10 +33,9 @@ impl Leader {
         self.writes.set_timer(at, id, ctx);
     }
 
-    /// Resumes a write whose old value has been loaded, or evicted.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(LeaderWrite { phase: stage @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
-            *stage = WritePhase::AwaitTerm;
+        if let Some(LeaderWrite { phase: phase @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
+            *phase = WritePhase::AwaitTerm;
             self.advance(ctx, id);
         }
     }
@@ -48,7 +49,7 @@ impl Leader {
             Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
                 self.on_acknowledgement(ctx, id, from, ack);
             }
-            // It lacks the value, or is of an earlier release.
+            // The replica lacks the value, or runs an earlier release. It needs the complete entry, so load the value.
             Some(_) if ctx.load(&write.request.key, Waiter::Touch(id, from)) => {}
             Some(_) => self.send_touched(ctx, id, from),
         }
@@ -59,12 +60,12 @@ impl Leader {
         let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
             return;
         };
-        let Some(made) = replication.version() else { return };
+        let Some(touched) = replication.version() else { return };
         let held = ctx.shared.store.peek(ctx.cluster_time(), &request.key);
-        let entry = held.filter(|entry| entry.version >= made && entry.version.ballot == made.ballot);
+        let entry = held.filter(|entry| entry.version >= touched && entry.version.ballot == touched.ballot);
         let replicate = Replicate {
             epoch: ctx.topology.epoch(),
-            fence: Some(made.ballot),
+            fence: Some(touched.ballot),
             key: request.key.clone(),
             entry,
             resend: None,
@@ -75,8 +76,7 @@ impl Leader {
     }
 }
 
-/// Applies a write to the stub, if it is a touch and no other replica has a newer entry. Returns the old and the new
-/// version.
+/// Applies a touch to the stub, unless a lookup has found a newer entry. Returns the old and the new version.
 fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<(Version, Version)> {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let Mutation::Touch(expiry) = request.mutation else { return None };

@@ -1,4 +1,7 @@
-//! The coordinator's state for a write in flight, and its result.
+//! The state of a write at its coordinator, the node that the client talks to, and the write's result.
+//!
+//! Each *attempt* goes to the partition's leader, whose term is numbered by a *ballot*. An attempt is *in doubt* if it
+//! may or may not have been applied.
 
 use std::time::Duration;
 
@@ -15,12 +18,11 @@ use crate::now::Mono;
 /// The lowest rate at which a busy machine copies a large value before any of it is transferred.
 const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 
-/// The key of an operation, and the level that the request specifies, if any.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteTarget {
     pub(crate) key: Key,
     pub(crate) level: Option<Level>,
-    /// See [`WriteRequest::is_background`].
+    /// Whether the write is for an export or a replay, and so must not restore evicted copies.
     pub(crate) is_background: bool,
 }
 
@@ -30,13 +32,11 @@ impl WriteTarget {
         Self::at(key, None)
     }
 
-    /// A key at this level, if there is one.
     pub(crate) fn at(key: Key, level: Option<Level>) -> Self {
         Self { key, level, is_background: false }
     }
 }
 
-/// A write that this thread coordinates.
 #[derive(Debug)]
 pub(crate) struct WriteOp<P> {
     pub(crate) key: Key,
@@ -44,7 +44,7 @@ pub(crate) struct WriteOp<P> {
     /// The requester that waits for the result.
     pub(crate) parent: P,
     pub(super) copies: usize,
-    /// The number of copies in the request to the leader: see [`WriteRequest::copies`].
+    /// `copies` as it is sent to the leader, with a special value for level `all`.
     pub(super) copies_requested: u8,
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
@@ -60,7 +60,6 @@ pub(crate) struct WriteOp<P> {
     pub(super) redirects: u8,
     pub(super) takeover: bool,
     pub(crate) attempt: u32,
-    /// How many attempts ended in doubt.
     pub(super) doubts: u8,
     /// Every earlier attempt is ordered in a term up to this one, or never.
     pub(super) above: Ballot,
@@ -71,7 +70,6 @@ pub(crate) struct WriteOp<P> {
     pub(crate) deadline: Mono,
 }
 
-/// The result of a write at its coordinator.
 #[derive(Debug)]
 pub(crate) enum WriteResult {
     Done(MutationOutcome),
@@ -80,7 +78,6 @@ pub(crate) enum WriteResult {
 }
 
 impl WriteResult {
-    /// Whether the outcome is known.
     pub(crate) fn is_done(&self) -> bool {
         matches!(self, Self::Done(_))
     }

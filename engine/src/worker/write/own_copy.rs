@@ -1,10 +1,10 @@
 //! Gives clients read-your-writes at read level `one`, by updating the coordinator's copy before it answers a write
 //! that another replica has applied.
 //!
-//! If one copy is enough for a read, this node answers from its own. A client therefore reads its own write only if the
-//! write is here when it is acknowledged, but the replicated entry may arrive a moment later. So a set at level one is
-//! stored here with the stamp from the acknowledgement. Other changes, such as a delete, are fetched unless they have
-//! arrived. Querying a replica before every get, or waiting for both copies on every set, would cost more.
+//! If one copy is enough for a read, this node answers from its own, but the replicated entry may arrive after the
+//! acknowledgement. So a set at level one is stored here too, with the timestamp that the acknowledgement carries as
+//! its cas token. Other changes, such as a delete, are fetched unless they have arrived. Querying a replica before
+//! every get, or waiting for both copies on every set, would cost more.
 
 use std::time::Duration;
 
@@ -34,8 +34,7 @@ pub(crate) struct OwnCopyFetch<P> {
 }
 
 impl<P> Writes<P> {
-    /// Finishes a write that another replica has applied. If clients read the key here, the local copy is updated
-    /// first.
+    /// Finishes a write that another replica has applied, after updating the local copy if clients read it.
     pub(crate) fn end_remote(
         &mut self,
         ctx: &mut Context<'_>,
@@ -62,7 +61,7 @@ impl<P> Writes<P> {
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
-            // Replication delivers the same entry, only later.
+            // This is safe because replication delivers the same entry with the same ballot, only later.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
             ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
@@ -70,7 +69,6 @@ impl<P> Writes<P> {
         self.end_fetch(ctx, id);
     }
 
-    /// Answers the client.
     pub(crate) fn end_fetch(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(fetch) = self.fetches.close(id, ctx) else { return };
         let OwnCopyFetch { write, outcome } = *fetch;
@@ -102,7 +100,7 @@ impl<P> Writes<P> {
         let held = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, look).1 {
             ItemLookup::Found(held) => held,
             ItemLookup::Absent => return true,
-            // Its value is on disk, and may be the one before.
+            // The local value is on disk, and may be the one from before the write.
             ItemLookup::Declined => return false,
         };
         match (outcome, &write.mutation) {

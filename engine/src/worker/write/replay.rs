@@ -1,14 +1,18 @@
-//! Replays missed writes to replicas: hints, as soon as their target is usable again, and the repairs that anti-entropy
-//! has found.
+//! Replays missed writes to the replica that lacks them, the *target*. One thread of a process does this.
 //!
-//! One thread of a process does this. It sends the same `Replicate` that the replica missed, fenced by the entry's own
-//! ballot, so the effect is that of a delayed message. If a later ballot is promised, only its leader may accept an
-//! older entry, because the leader orders writes by what it holds. So that leader gets the entry, fenced by the later
-//! ballot, and then a confirmation of the key brings it to all replicas. A confirmation alone could miss the only
-//! replica that holds the entry.
+//! A *hint* notes a write that the target did not acknowledge, and a *repair* one that a comparison of copies found
+//! missing. Both hold only a key and a version; the entry is read from the local store. A version includes the *ballot*
+//! of its write: the number of the leader's term in which it was ordered. Each replica has *promised* to refuse
+//! messages whose ballot, the *fence*, is below the highest one that it knows for the partition.
 //!
-//! Hints go to each target at `--hint-rate`, and the next ones leave as replies arrive. At most 1 MiB is in flight to a
-//! target, because clients' writes to it queue behind that.
+//! - If no later ballot is promised, the target gets the entry with the entry's own ballot as the fence. That is safe
+//!   because it has the effect of the original message arriving late.
+//! - Otherwise the later leader must see the entry first, because it orders writes by what it holds. So the entry is
+//!   *offered* to that leader, with the later ballot as the fence. Then follows a *confirmation*: a write that changes
+//!   nothing, in which the leader brings the key's newest version to all replicas. Without the offer, the confirmation
+//!   could miss the only replica that holds the entry.
+//!
+//! Hints go to each target at `--hint-rate`, and the next ones leave as replies arrive.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,7 +32,6 @@ use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};
 use crate::worker::runtime::timers::Timer;
 
-/// The time between two rounds of replay.
 pub(crate) const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time between two rounds while all queues are empty.
@@ -40,8 +43,8 @@ const HINTS_IN_FLIGHT: usize = 2048;
 /// Repairs in flight to one target: 10,000 small ones a second. [`REPAIR_BYTES_PER_SECOND`] limits large ones.
 const REPAIRS_IN_FLIGHT: usize = 512;
 
-/// Bytes of values in flight to one target. When they are reached, no further replay begins; one value may exceed them.
-/// Clients' writes to that target wait behind them, for some ten milliseconds on a gigabit link.
+/// Bytes of values in flight to one target above which no further replay begins; one value may exceed the limit.
+/// Clients' writes to that target queue behind these bytes, for some ten milliseconds on a gigabit link.
 const REPLAY_BYTES_IN_FLIGHT: usize = 1024 * 1024;
 
 /// How much a target may get at once after a pause: two rounds' worth, because rounds may come late.
@@ -64,11 +67,11 @@ fn in_flight_max(kind: ReplayKind) -> usize {
     }
 }
 
-/// The hints or repairs in flight to one target, and the position in its queue.
+/// The hints or repairs in flight to one target, and the last key that was taken from its queue.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayWindow {
     bytes: usize,
-    after: Option<Key>,
+    last_key: Option<Key>,
     keys: BTreeSet<Key>,
     pace: ByteBudget,
 }
@@ -81,12 +84,11 @@ struct ByteBudget {
 }
 
 impl ByteBudget {
-    /// Fills the bucket up to `now`, at this rate.
     fn fill(&mut self, now: Mono, bytes_per_second: u64) {
         let worth = |time: Duration| (u128::from(bytes_per_second) * time.as_micros() / 1_000_000) as i64;
         let since = self.filled_at.map_or(BURST, |at| now.since(at).min(BURST));
         let more = worth(since);
-        // At a low rate a short moment earns less than one byte. It must not be lost.
+        // At a low rate a short time earns less than one byte. `filled_at` then stays, so that the time adds up.
         if more > 0 {
             self.filled_at = Some(now);
             self.bytes = (self.bytes + more).min(worth(BURST));
@@ -94,7 +96,6 @@ impl ByteBudget {
     }
 }
 
-/// The replay state for all targets. Only one thread of a process uses it.
 #[derive(Debug, Default)]
 pub(crate) struct Replays {
     windows: BTreeMap<(ReplayKind, Slot), ReplayWindow>,
@@ -107,19 +108,19 @@ pub(crate) struct Replays {
 impl Replays {
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>) {
         let mut interval = REPLAY_IDLE_INTERVAL;
-        let in_a_round = (REPAIR_BYTES_PER_SECOND as u128 * REPLAY_INTERVAL.as_millis() / 1000) as i64;
-        self.repair_budget = (self.repair_budget + in_a_round).min(in_a_round);
+        let bytes_per_round = (REPAIR_BYTES_PER_SECOND as u128 * REPLAY_INTERVAL.as_millis() / 1000) as i64;
+        self.repair_budget = (self.repair_budget + bytes_per_round).min(bytes_per_round);
         for kind in [ReplayKind::Hint, ReplayKind::Repair] {
             let targets: Vec<Slot> = queue(kind, ctx.shared).lock().targets().collect();
             for target in targets {
                 interval = REPLAY_INTERVAL;
-                let known = ctx.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
-                if !known {
+                let is_member = ctx.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
+                if !is_member {
                     queue(kind, ctx.shared).lock().forget(target);
                 } else if ctx.shared.is_usable(ctx.topology, target) && self.replay_to(ctx, kind, target) == 0 {
-                    // Begin again with the first hint: some were lost, others came meanwhile.
+                    // Restart at the head of the queue: it holds the replays that failed, and keys added meanwhile.
                     if let Some(window) = self.windows.get_mut(&(kind, target)) {
-                        window.after = None;
+                        window.last_key = None;
                     }
                 }
             }
@@ -136,20 +137,20 @@ impl Replays {
         if capacity == 0 || self.must_wait(kind, target) {
             return capacity.max(1);
         }
-        let after = self.windows.get(&(kind, target)).and_then(|window| window.after.as_ref());
+        let after = self.windows.get(&(kind, target)).and_then(|window| window.last_key.as_ref());
         let batch = queue(kind, ctx.shared).lock().batch(target, after, capacity);
-        let (found, mut loading) = (batch.len(), 0);
+        let (found, mut loading_bytes) = (batch.len(), 0);
         for Hint { key, version, inherited } in batch {
-            if self.must_wait(kind, target) || loading > REPLAY_BYTES_IN_FLIGHT {
+            if self.must_wait(kind, target) || loading_bytes > REPLAY_BYTES_IN_FLIGHT {
                 break;
             }
             let window = self.windows.entry((kind, target)).or_default();
-            window.after = Some(key.clone());
+            window.last_key = Some(key.clone());
             if window.keys.insert(key.clone()) {
                 let missed = MissedWrite { kind, target, key, version, inherited };
                 let on_disk = ctx.shared.store.version_on_disk(ctx.cluster_time(), &missed.key);
                 match on_disk.filter(|_| ctx.load(&missed.key, Waiter::Replay(missed.clone()))) {
-                    Some((_, bytes)) => loading += bytes,
+                    Some((_, bytes)) => loading_bytes += bytes,
                     None => self.replay(ctx, missed, None),
                 }
             }
@@ -182,10 +183,10 @@ impl Replays {
             ItemLookup::Found((entry, _)) => Some(entry),
             ItemLookup::Absent => None,
             ItemLookup::Declined if from_disk.is_some() => from_disk.cloned(),
-            // The disk is late.
+            // The value is on disk and could not be loaded in time, so a later round retries.
             ItemLookup::Declined => return self.end(ctx, &missed, false),
         };
-        // These bytes count in both cases: a confirmation also sends the value to all replicas.
+        // Charge the bytes even if a confirmation follows instead, because that sends the value too.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
         self.windows.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
         let promised = ctx.shared.store.promised(partition);
@@ -198,10 +199,10 @@ impl Replays {
                 missed.version = entry.version;
                 entry
             }
-            // The entry is gone here, so the usual message is a tombstone over all older versions. That is unsafe in a
-            // later term, and from a node that has given its copy away, because others may hold the entry. A hint from
-            // an earlier run of this node is no proof either: if no other replica has the write, the value before it is
-            // current. A confirmation finds out.
+            // The entry is gone here, so the target normally gets a tombstone over all older versions. The leader must
+            // decide instead in a later term, or if this node has given its copy away: others may hold the entry. It
+            // must also decide on a hint `inherited` from an earlier run of this node, because that write may have
+            // reached no replica, and then the value before it is still current.
             (None, ReplayKind::Hint) if missed.inherited || !is_mine || promised > missed.version.ballot => {
                 return self.confirm(missed);
             }
@@ -231,7 +232,7 @@ impl Replays {
         }
     }
 
-    /// Sends an entry to the leader of `promised`, which is a later ballot than the entry's.
+    /// Offers an entry to the leader of `promised`, which is a later ballot than the entry's.
     fn offer(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, entry: Entry, promised: Ballot) {
         let holder = promised.holder().filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
         match holder {
@@ -241,7 +242,6 @@ impl Replays {
         }
     }
 
-    /// Queues a confirmation, in which the key's leader brings all replicas to the same version.
     fn confirm(&mut self, missed: MissedWrite) {
         self.to_confirm.push_back(missed);
     }
@@ -260,9 +260,8 @@ impl Replays {
         let window = self.windows.entry((kind, target)).or_default();
         window.bytes = window.bytes.saturating_sub(bytes);
         self.on_acknowledgement(ctx, missed, reply);
-        let is_half_free = self
-            .windows
-            .get(&(kind, target))
+        let window = self.windows.get(&(kind, target));
+        let is_half_free = window
             .is_some_and(|window| window.bytes < REPLAY_BYTES_IN_FLIGHT / 2 && window.keys.len() < HINTS_IN_FLIGHT / 2);
         if kind == ReplayKind::Hint && is_answered && is_half_free && ctx.shared.is_usable(ctx.topology, target) {
             self.replay_to(ctx, kind, target);
@@ -273,7 +272,7 @@ impl Replays {
         let Some(Reply::Replicate(ack)) = reply else { return self.end(ctx, &missed, false) };
         let partition = missed.key.partition();
         match ack {
-            // The leader of a later term took the entry. That may be the target itself.
+            // An offer was accepted, so the confirmation follows. The later leader may be the target itself.
             Acknowledgement::Held { .. } if ctx.shared.store.promised(partition) > missed.version.ballot => {
                 self.confirm(missed);
             }
@@ -298,7 +297,7 @@ impl Replays {
         }
     }
 
-    /// Removes an entry from the window. It is retried unless `is_settled`.
+    /// Removes a replay from the window. With `is_settled` it leaves the queue too; otherwise it is retried later.
     fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, is_settled: bool) {
         if is_settled {
             queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
@@ -309,9 +308,9 @@ impl Replays {
     }
 }
 
-/// Returns the tombstone that replaces a value that this replica no longer has, because it was evicted, expired,
-/// flushed or moved. It removes anything older than `version`. Its stamp is one lower than the entry's: replicas with
-/// the entry itself must still differ, or two replicas would agree on a version that one of them lacks.
+/// Returns a tombstone that removes anything older than `version`, for an entry that was evicted, expired, flushed or
+/// moved away here. Its stamp (the clock part of a version) is one lower. With the same version, a replica that holds
+/// the tombstone would seem to agree with one that holds the real entry.
 fn covering_tombstone(version: Version) -> Entry {
     let before = Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version };
     Entry { version: before, body: Body::Tombstone }

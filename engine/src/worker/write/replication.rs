@@ -1,8 +1,12 @@
 //! Replicates a write from the leader to the other replicas, and counts their acknowledgements.
 //!
-//! Silent and failed replicas get a hint at once. While a member moves, the write must reach its level both before and
-//! after the move. The ring may change during a step, so the topology is checked after the entry was stored, not
-//! before. A new replica that copied the partition in between gets the write when it is resent with the new topology.
+//! The message carries a *fence*: the ballot that numbers the leader's term. A replica that knows a higher ballot
+//! answers `Fenced`, so a replaced leader cannot reach a quorum. For a replica that does not acknowledge, the leader
+//! keeps a *hint*: a note to send it the key later.
+//!
+//! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The ring is
+//! checked after the entry was stored. If it is unchanged, a replica that joins later will copy the entry. Otherwise
+//! one may have copied the partition too early, so the write is resent with the new ring.
 
 use std::time::Duration;
 
@@ -33,7 +37,6 @@ const RESEND_AFTER: Duration = Duration::from_millis(15);
 /// alone is worth little if this node is about to drop its copy.
 const RESENDS_MAX: u8 = 60;
 
-/// The state of a write that is being replicated.
 #[derive(Clone, Debug)]
 pub(crate) struct Replication {
     quorum: Quorum,
@@ -50,14 +53,11 @@ pub(crate) struct Replication {
     outdated: bool,
     /// A replica has promised a later term and has no hint yet.
     fenced: bool,
-    /// How often the write was sent again.
     resends: u8,
 }
 
 impl Replication {
-    /// A change that nobody has acknowledged yet.
     fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, entry: Option<Entry>) -> Self {
-        let (changed, answered, outdated, fenced, resends) = (true, false, false, false, 0);
         Self {
             quorum,
             fence,
@@ -65,11 +65,11 @@ impl Replication {
             entry,
             touched: None,
             newest_at: None,
-            changed,
-            answered,
-            outdated,
-            fenced,
-            resends,
+            changed: true,
+            answered: false,
+            outdated: false,
+            fenced: false,
+            resends: 0,
         }
     }
 
@@ -80,7 +80,6 @@ impl Replication {
 }
 
 impl Leader {
-    /// Sends an ordered write to the other replicas.
     pub(super) fn replicate_change(
         &mut self,
         ctx: &mut Context<'_>,
@@ -93,8 +92,7 @@ impl Leader {
         self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));
     }
 
-    /// Has the other replicas confirm the term of a write that has changed nothing, and restores their copies of the
-    /// key's entry.
+    /// Has the other replicas confirm the term of a write that changed nothing, and restores their copies of the entry.
     pub(super) fn confirm(
         &mut self,
         ctx: &mut Context<'_>,
@@ -120,22 +118,15 @@ impl Leader {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_replication(
-            ctx,
-            id,
-            Replication { answered, ..Replication::new(quorum, None, outcome, Some(entry)) },
-        );
+        let replication = Replication::new(quorum, None, outcome, Some(entry));
+        self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
-    /// Sends a touch without its value.
     pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, from: Version, to: Version) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let touched = Some(Box::new((from, to)));
-        self.send_replication(
-            ctx,
-            id,
-            Replication { touched, ..Replication::new(quorum, Some(to.ballot), MutationOutcome::Touched, None) },
-        );
+        let replication = Replication::new(quorum, Some(to.ballot), MutationOutcome::Touched, None);
+        self.send_replication(ctx, id, Replication { touched, ..replication });
     }
 
     fn quorum(&self, ctx: &Context<'_>, id: OpId) -> Option<Quorum> {
@@ -160,7 +151,7 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Sends the write to all other replicas of this view. This node may no longer be a replica.
+    /// Sends the write to all other replicas in the current topology. This node may no longer be a replica.
     fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let key = write.request.key.clone();
@@ -169,7 +160,6 @@ impl Leader {
         if let Some(me) = me {
             replication.quorum.yes(me, true);
         }
-        // The entry was stored before this check. If the placement is still the same, a new replica copies the entry.
         replication.outdated = !ctx.shared.is_current(ctx.topology);
         let (replicas, answered, outdated) =
             (replication.quorum.replicas(), replication.answered, replication.outdated);
@@ -203,14 +193,15 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Gives silent and failed replicas a hint. A doubted replica is only sent the write if the quorum needs it.
+    /// Handles replicas that are no first choice. One that may still answer gets the write if the quorum needs it. All
+    /// others get a hint at once.
     fn replicate_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
-        let (doubted, lost): (Slots, Slots) =
+        let (may_answer, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
         for slot in lost {
             self.on_replicate_lost(ctx, id, slot);
         }
-        for slot in doubted {
+        for slot in may_answer {
             if self.is_dispensable(id, slot) {
                 self.on_replicate_lost(ctx, id, slot);
             } else {
@@ -249,12 +240,11 @@ impl Leader {
                 replication.outdated = true;
                 let retry_at = ctx.mono().after(RESEND_AFTER);
                 let retry_at = if replication.answered { retry_at } else { retry_at.min(write.deadline) };
-                self.writes.set_timer(retry_at, id, ctx);
-                return;
+                return self.writes.set_timer(retry_at, id, ctx);
             }
             Acknowledgement::Refused(_) => return self.on_replicate_lost(ctx, id, from),
             Acknowledgement::Fenced(ballot) => {
-                // The lead ends by itself: from now on the store refuses its ballot.
+                // Raising the promised ballot ends this node's term: its own store refuses the old ballot from now on.
                 replication.quorum.no(from);
                 replication.fenced = true;
                 ctx.shared.store.raise_promised(partition, ballot);
@@ -296,8 +286,9 @@ impl Leader {
                 QuorumState::Reached => WriteReply::Done(outcome.clone()),
                 _ => {
                     let holder = ctx.shared.store.promised(partition).holder();
-                    let deposed = holder.filter(|slot| Some(*slot) != ctx.topology.me());
-                    match deposed {
+                    let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
+                    // If another node leads now, a write that changed nothing or is repeatable can be retried there.
+                    match new_leader {
                         Some(slot) if !*changed => WriteReply::Redirect(slot),
                         Some(slot) if is_idempotent(&write.request.mutation) => WriteReply::Deposed(slot),
                         _ => in_doubt(quorum),
@@ -333,8 +324,8 @@ impl Leader {
         if let Some(version) = replication.version() {
             let Replication { quorum, fenced, .. } = replication;
             // Lost replicas have a hint already. A second one would take disk space.
-            let has_none = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
-            for slot in quorum.replicas().into_iter().filter(has_none) {
+            let needs_hint = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
+            for slot in quorum.replicas().into_iter().filter(needs_hint) {
                 ctx.shared.repair.keep_hint(slot, &write.request.key, version);
             }
         }
@@ -353,7 +344,6 @@ impl Leader {
     }
 }
 
-/// Returns the quorum that a write needs in this topology.
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
     let (layout, partition) = (topology.layout()?, request.key.partition());
     Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))

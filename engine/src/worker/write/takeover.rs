@@ -1,7 +1,9 @@
 //! Takeover: this node becomes the leader of a partition, with a new ballot that a majority of the replicas promises.
 //!
-//! This is the prepare phase of Paxos. After a majority has promised ballot b, no write with a lower ballot can reach a
-//! majority. Every acknowledged write is on a majority, so the new leader finds it on any majority that it queries.
+//! This is the prepare phase of Paxos. A *ballot*, made of a round and a node number, numbers a leader's *term*. A
+//! replica that *promises* ballot b refuses lower ones, so once a majority has promised b, no write of an earlier term
+//! can be acknowledged. Every acknowledged write is on a majority, so the new leader finds it on any majority that it
+//! queries.
 //!
 //! A promise carries a digest of the partition and not its entries, because a crash hands over thousands of partitions
 //! and most of their keys are never written again. Instead, the leader looks a key up on a majority before it first
@@ -30,7 +32,6 @@ pub(crate) fn round_at(now: UnixMillis) -> u64 {
     now.0.saturating_sub(STAMP_EPOCH_UNIX_MS)
 }
 
-/// A takeover in flight, with the promises so far and the writes that wait for it.
 #[derive(Debug)]
 pub(crate) struct Takeover {
     ballot: Ballot,
@@ -73,8 +74,8 @@ impl Leader {
         let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
         quorum.yes(me, true);
         let others: Vec<Slot> = quorum.replicas().into_iter().filter(|slot| *slot != me).collect();
-        self.takeovers
-            .insert(partition, Takeover { ballot, digest, digests_match: true, quorum, waiting: vec![waiting] });
+        let takeover = Takeover { ballot, digest, digests_match: true, quorum, waiting: vec![waiting] };
+        self.takeovers.insert(partition, takeover);
         ctx.timers.insert(ctx.mono().after(TAKEOVER_TIMEOUT), Timer::Takeover(partition, ballot));
         for slot in others {
             let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
@@ -123,16 +124,16 @@ impl Leader {
     fn check_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.get(&partition) else { return };
         let verdict = takeover.quorum.state();
-        let outbid = ctx.shared.store.promised(partition) != takeover.ballot;
+        let is_outbid = ctx.shared.store.promised(partition) != takeover.ballot;
         match verdict {
-            QuorumState::Pending if !outbid => {}
-            QuorumState::Reached if !outbid => {
+            QuorumState::Pending if !is_outbid => {}
+            QuorumState::Reached if !is_outbid => {
                 let term = Term { ballot: takeover.ballot, digests_match: takeover.digests_match };
                 ctx.shared.roles.set_term(partition, term);
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
-            QuorumState::Impossible if !outbid && lacks_majority(ctx, partition) => {
+            QuorumState::Impossible if !is_outbid && lacks_majority(ctx, partition) => {
                 self.abandon_takeover(ctx, partition)
             }
             _ => self.end_takeover(ctx, partition, backoff(ctx)),
@@ -151,7 +152,6 @@ impl Leader {
         }
     }
 
-    /// Closes a takeover. The waiting writes resume after `wait`.
     fn end_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition, wait: Duration) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
@@ -171,8 +171,7 @@ impl Leader {
     }
 }
 
-/// Returns the delay before the next takeover. It differs from node to node, so that two nodes do not outbid each other
-/// for ever.
+/// Returns the delay before the next takeover. It differs by node, so that two nodes do not outbid each other for ever.
 fn backoff(ctx: &Context<'_>) -> Duration {
     let name = ctx.shared.settings().name.as_str();
     let jitter = memring_protocol::key::Token::of(name.as_bytes()).0 % 20;

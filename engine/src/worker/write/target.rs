@@ -1,8 +1,8 @@
 //! Chooses the replica that a coordinator sends a write to.
 //!
-//! A leader stays leader until it fails, even if a replica before it in the preference list returns: moving the term
-//! would put writes in flight in doubt on a healthy cluster. Coordinators learn the leader from the ballots that they
-//! have promised, or from a redirect.
+//! That is the partition's *leader*, the replica that orders its writes. It stays leader until it fails, even if a
+//! preferred replica returns, because a change leaves the outcome of writes in flight unknown. A replica knows the
+//! leader as the holder of the highest ballot (term number) that it has promised; other nodes learn it from redirects.
 //!
 //! At level one, all nodes also send a key's writes to one replica, because two replicas would order sets of the same
 //! millisecond arbitrarily. Reads query that replica if this node has no copy, so a client reads what it wrote. A
@@ -20,15 +20,15 @@ impl<P> Writes<P> {
         let (layout, partition) = (ctx.topology.layout()?, write.key.partition());
         let replicas = layout.replicas(partition);
         let usable = |slot: Slot| ctx.shared.is_usable(ctx.topology, slot) && !write.tried.contains(&slot);
-        let mine = ctx.topology.me().is_some_and(|me| replicas.contains(&me));
-        let holder = if mine {
+        let is_replica = ctx.topology.me().is_some_and(|me| replicas.contains(&me));
+        let holder = if is_replica {
             ctx.shared.store.promised(partition).holder()
         } else {
             ctx.shared.roles.writer(partition).map(|writer| writer.slot)
         };
         let holder = holder.filter(|slot| replicas.contains(slot));
-        // Only writes that need no term avoid a slow replica. Moving a term puts writes in flight in doubt, and nodes
-        // disagree about which peers are slow: two replicas would begin a term at once.
+        // Only writes at level one avoid a slow replica. Others would force a change of leader, and since nodes
+        // disagree about which peers are slow, two replicas would take over at once.
         let is_avoided = |slot: &Slot| is_unordered(write) && ctx.shared.is_slow(ctx.topology, *slot);
         if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
             return Some((slot, false));
