@@ -1,7 +1,7 @@
 //! Batches read queries: those to the same peer with the same options share a message.
 //!
-//! A step sends its queries when it ends. A caller that runs many commands at once holds them back until the last one
-//! ([`Worker::hold_queries`]), so that each peer gets one message.
+//! Queries are sent when the worker has processed its current input (a *step*). A caller that runs many commands at
+//! once holds them back until the last one (`Worker::hold_queries`), so that each peer gets one message.
 
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
@@ -25,7 +25,6 @@ struct QueryBatch {
     read_ids: KeyReadIds,
 }
 
-/// The read queries that have not been sent yet.
 #[derive(Debug)]
 pub(crate) struct QueryBatches {
     batches: Vec<QueryBatch>,
@@ -77,12 +76,10 @@ impl QueryBatches {
 }
 
 impl<M> Reads<M> {
-    /// Starts or stops holding queries back.
     pub(crate) fn hold_queries(&mut self, held: bool) {
         self.queries.held = held;
     }
 
-    /// Whether queries must be sent at the end of this step.
     pub(crate) fn are_queries_due(&self) -> bool {
         self.queries.are_due()
     }

@@ -2,7 +2,7 @@
 //! copies at once, and is sent if the other replicas confirm that they hold the same versions.
 //!
 //! A replica confirms a hundred keys with one short message. This node keeps only each key's offset in that message,
-//! and the key's token travels along, so that a key is hashed once in the cluster. Reading digests key by key took
+//! and the key's hash travels along, so that a key is hashed once in the cluster. Reading versions key by key took
 //! twice the instructions and thirty times the allocations. If a replica differs, refuses or is slow, the get falls
 //! back to reading each key separately, which resolves differences.
 
@@ -34,11 +34,12 @@ const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub(crate) struct ComparedGet {
     ticket: Ticket,
     with_cas: bool,
+    /// The encoded reply: a `VALUE` line and the value for each hit.
     blocks: BytesMut,
     /// All keys, one after the other.
     keys: Bytes,
     rows: Vec<ComparedKey>,
-    /// Messages without an answer so far.
+    /// The number of compare requests without a reply so far.
     waiting: usize,
 }
 
@@ -48,7 +49,6 @@ impl ComparedGet {
     }
 }
 
-/// One key of a get.
 #[derive(Clone, Copy, Debug)]
 struct ComparedKey {
     key_len: u8,
@@ -95,8 +95,8 @@ impl<M> Reads<M> {
         let waiting = batches.len();
         let id = self.comparisons.insert(ComparedGet { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
-        for (slot, holdings) in batches {
-            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions: holdings };
+        for (slot, versions) in batches {
+            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions };
             if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
                 self.fall_back(ctx, id);
                 break;
@@ -134,7 +134,6 @@ impl<M> Reads<M> {
         ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 
-    /// Drops the reply and reads every key by itself.
     pub(crate) fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
@@ -199,7 +198,7 @@ impl LocalReader<'_, '_> {
         if needed < 2 || !self.shared.roles.is_synced(key.partition()) {
             return false;
         }
-        let Some((version, found)) = self.put_block(key) else { return false };
+        let Some((version, found)) = self.append_value(key) else { return false };
         if !self.add_to_batches(replicas, me, needed - 1, (key, version)) {
             return false;
         }
@@ -208,9 +207,8 @@ impl LocalReader<'_, '_> {
         true
     }
 
-    /// Appends the value to the reply, and returns the version held and the value's length; `None` if the value is too
-    /// large to copy.
-    fn put_block(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
+    /// Returns the local version and the value's length; `None` if the value is too large to copy, or on disk.
+    fn append_value(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
         let Self { blocks, with_cas, .. } = self;
         let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster_time(), key, true, |item| {
             let value_len = item.value_len();
@@ -229,7 +227,7 @@ impl LocalReader<'_, '_> {
 
     /// Adds a key to the requests for `count` other replicas. Replicas that already get a request come first, which
     /// keeps the number of messages low. Returns false if too few are usable.
-    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, holding: KeyVersion<'_>) -> bool {
+    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, key_version: KeyVersion<'_>) -> bool {
         let is_queried = |queried: &CompareBatches, slot| queried.iter().any(|(queried, _)| *queried == slot);
         let others = replicas.iter().copied().filter(|slot| *slot != me);
         let (queried, mut new): (Slots, Slots) = others.partition(|slot| is_queried(&self.batches, *slot));
@@ -238,7 +236,8 @@ impl LocalReader<'_, '_> {
         }
         let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.ctx.topology, *slot));
         let mut chosen: Slots = queried.into_iter().chain(usable).take(count).collect();
-        if let (key, None) = holding
+        // If this node may have evicted the key, ask the leader: another replica might lack it too and confirm a miss.
+        if let (key, None) = key_version
             && let Some(leader) = preferred_leader(self.shared, self.ctx.topology, key.partition())
             && leader != me
             && replicas.contains(&leader)
@@ -249,10 +248,10 @@ impl LocalReader<'_, '_> {
         }
         for slot in &chosen {
             let message = self.batches.iter_mut().rev().find(|(queried, _)| queried == slot);
-            if !message.is_some_and(|(_, holdings)| holdings.push(self.at, holding)) {
-                let mut holdings = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
-                holdings.push(self.at, holding);
-                self.batches.push((*slot, holdings));
+            if !message.is_some_and(|(_, versions)| versions.push(self.at, key_version)) {
+                let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
+                versions.push(self.at, key_version);
+                self.batches.push((*slot, versions));
             }
         }
         chosen.len() == count

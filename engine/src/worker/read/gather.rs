@@ -1,5 +1,9 @@
-//! Reads each key of a client's request from its replicas. A *gather* is the operation that collects the results of one
-//! request.
+//! Reads each key of a client's request from its replicas. A *gather* collects the results of one request.
+//!
+//! For each key a `ReadOp` decides which replica to query next and what the answers mean; this file orders the
+//! candidates and runs the queries. A key ends with a result, as *unmet* if too few replicas answer, or needs the
+//! partition's leader to *confirm* the newest version because the replicas differ. To *hedge* is to query one more
+//! replica when a read is slow. A read is `noticed` if it counts as an access of the item.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::{Key, Partition};
@@ -20,13 +24,11 @@ use crate::state::{Counters, Shared, Topology};
 use crate::store::MissReason;
 use crate::worker::runtime::purpose::KeyReadId;
 
-/// The time of an event that must not happen.
 pub(super) const NEVER: Mono = Mono(u64::MAX);
 
 /// A key's live item, if any, with its access state on the replica that answered.
 pub(crate) type ReadHit = Option<(Item, AccessInfo)>;
 
-/// A client's read request in flight, with the results so far.
 #[derive(Debug)]
 pub(crate) struct Gather<M> {
     pub(super) shape: ReplyShape<M>,
@@ -46,7 +48,6 @@ pub(crate) struct Gather<M> {
 /// The keys of a gather. Most have one key, which needs no allocation.
 pub(crate) type KeyReads = SmallVec<[KeyRead; 1]>;
 
-/// One key of a gather.
 #[derive(Debug)]
 pub(crate) struct KeyRead {
     pub(super) key: Key,
@@ -57,7 +58,7 @@ pub(crate) struct KeyRead {
 
 #[derive(Debug)]
 pub(crate) enum KeyReadState {
-    /// This node's own copy comes from disk.
+    /// Waiting for this node's value to be read from disk.
     Loading,
     Querying(ReadOp),
     /// The replicas differ, and the leader is making them agree. Holds the cas token and the access state of the newest
@@ -68,7 +69,6 @@ pub(crate) enum KeyReadState {
     Done(ReadHit),
 }
 
-/// The next step for a key.
 pub(super) enum NextStep {
     Wait,
     Done,
@@ -126,7 +126,6 @@ impl KeyReader<'_> {
         self.advance(read_id, read)
     }
 
-    /// Reads this node's own copy.
     fn fetch(&self, key: &Key) -> ReadHit {
         match self.from_disk {
             Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
@@ -229,12 +228,12 @@ impl KeyReader<'_> {
         if is_leave { op.with_successors(next) } else { op }
     }
 
-    /// Returns a key's replicas, best first: this node, then usable ones with slow ones last, then doubted ones. Silent
-    /// and failed replicas are left out, so that no read waits for them.
+    /// Returns a key's replicas, best first: this node, then healthy ones with slow ones last, then those that may
+    /// still answer. Silent and failed replicas are left out, so that no read waits for them.
     fn candidates(&self, replicas: &[Slot]) -> Slots {
         let mut candidates = Slots::from_slice(replicas);
-        if let Some(mine) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
-            for at in (0..mine).rev() {
+        if let Some(own_index) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
+            for at in (0..own_index).rev() {
                 candidates.swap(at, at + 1);
             }
         }
@@ -242,10 +241,10 @@ impl KeyReader<'_> {
         let all_usable = candidates.iter().all(|slot| self.shared.is_usable(topology, *slot));
         if topology.has_far() || !all_usable || !self.shared.peers.none_is_slow() {
             candidates.sort_by_key(|slot| {
-                let mine = Some(*slot) == topology.me();
+                let is_me = Some(*slot) == topology.me();
                 let usable = self.shared.is_usable(topology, *slot);
                 let slow = self.shared.is_slow(topology, *slot);
-                (!mine, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
+                (!is_me, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
             });
         }
         if !all_usable {
@@ -255,8 +254,8 @@ impl KeyReader<'_> {
     }
 }
 
-/// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is proven
-/// even if it is the last one, while two other replicas that lack the key would agree on a miss.
+/// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is known
+/// to be current even if it is the last one, while two other replicas that lack the key would agree on a miss.
 #[cold]
 pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
     let leader = shared.store.leader_after_eviction(partition)?;
@@ -264,7 +263,6 @@ pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: 
 }
 
 impl KeyRead {
-    /// Creates the read of a key, not started yet.
     pub(crate) fn of(key: Key) -> Self {
         Self { key, hedge_at: NEVER, state: KeyReadState::Written }
     }

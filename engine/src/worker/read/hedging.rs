@@ -56,7 +56,6 @@ impl Hedging {
         self.earned = earned.min(SAVED_HEDGES_MAX * READS_PER_HEDGE);
     }
 
-    /// Updates the latency estimate with a finished read.
     #[inline]
     pub(super) fn on_ended(&mut self, took: Duration) {
         let took = (took.as_micros() as u64) << FRACTION_BITS;
@@ -66,7 +65,6 @@ impl Hedging {
         self.after = after.clamp(bounds[0], bounds[1]);
     }
 
-    /// Takes one hedge, if there is one.
     pub(super) fn spend(&mut self) -> bool {
         let left = self.earned.checked_sub(READS_PER_HEDGE);
         self.earned = left.unwrap_or(self.earned);

@@ -1,8 +1,9 @@
-//! Coordinates client reads: one operation for each request, however many keys it has, and one message for each peer.
+//! Coordinates client reads: one operation, a *gather*, for each request, and one message for each peer.
 //!
-//! The local copy answers at once, and `batches` groups the queries to other replicas. `cluster::read` decides what a
-//! key's answers mean. If replicas differ, the reader does not write back: the key's leader resolves the difference
-//! with a confirmation. So copies change in only one way, fenced by the leader's ballot.
+//! A key is read from as many replicas as its level needs, and is *unmet* if too few answer. A slow read is *hedged*:
+//! it queries one more replica. If the replicas differ, the key is *disputed*, and the partition's leader *confirms*
+//! it: it brings the newest version to a majority and returns it. Readers never write back, so copies change in only
+//! one way. A read is `noticed` if it counts as an access of the item, which an export's does not.
 
 mod batches;
 mod compare;
@@ -44,10 +45,10 @@ use crate::store::PREFETCH_KEYS_MAX;
 /// A read that too few replicas have answered after this time is unmet.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// One request reads so many bytes from this node's disks, or an eighth of the memory limit: it holds them until it is answered.
+/// A request may load this many bytes from local disks, or an eighth of the memory limit if that is more. There is a
+/// limit because the values stay in memory until the request is answered.
 const LOADED_BYTES_MIN: usize = 64 << 20;
 
-/// The kind of response that a read produces.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyShape<M> {
     /// `get` and `gets`, or `gat` and `gats` if `touching` is set.
@@ -67,7 +68,6 @@ pub(crate) struct DisputedRead {
 /// The result of a meta command's read; `Err` when too few replicas could answer.
 pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ()>);
 
-/// The reads that a thread coordinates.
 #[derive(Debug)]
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
@@ -92,12 +92,10 @@ impl<M> Reads<M> {
         }
     }
 
-    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.gathers.len() + self.comparisons.len()
     }
 
-    /// Returns the kind of response that a gather produces.
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
     }
@@ -116,7 +114,6 @@ impl<M> Reads<M> {
         }
     }
 
-    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Gather(id) => self.gathers.on_timer_fired(id),
@@ -125,7 +122,6 @@ impl<M> Reads<M> {
         }
     }
 
-    /// Starts a `get` or `gets`.
     pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
         if self.start_comparing(ctx, ticket, keys, with_cas) {
             return;
@@ -168,8 +164,8 @@ impl<M> Reads<M> {
             }
             match reader.begin(read_id, read, level, counters) {
                 NextStep::Wait => {}
-                // While a key moves away from its only replica, that replica has answered. Its leader knows whether it
-                // still is one.
+                // The local copy alone can cause this, if the key is moving away from this node, its only replica. The
+                // leader knows whether the move has ended.
                 NextStep::Confirm => disputed.push(read_id),
                 NextStep::Done => gather.waiting -= 1,
                 NextStep::Unmet => {
@@ -248,8 +244,7 @@ impl<M> Reads<M> {
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         let KeyReadState::Querying(op) = &mut read.state else { return };
         if result == ReadResult::Later {
-            // The replica deferred this key because other values filled the reply, or this one is on disk. It is not
-            // slow.
+            // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let options = ReadOptions { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
@@ -296,8 +291,8 @@ impl<M> Reads<M> {
         };
         let result = match outcome {
             Some(MutationOutcome::Item(fetched)) => {
-                // The replicas have counted this read before the leader looked. A copy without the value had not been
-                // read.
+                // Report the access state from before this read, which the replicas have already counted. If the leader
+                // returned another value than the one found then, treat it as never fetched.
                 let seen = match before {
                     Some((cas, seen)) if cas == fetched.item.cas => seen,
                     _ => AccessInfo { fetched: false, ..fetched.access },
@@ -310,7 +305,7 @@ impl<M> Reads<M> {
         self.set_result(ctx, read_id, result);
     }
 
-    /// The result of a key that a write has read; `Err` when too few replicas could answer.
+    /// Sets the result of a key that was read through the leader; `Err` when too few replicas could answer.
     pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ()>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
@@ -322,7 +317,7 @@ impl<M> Reads<M> {
         self.end_read(ctx, read_id.gather, is_unmet);
     }
 
-    /// One key has its result, or is unmet. After the last key the client gets its answer.
+    /// Counts one key as finished, and answers the client after the last key.
     fn end_read(&mut self, ctx: &mut Context<'_>, id: OpId, is_unmet: bool) {
         let Some(gather) = self.gathers.get_mut(id) else { return };
         gather.waiting -= 1;

@@ -1,4 +1,6 @@
 //! Resumes reads that wait: when their timer fires, a large reply makes progress, or a disk read finishes.
+//!
+//! A *gather* holds the keys of one request. To *hedge* a slow key is to query one more replica than it needs.
 
 use std::time::Duration;
 
@@ -21,8 +23,7 @@ impl<M> Reads<M> {
         if now >= gather.deadline {
             gather.unmet = true;
             counters.reads_unmet.add(gather.waiting as u64);
-            self.finish_gather(ctx, id);
-            return;
+            return self.finish_gather(ctx, id);
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
         let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
