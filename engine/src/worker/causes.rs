@@ -26,8 +26,7 @@ pub enum Cause {
 pub type Causes = SmallVec<[Cause; 2]>;
 
 impl Worker {
-    /// Returns the requests that wait for the call `id`. Empty if none does any more, or if the call is background
-    /// work.
+    /// Returns the requests that wait for the call `id`. Empty if none does any more, or for background work.
     pub fn causes(&self, id: RequestId) -> Causes {
         let commands = &self.dispatcher.commands;
         let found = match self.calls.purpose(id) {

@@ -1,8 +1,7 @@
-//! Routes replies, timers and disk reads to a worker's operations, and their results to the operations that wait for
-//! them.
+//! Routes replies, timers and disk reads to a worker's operations, and their results to those that wait for them.
 //!
-//! An operation never calls its parent. It returns its result or queues it, and the dispatcher passes it on before the
-//! step ends.
+//! An operation never calls the one that waits for it. It queues its result, and the dispatcher passes that on before
+//! the worker takes its next input. `Mutation::Confirm` has a key's leader bring the replicas to the newest version.
 
 use std::time::Duration;
 
@@ -30,7 +29,6 @@ use crate::store::{DiskRead, LoadOutcome};
 /// A read queries one more replica when the transfer of its large value has stalled for this long.
 const HEDGE_STALLED_AFTER: Duration = Duration::from_millis(500);
 
-/// Owns all operations that a worker has in flight.
 pub(super) struct Dispatcher {
     pub(super) commands: Commands,
     pub(super) replays: Replays,
@@ -54,14 +52,11 @@ impl Dispatcher {
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
                 commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
-                let (who, deadline) = (Requester::Read(disputed.read_id), Some(disputed.deadline));
-                commands.start_write(ctx, disputed.target, Mutation::Confirm, who, deadline);
+                let (requester, deadline) = (Requester::Read(disputed.read_id), Some(disputed.deadline));
+                commands.start_write(ctx, disputed.target, Mutation::Confirm, requester, deadline);
             } else if let Some(missed) = replays.to_confirm.pop_front() {
-                let (target, who) = (
-                    WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) },
-                    Requester::Replay(Box::new(missed)),
-                );
-                commands.start_write(ctx, target, Mutation::Confirm, who, None);
+                let target = WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) };
+                commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
             } else if commands.reads.are_queries_due() {
                 commands.reads.send_queries(ctx);
             } else {
@@ -82,8 +77,7 @@ impl Dispatcher {
         {
             return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
         }
-        // A write cannot use another replica instead. If the disk is late, it treats the item as evicted rather than
-        // fail.
+        // After a timeout, a read can use another replica. A write cannot, so it treats the item as evicted.
         let stays_on_disk = matches!(loaded, LoadOutcome::TimedOut)
             && !waiters.iter().any(|waiter| matches!(waiter, Waiter::LeaderWrite(_)));
         if !stays_on_disk {
@@ -98,7 +92,8 @@ impl Dispatcher {
         }
     }
 
-    /// Whether a value is read for an export, an import or a replay. It then bypasses memory, where it would evict what clients use.
+    /// Whether a value is read for an export, import or replay. It then bypasses memory, so as to evict no client's
+    /// item.
     fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
             Waiter::Read(read_id) => !self.commands.reads.is_noticed(*read_id),
@@ -119,7 +114,6 @@ impl Dispatcher {
         }
     }
 
-    /// Runs the timers that are due.
     pub(super) fn run_timers(&mut self, ctx: &mut Context<'_>) {
         while let Some((_, timer)) =
             ctx.timers.pop_due(ctx.now.mono, |at, timer| self.commands.is_timer_live(timer, at))
@@ -201,9 +195,7 @@ impl Dispatcher {
     pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
-                read_ids
-                    .into_iter()
-                    .for_each(|read_id| self.commands.reads.on_progress(ctx, read_id, HEDGE_STALLED_AFTER));
+                read_ids.into_iter().for_each(|id| self.commands.reads.on_progress(ctx, id, HEDGE_STALLED_AFTER));
             }
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),

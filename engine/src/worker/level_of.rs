@@ -6,8 +6,7 @@ use memring_protocol::text::{Access, Command, MetaRequest};
 use super::Worker;
 
 impl Worker {
-    /// The level that a command's answer waits for: its own, or that of its first key. `None` if the command has no
-    /// level.
+    /// The level that a command's answer waits for: its own, or that of its first key. `None` if it has no level.
     pub fn level_of(&mut self, command: &Command<'_>) -> Option<Level> {
         if let Some(level) = command.meta_request().and_then(MetaRequest::level) {
             return Some(level);

@@ -55,8 +55,7 @@ use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
-/// The state machine of one worker thread. Each input is processed in one *step*, which appends its effects to a
-/// vector.
+/// The state machine of one worker thread. It processes each input in one *step*, which appends effects to a vector.
 pub struct Worker {
     shared: Arc<Shared>,
     /// This worker's counters. No other thread writes to them.
@@ -72,8 +71,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Creates the worker with this number, which must be unique in the process. Worker 0 also replays hints and
-    /// repairs.
+    /// Creates a worker with a number that is unique in the process. Worker 0 also replays hints and repairs.
     pub fn new(shared: Arc<Shared>, number: u16) -> Self {
         let mut timers = Timers::new();
         if number == 0 {
@@ -114,23 +112,13 @@ impl Worker {
             self.shared.note_pause();
         }
         let before = effects.len();
-        let Self {
-            shared,
-            counters,
-            namespace_reads,
-            topology: view,
-            number: worker,
-            timers,
-            calls,
-            loads,
-            dispatcher: machine,
-        } = self;
-        let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
+        let Self { shared, counters, namespace_reads, topology, number, timers, calls, loads, dispatcher } = self;
+        let topology = topology.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = CommandCounters { shared, counters, namespace_reads };
-        let worker = *worker;
+        let worker = *number;
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
-        step(machine, &mut ctx);
-        machine.drain_results(&mut ctx);
+        step(dispatcher, &mut ctx);
+        dispatcher.drain_results(&mut ctx);
         ctx.emit_evictions();
         if trace::is_on() {
             self.tracer().effects(&effects[before..]);
@@ -147,7 +135,7 @@ impl Worker {
         if trace::is_on() {
             self.tracer().command(ticket, command);
         }
-        self.run_step(now, effects, |machine, ctx| machine.commands.start(ctx, ticket, command));
+        self.run_step(now, effects, |dispatcher, ctx| dispatcher.commands.start(ctx, ticket, command));
     }
 
     /// Like [`Worker::on_request`], for a command with a large value in `frame`. The node keeps the value as a part of
@@ -167,8 +155,8 @@ impl Worker {
         if trace::is_on() {
             self.tracer().command(ticket, command);
         }
-        self.run_step_with_frame(now, Some(frame), effects, |machine, ctx| {
-            machine.commands.start(ctx, ticket, command)
+        self.run_step_with_frame(now, Some(frame), effects, |dispatcher, ctx| {
+            dispatcher.commands.start(ctx, ticket, command)
         });
     }
 
@@ -183,12 +171,14 @@ impl Worker {
         removes: bool,
         effects: &mut Vec<Effect>,
     ) {
-        self.run_step(now, effects, |machine, ctx| machine.commands.refuse_value(ctx, ticket, key, removes, reason));
+        self.run_step(now, effects, |dispatcher, ctx| {
+            dispatcher.commands.refuse_value(ctx, ticket, key, removes, reason)
+        });
     }
 
     /// Resumes the operations that wait for a disk read.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
-        self.run_step(now, effects, |machine, ctx| machine.on_disk_read(ctx, read, loaded));
+        self.run_step(now, effects, |dispatcher, ctx| dispatcher.on_disk_read(ctx, read, loaded));
     }
 
     /// Runs the timers that are due.
@@ -216,8 +206,8 @@ impl Worker {
         let Command::Get { keys, with_cas } = command else { return false };
         let mut started = false;
         if keys.count() <= READ_KEYS_MAX {
-            self.run_step(now, effects, |machine, ctx| {
-                started = machine.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
+            self.run_step(now, effects, |dispatcher, ctx| {
+                started = dispatcher.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
             });
         }
         started
@@ -253,11 +243,10 @@ impl Worker {
         out: &mut BytesMut,
         on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
-        self.fast_path(now, reply_bytes_max).map_or(0, |alone| alone.answer_all(commands, hashed_key, out, on_answered))
+        self.fast_path(now, reply_bytes_max).map_or(0, |fast| fast.answer_all(commands, hashed_key, out, on_answered))
     }
 
-    /// Answers one binary request on the fast path and appends the reply to `out`. Returns `None` if it was not
-    /// started.
+    /// Answers one binary request on the fast path and appends the reply to `out`. `None` if it was not started.
     pub fn answer_binary(&mut self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.fast_path(now, usize::MAX)?.answer_binary(request, out)
     }
@@ -299,9 +288,9 @@ impl Worker {
         command: &Command<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        self.run_step(now, effects, |machine, ctx| {
+        self.run_step(now, effects, |dispatcher, ctx| {
             interleave();
-            machine.commands.start(ctx, Ticket { connection: 1, sequence: 1 }, command);
+            dispatcher.commands.start(ctx, Ticket { connection: 1, sequence: 1 }, command);
         });
     }
 
@@ -316,12 +305,11 @@ impl Worker {
     ) -> bool {
         let Self { shared, counters, namespace_reads, .. } = self;
         let tally = CommandCounters { shared, counters, namespace_reads };
-        let alone = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
-        alone.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
+        let fast = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
+        fast.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
     }
 
-    /// Counts a storage command whose data block did not match its declared length. As in memcached, it counts as a
-    /// set.
+    /// Counts a storage command whose data block did not match its declared length. It is a set, as in memcached.
     pub fn on_bad_chunk(&self) {
         self.counters.cmd_set.increment();
     }

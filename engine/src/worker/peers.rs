@@ -1,6 +1,6 @@
 //! A worker's entry points for requests and replies from peers, and for lost links.
 //!
-//! Messages with implausible stamps or ballots are rejected here, before any operation sees them.
+//! Messages with implausible timestamps or ballots (leaders' term numbers) are rejected before any operation sees them.
 
 use std::net::SocketAddr;
 
@@ -36,8 +36,8 @@ impl Worker {
             effects.push(Effect::Answer(link, refused));
             return;
         }
-        self.run_step(now, effects, |machine, ctx| match request {
-            Request::Write(write) => machine.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
+        self.run_step(now, effects, |dispatcher, ctx| match request {
+            Request::Write(write) => dispatcher.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
                 let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster_time())));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
@@ -61,19 +61,19 @@ impl Worker {
         if trace::is_on() {
             self.tracer().reply(from, id, &reply);
         }
-        self.run_step(now, effects, |machine, ctx| {
+        self.run_step(now, effects, |dispatcher, ctx| {
             if let Some(call) = ctx.calls.answered(ctx.mono(), from, id) {
                 let reply = plausible::is_plausible_reply(now.cluster, &reply).then_some(reply);
-                machine.on_answer(ctx, call, reply);
+                dispatcher.on_answer(ctx, call, reply);
             }
         });
     }
 
     /// Records that part of a large request was sent to `from`, or part of a large reply was received from it.
     pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, effects: &mut Vec<Effect>) {
-        self.run_step(now, effects, |machine, ctx| {
+        self.run_step(now, effects, |dispatcher, ctx| {
             if let Some((slot, purpose)) = ctx.calls.on_progress(ctx.mono(), from, id) {
-                machine.on_progress(ctx, slot, purpose);
+                dispatcher.on_progress(ctx, slot, purpose);
             }
         });
     }
@@ -81,9 +81,9 @@ impl Worker {
     /// Fails all open calls to `peer`, because this thread's link to it was refused, reset or closed.
     pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
         self.shared.peers.on_link_lost(peer, now.mono);
-        self.run_step(now, effects, |machine, ctx| {
+        self.run_step(now, effects, |dispatcher, ctx| {
             for call in ctx.calls.take_lost(peer) {
-                machine.on_answer(ctx, call, None);
+                dispatcher.on_answer(ctx, call, None);
             }
         });
     }
@@ -96,7 +96,7 @@ impl Worker {
         acknowledgements: impl Iterator<Item = (RequestId, Acknowledgement)>,
         effects: &mut Vec<Effect>,
     ) {
-        self.run_step(now, effects, |machine, ctx| {
+        self.run_step(now, effects, |dispatcher, ctx| {
             for (id, ack) in acknowledgements {
                 if trace::is_on() {
                     Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, ack);
@@ -104,9 +104,9 @@ impl Worker {
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
                     (PeerCall { purpose: Purpose::Replicate(op), slot, .. }, true) => {
-                        machine.commands.writes.leader.on_acknowledgement(ctx, op, slot, ack);
+                        dispatcher.commands.writes.leader.on_acknowledgement(ctx, op, slot, ack);
                     }
-                    (call, plausible) => machine.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),
+                    (call, plausible) => dispatcher.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),
                 }
             }
         });

@@ -46,9 +46,9 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
         before < READ_REPLY_BYTES
     };
     let missing = request.keys.iter().take_while(fits).count();
-    let how = ReadOptions { epoch: request.epoch, want: request.mode, noticed: request.is_access };
+    let options = ReadOptions { epoch: request.epoch, want: request.mode, noticed: request.is_access };
     let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
-    ctx.loads.peer_reads.insert(read, PeerRead { link, id, options: how, results, missing });
+    ctx.loads.peer_reads.insert(read, PeerRead { link, id, options, results, missing });
     for (index, key) in request.keys[..missing].iter().enumerate() {
         if !ctx.load(key, Waiter::Peer { read, index }) {
             on_loaded(ctx, read, index, key, None);

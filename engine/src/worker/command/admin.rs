@@ -21,12 +21,10 @@ const CRAWL_STEP: usize = 4096;
 /// The pause between two steps, in which clients are served.
 const STEP_AFTER: Duration = Duration::from_millis(1);
 
-/// Work on the whole store that runs in steps.
 #[derive(Debug)]
 pub(crate) enum StoreTask {
     /// A crawl, with the number of index slots left.
     Crawl(usize),
-    /// The store shrinks to a smaller limit.
     Shrink,
 }
 
@@ -56,7 +54,7 @@ impl Commands {
             Crawler::Enable | Crawler::Disable => Response::Ok,
             Crawler::Crawl if !crawler.is_enabled() => Response::Failed(ErrorReply::CrawlerDisabled),
             Crawler::Crawl => {
-                // A crawl that already runs does the same.
+                // If a crawl is already running, it serves this request too.
                 if crawler.start_crawl() {
                     let slots = ctx.shared.store.sweep_len();
                     self.start_task(ctx, StoreTask::Crawl(slots));

@@ -24,7 +24,7 @@ pub(crate) struct MetaCall {
     pub(super) vivified: Option<Expiry>,
     /// Flag `u`: the read does not count as an access of the item.
     pub(super) unnoticed: bool,
-    /// Whether the client may have a lease.
+    /// Whether the client may win a lease: the right to recompute a missing or stale value.
     pub(super) takes_lease: bool,
     /// Flag `L`: the consistency level of this request.
     pub(super) level: Option<Level>,
@@ -34,7 +34,6 @@ pub(crate) struct MetaCall {
     pub(super) seen: Option<AccessInfo>,
 }
 
-/// Which meta command a [`MetaCall`] is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetaKind {
     Get,
@@ -47,7 +46,7 @@ pub(super) enum MetaKind {
 }
 
 impl MetaCall {
-    /// `expiry` interprets exptimes.
+    /// `expiry` converts a memcached exptime to an absolute time.
     pub(super) fn new(
         ticket: Ticket,
         kind: MetaKind,
@@ -71,7 +70,6 @@ impl MetaCall {
         }
     }
 
-    /// Returns the ticket of the client's request.
     pub(crate) fn ticket(&self) -> Ticket {
         self.ticket
     }

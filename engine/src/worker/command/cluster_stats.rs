@@ -22,7 +22,6 @@ use crate::worker::runtime::purpose::Purpose;
 /// After this time the answer goes out without the missing members.
 const SUM_TIMEOUT: Duration = Duration::from_millis(1000);
 
-/// Which command the statistics are collected for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SumFormat {
     /// The sum of all counts.
@@ -31,7 +30,6 @@ pub(crate) enum SumFormat {
     Status,
 }
 
-/// A query of all members' statistics in flight.
 #[derive(Debug)]
 pub(crate) struct SumOp {
     ticket: Ticket,
@@ -48,7 +46,7 @@ pub(crate) struct SumOp {
 
 impl Commands {
     pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, format: SumFormat) {
-        let mine = stats::summable(ctx.shared, ctx.cluster_time());
+        let own_counts = stats::summable(ctx.shared, ctx.cluster_time());
         let me = ctx.topology.me();
         let members: Slots = ctx
             .topology
@@ -59,9 +57,9 @@ impl Commands {
         let sum = SumOp {
             ticket,
             format,
-            loads: me.map(|me| (me, MemberLoad::of(&mine))).into_iter().collect(),
-            names: mine.iter().map(|(name, _)| name.clone()).collect(),
-            counts: mine.into_iter().chain(stats::namespaces::counts(ctx.shared)).collect(),
+            loads: me.map(|me| (me, MemberLoad::of(&own_counts))).into_iter().collect(),
+            names: own_counts.iter().map(|(name, _)| name.clone()).collect(),
+            counts: own_counts.into_iter().chain(stats::namespaces::counts(ctx.shared)).collect(),
             nodes: members.len() + usize::from(me.is_none()),
             answered: 1,
             waiting: waiting.clone(),
@@ -76,8 +74,7 @@ impl Commands {
         self.check_sum(ctx, id);
     }
 
-    /// Adds a member's statistics to the sum, except names that this node does not sum. `reply` is `None` if it was
-    /// lost.
+    /// Adds a member's statistics to the sum, except names that this node does not sum. `reply` is `None` if lost.
     pub(crate) fn on_stats_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(sum) = self.sums.get_mut(id) else { return };
         if !sum.waiting.contains(&from) {
@@ -109,8 +106,7 @@ impl Commands {
         let Some(sum) = self.sums.close(id, ctx) else { return };
         if sum.format == SumFormat::Status {
             let status = self.status(ctx, &sum);
-            ctx.effects.push(Effect::Respond(sum.ticket, status));
-            return;
+            return ctx.effects.push(Effect::Respond(sum.ticket, status));
         }
         let mut lines = vec![
             (Cow::Borrowed("nodes"), sum.nodes.to_string()),

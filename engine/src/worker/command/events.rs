@@ -63,14 +63,14 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
 fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WriteParent>, remove: &RemoveMutation) {
     let (key, before) = (&write.key, &write.parent.before);
     ctx.emit_lookup(ticket, key, before);
-    let instead = remove.invalidate.unwrap_or_default();
-    let empties = instead.empty.is_some();
+    let invalidate = remove.invalidate.unwrap_or_default();
+    let empties = invalidate.empty.is_some();
     if empties {
         ctx.emit_lookup(ticket, key, before);
-        let ttl_s = ttl_s(instead.expiry.unwrap_or(Expiry::NEVER), ctx.cluster_time());
+        let ttl_s = ttl_s(invalidate.expiry.unwrap_or(Expiry::NEVER), ctx.cluster_time());
         ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Set), (0, ttl_s));
     }
-    if !instead.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
+    if !invalidate.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
             key: key.to_bytes(),
@@ -131,7 +131,7 @@ fn stored_size(store: &StoreMutation, outcome: &MutationOutcome) -> Option<(Stor
     })
 }
 
-/// The expiry of a store command's item. An item that was extended, or replaced by an older state, keeps its own.
+/// The expiry of a stored item. An append, a prepend, or an `ms` with `I` and an older cas token keeps the old expiry.
 fn stored_expiry(store: &StoreMutation, outcome: &MutationOutcome, before: &PriorState) -> Expiry {
     let concatenates = matches!(store.mode, StoreMode::Append | StoreMode::Prepend);
     match before {

@@ -1,5 +1,4 @@
-//! `stats explain`: queries all members about a key, and answers with the explanation that `report` derives from their
-//! replies.
+//! `stats explain`: queries all members about a key, and answers with the explanation derived from their replies.
 
 use std::time::Duration;
 
@@ -18,7 +17,6 @@ use crate::worker::runtime::timers::Timer;
 /// After this time, members without an answer count as silent.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A worker's `stats explain` commands that wait for other members.
 #[derive(Debug)]
 pub(crate) struct ExplainOps {
     pub(super) ops: Ops<ExplainOp>,

@@ -1,12 +1,11 @@
 //! Flushes all keys, or those with a prefix, on the whole cluster, in two rounds.
 //!
-//! The *probe* round finds the highest stamp on a majority of the ring's members. The *commit* round sends everyone the
-//! new flush state, with a stamp above that. OK means that every member that is up has the flush or has been silent for
-//! over a second, and that a majority of the replicas of every partition has it. A member that is down learns of the
-//! flush from its first ping or page (`control`).
+//! Every write has a *stamp* from a logical clock, and a flush removes the items with stamps up to its own. The *probe*
+//! round finds the highest stamp on a majority of the ring's members. The *commit* round sends everyone the flush, with
+//! a stamp above that. OK means that every member that is up has the flush or has been silent for over a second, and
+//! that a majority of the replicas of every partition has it. A member that is down learns of it when it returns.
 //!
-//! The probe round of a prefix flush also collects the members' prefix tables, and checks that all members support
-//! prefix flushes.
+//! The probe of a prefix flush also collects the members' pending prefix flushes, and checks that all support them.
 
 use std::time::Duration;
 
@@ -30,14 +29,13 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// How long the first round waits for silent members if it lacks a majority.
+/// How long the probe round waits for silent members if it lacks a majority.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long the commit round waits after the last answer. A replica that misses the flush stops ordering writes before
 /// that (`state::flush_sync`).
 const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
 
-/// When a flush takes effect, and on which keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FlushSchedule {
     Now,
@@ -48,7 +46,6 @@ pub(crate) enum FlushSchedule {
     Prefix(Bytes, Option<UnixMillis>),
 }
 
-/// A flush in flight.
 #[derive(Debug)]
 pub(crate) struct FlushOp {
     ticket: Ticket,
@@ -67,15 +64,13 @@ pub(crate) struct FlushOp {
 impl Commands {
     pub(crate) fn start_flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, schedule: FlushSchedule) {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
-            ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
-            return;
+            return ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
         };
         if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster_time()).is_some()
         {
             // A second paced flush would have to do the rest of the first at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
-            ctx.effects.push(Effect::Respond(ticket, refusal));
-            return;
+            return ctx.effects.push(Effect::Respond(ticket, refusal));
         }
         let members = layout.config.members.len();
         let needed = majority(members);
@@ -142,9 +137,8 @@ impl Commands {
         self.check_flush(ctx, id);
     }
 
-    /// The first round ends once every member that seems alive has answered or is lost. The second ends early only if
-    /// all members have taken the flush. A member that seems dead, or that this node cannot reach, may still order
-    /// writes for a while: so the second round waits until that time is over.
+    /// The probe round ends once every member that seems alive has answered or is lost. The commit round ends early
+    /// only if all members have the flush: an unreachable one may still order writes until `COMMIT_TIMEOUT`.
     fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(flush) = self.flushes.get(id)
             && flush.waiting.is_empty()
@@ -161,8 +155,7 @@ impl Commands {
             return self.refuse_flush(ctx, id, refusal);
         }
         if flush.acked.len() < flush.needed || flush.committing {
-            self.finish_flush(ctx, id);
-            return;
+            return self.finish_flush(ctx, id);
         }
         let (highest, schedule) = (flush.highest, flush.schedule.clone());
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
@@ -223,11 +216,11 @@ impl FlushOp {
     }
 }
 
-/// Applies a flush on this node, and returns the request of the second round. `None` if the table of prefixes is full.
+/// Applies a flush on this node, and returns the request of the commit round. `None` if the table of prefixes is full.
 fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stamp) -> Option<Request> {
     let none = FlushState::default();
     shared.merge_flush(match schedule {
-        // Also set as pending, in the past: so it replaces any flush that was still to come.
+        // `floor` flushes at once. A pending flush with a time in the past cancels any earlier delayed flush.
         FlushSchedule::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
         FlushSchedule::At(at) => FlushState { pending: Some((stamp, at)), ..none },
         FlushSchedule::Over(over_ms) => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },

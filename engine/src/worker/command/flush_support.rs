@@ -1,7 +1,7 @@
 //! Decides whether every member of the ring can apply a prefix flush.
 //!
-//! A node of an earlier release would keep the flushed items and serve them. Such a node refuses the first round of the flush.
-//! For a member that does not answer, what the other members have last heard from it counts.
+//! A node of an earlier release would keep serving the flushed items. It refuses the flush's first round, which asks
+//! every member. A member that does not answer is judged by what the others have last heard from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

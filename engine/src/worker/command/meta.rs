@@ -1,7 +1,7 @@
 //! Translates meta commands into reads and mutations, and counts and answers their results.
 //!
-//! An `mg` that cannot change the item is an ordinary read. Any other `mg` runs at the leader, so exactly one client in
-//! the whole cluster wins the lease to recompute a value. `meta_answers` formats the responses.
+//! An `mg` that cannot change the item is an ordinary read. Any other `mg` runs at the key's leader, so exactly one
+//! client in the cluster wins the *lease*: the right to recompute a missing or stale value (the mark `WON`).
 
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
@@ -29,6 +29,7 @@ impl Commands {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let call = MetaCall::new(ticket, MetaKind::Get, request, expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
+        // `N` creates a missing item, `R` asks for a lease shortly before the expiry, and `T` sets a new expiry.
         if request.has_any(b"NRT") {
             let touched = request.exptime().map(expiry);
             let fetch = GetMutation {
@@ -72,13 +73,10 @@ impl Commands {
         let (noticed, target) = (call.is_noticed(), WriteTarget::at(key, call.level));
         match self.reads.read_at_once(ctx, &target, noticed) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
-            None => self.reads.start(
-                ctx,
-                ReplyShape::Meta(call),
-                KeyReads::from_buf([KeyRead::of(target.key)]),
-                target.level,
-                noticed,
-            ),
+            None => {
+                let reads = KeyReads::from_buf([KeyRead::of(target.key)]);
+                self.reads.start(ctx, ReplyShape::Meta(call), reads, target.level, noticed);
+            }
         }
     }
 
@@ -101,9 +99,9 @@ impl Commands {
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
                 ctx.emit_fetch(call.ticket, &key, size.ok_or(call.missing));
-                let fetched = found.map(|(item, seen)| {
-                    let before = item.expiry;
-                    ItemResult { item, access: seen, old_expiry: before, won: false, created: false }
+                let fetched = found.map(|(item, access)| {
+                    let old_expiry = item.expiry;
+                    ItemResult { item, access, old_expiry, won: false, created: false }
                 });
                 self.answer_fetched(ctx, &key, &call, fetched);
             }
@@ -146,13 +144,13 @@ impl Commands {
     pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let keeps_item = request.invalidates() || request.empties();
-        let instead = keeps_item.then(|| Invalidate {
+        let invalidate = keeps_item.then(|| Invalidate {
             stale: request.invalidates(),
             empty: request.empties().then(|| request.flags()),
             expiry: request.exptime().map(expiry),
             token: request.token(),
         });
-        let remove = RemoveMutation { compare: request.compare(), invalidate: instead };
+        let remove = RemoveMutation { compare: request.compare(), invalidate };
         let call = MetaCall::new(ticket, MetaKind::Delete(request.invalidates()), request, expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);

@@ -71,7 +71,6 @@ impl Commands {
         }
     }
 
-    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.tasks.len();
         own + self.reads.len() + self.writes.len() + self.explains.ops.len()
@@ -92,7 +91,6 @@ impl Commands {
         wake_at == Some(at)
     }
 
-    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
             Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),

@@ -34,7 +34,6 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct NodeListOp {
     ticket: Ticket,
     list: String,
-    /// The lowest version to give.
     min_version: u32,
     others: Vec<ListVersion>,
     waiting: Slots,
@@ -44,16 +43,14 @@ impl Commands {
     pub(crate) fn start_node_list(&mut self, ctx: &mut Context<'_>, ticket: Ticket) {
         let Some((list, newest_start)) = node_list(ctx.shared, ctx.topology) else {
             // memcached gives the same answer. Clients then keep the address that they have.
-            ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
-            return;
+            return ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
         };
         let AdvertisedList { list: advertised, queried_at } = *ctx.shared.cluster.advertised_list.lock();
         if advertised.version > 0
             && advertised.digest == digest_of(&list)
             && ctx.mono().since(queried_at) < QUERY_INTERVAL
         {
-            ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
-            return;
+            return ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
         }
         let members = ctx.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
         let slots = members.iter().map(|member| member.slot);
@@ -100,13 +97,13 @@ impl Commands {
     }
 }
 
-/// Returns the highest version that any node has advertised if it belongs to this list alone, and otherwise the next
-/// one.
+/// Returns the highest advertised version if it belongs to this list alone, and otherwise the next one.
 fn next_version(digest: u64, min_version: u32, own: ListVersion, others: &[ListVersion]) -> ListVersion {
     let all = || others.iter().copied().chain([own]);
     let highest = all().map(|advertised| advertised.version).max().unwrap_or_default();
-    let is_of_this = highest > 0 && all().all(|advertised| advertised.version < highest || advertised.digest == digest);
-    ListVersion { version: if is_of_this { highest } else { (highest + 1).max(min_version) }, digest }
+    let is_this_list =
+        highest > 0 && all().all(|advertised| advertised.version < highest || advertised.digest == digest);
+    ListVersion { version: if is_this_list { highest } else { (highest + 1).max(min_version) }, digest }
 }
 
 /// Whole seconds since 2025, which fit until 2093. A ring that is founded anew has forgotten its versions. Its next

@@ -21,12 +21,9 @@ pub(crate) struct WriteParent {
     pub(crate) before: PriorState,
 }
 
-/// The client or operation that waits for a write.
 #[derive(Clone, Debug)]
 pub(crate) enum Requester {
-    /// A client's command.
     Client(Ticket),
-    /// A client's meta command.
     Meta(MetaCall),
     /// A client's value was discarded: the write deletes the old value, and the response gives the reason.
     Refused(Ticket, RejectReason),
@@ -34,7 +31,7 @@ pub(crate) enum Requester {
     Gather(KeyReadId),
     /// A key of a read whose replicas differ.
     Read(KeyReadId),
-    /// An entry that a replica has missed, in a partition with a later term.
+    /// An entry that a replica has missed, and that must go through the partition's new leader.
     Replay(Box<MissedWrite>),
 }
 

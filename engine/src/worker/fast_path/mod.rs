@@ -23,7 +23,6 @@ use super::runtime::tally::CommandCounters;
 use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
-/// The state needed to answer a batch of commands on the fast path.
 pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
@@ -68,7 +67,6 @@ struct PartialGet {
 /// Key and value lengths that a get of several keys has found. They are counted once the get is answered.
 type HitSizes = SmallVec<[(usize, usize); 128]>;
 
-/// A value to be set.
 struct BorrowedValue<'a> {
     value: &'a [u8],
     flags: u32,
@@ -161,9 +159,10 @@ impl FastPath<'_> {
     fn get(&self, keys: &Keys<'_>, only: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<FastAnswer> {
         let start = out.len();
         let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
-        let is_shared = only.is_some() || self.tally.namespace_reads.is_empty();
+        let has_one_level = only.is_some() || self.tally.namespace_reads.is_empty();
         let (hits, misses, namespace_hits) = (0, 0, Vec::new());
-        let mut get = PartialGet { with_cas, start, level: is_shared.then_some(level), hits, misses, namespace_hits };
+        let mut get =
+            PartialGet { with_cas, start, level: has_one_level.then_some(level), hits, misses, namespace_hits };
         if let Some(key) = only {
             if let Some(value_len) = self.put_value(&mut get, key, out)? {
                 self.tally.count_hit(false, key.len(), value_len);
@@ -206,8 +205,7 @@ impl FastPath<'_> {
         true
     }
 
-    /// Appends one value and returns its length, or `Some(None)` for a miss. Returns `None` if the key needs the
-    /// general path.
+    /// Appends one value and returns its length. `Some(None)` is a miss, and `None` needs the general path.
     fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
         if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;

@@ -22,15 +22,15 @@ use crate::state::peers::{CALL_TIMEOUT, ReplyStats};
 /// A call that has waited this long is checked: its peer may be silent by now.
 const CHECK_AFTER: Duration = Duration::from_millis(100);
 
-/// How often it is checked from then on.
+/// The interval between further checks of a waiting call.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Each thread has its own range of ids, so that no answer reaches the wrong thread.
 const THREAD_SHIFT: u32 = 48;
 
-/// Below the thread's number, an id holds the call's slab generation and then its slab index. In this order
-/// acknowledgements take two bytes each: one for the difference between generations, one for that between indexes. An
-/// id without the index would need a search for every reply.
+/// A request id is 16 bits of thread number, 28 of slab generation and 20 of slab index. In this order a batch of
+/// acknowledgements encodes an id in two bytes: the differences in generation and in index from the previous id.
+/// Without the index, every reply would need a search.
 const GENERATION_SHIFT: u32 = 20;
 const GENERATIONS: u32 = (1 << (THREAD_SHIFT - GENERATION_SHIFT)) - 1;
 
@@ -40,7 +40,6 @@ const CALLS_MAX: usize = 1 << GENERATION_SHIFT;
 /// Deadlines of answered calls are removed when there are more than this.
 const DEADLINES_SWEPT_ABOVE: usize = 1024;
 
-/// One open request.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerCall {
     pub(crate) slot: Slot,
@@ -57,12 +56,11 @@ struct OpenCall {
     is_large: bool,
 }
 
-/// All open requests of a thread.
 #[derive(Debug)]
 pub(crate) struct Calls {
     thread: u64,
     open: Slab<OpenCall>,
-    /// In order of time. The call of the first one is still open.
+    /// Sorted by time. The first entry belongs to an open call; later ones may belong to answered calls.
     deadlines: VecDeque<(Mono, RequestId)>,
     /// When the waiting calls were last checked.
     checked_at: Mono,
@@ -125,8 +123,7 @@ impl Calls {
         }
     }
 
-    /// Records that part of a large request was sent, or part of its reply received. Returns the call's member and
-    /// purpose.
+    /// Records that a large request or reply has made progress. Returns the call's member and purpose.
     pub(crate) fn on_progress(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<(Slot, Purpose)> {
         let open = self.find_mut(id).filter(|open| open.call.peer == from)?;
         (open.has_progressed, open.is_large) = (true, true);
@@ -146,8 +143,8 @@ impl Calls {
     pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<PeerCall> {
         let is_reroutable =
             |open: &OpenCall| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
-        let take_reroutable = self.open.remove_where(is_reroutable);
-        self.abandon(take_reroutable)
+        let calls = self.open.remove_where(is_reroutable);
+        self.abandon(calls)
     }
 
     fn abandon(&mut self, calls: Vec<OpenCall>) -> Vec<PeerCall> {

@@ -18,9 +18,7 @@ pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
-    /// The thread's number.
     pub(crate) worker: u16,
-    /// This thread's counters.
     pub(crate) counters: &'a Counters,
     pub(crate) tally: CommandCounters<'a>,
     pub(crate) timers: &'a mut Timers,
@@ -48,7 +46,6 @@ impl Context<'_> {
         disk_read.is_some_and(|read| self.loads.start(read, key, waiter, self.effects))
     }
 
-    /// A command's value in owned form.
     pub(crate) fn owned(&self, value: &[u8]) -> Bytes {
         owned(self.frame, value)
     }

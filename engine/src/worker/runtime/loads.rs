@@ -1,6 +1,6 @@
 //! Tracks the operations that wait for a value from disk. Each value is read once for all of them.
 //!
-//! There are no timers here, because every disk read is answered in time, if only with `Loaded::TimedOut`.
+//! There are no timers here, because every disk read is answered in time, if only with `LoadOutcome::TimedOut`.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,9 @@ use crate::effect::{Effect, LinkId};
 use crate::replica::ReadOptions;
 use crate::store::DiskRead;
 
-/// The most waiters on one thread. Further operations proceed as if the disk were late.
+/// The most waiters on one thread. Further operations proceed as if their disk read had timed out.
 const WAITERS_MAX: usize = 16_384;
 
-/// An operation that waits for a value from disk.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A client's read.

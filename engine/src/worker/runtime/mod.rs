@@ -1,6 +1,6 @@
 //! The infrastructure of a worker's operations: the step's context, timers, calls to peers, disk reads and counters.
 //!
-//! Must not know what an operation does.
+//! This layer must not know what an operation does.
 
 pub(crate) mod block;
 pub(crate) mod calls;

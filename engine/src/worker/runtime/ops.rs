@@ -21,7 +21,6 @@ struct Running<T> {
 #[derive(Debug)]
 pub(crate) struct Ops<T> {
     running: Slab<Running<T>>,
-    /// Makes the timer of an operation.
     timer: fn(OpId) -> Timer,
 }
 
@@ -30,7 +29,6 @@ impl<T> Ops<T> {
         Self { running: Slab::new(u32::MAX), timer }
     }
 
-    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         self.running.len()
     }
@@ -82,17 +80,14 @@ impl<T> Ops<T> {
         running.wake_at = Some(ctx.timers.insert(at, (self.timer)(id)));
     }
 
-    /// Whether an operation exists and has no timer.
     pub(crate) fn has_no_timer(&self, id: OpId) -> bool {
         self.running.get(slab_key(id)).is_some_and(|running| running.wake_at.is_none())
     }
 
-    /// When an operation's timer goes off, if it has one.
     pub(crate) fn wake_at(&self, id: OpId) -> Option<Mono> {
         self.running.get(slab_key(id))?.wake_at
     }
 
-    /// Records that an operation's timer has fired.
     pub(crate) fn on_timer_fired(&mut self, id: OpId) {
         if let Some(running) = self.running.get_mut(slab_key(id)) {
             running.wake_at = None;

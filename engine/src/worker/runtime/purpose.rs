@@ -8,14 +8,13 @@ use super::ops::OpId;
 use crate::now::Mono;
 use crate::state::{Counter, Counters};
 
-/// Why a peer was called, and which operation gets the reply.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
     Read(KeyReadIds),
-    /// The versions of a compared get.
+    /// A check that a replica holds the same versions as this node, for a multi-get.
     Compare(OpId),
-    /// A leader's quorum lookup of one key, in this term.
+    /// A leader's search for a key's newest version, in the term with this ballot.
     Lookup(OpId, Ballot),
     Write(WriteAttempt),
     /// One key, for this node's own copy.
@@ -23,8 +22,9 @@ pub(crate) enum Purpose {
     Replicate(OpId),
     /// A touch that goes without its value.
     Touch(OpId),
+    /// A request to accept this node as the partition's leader.
     Prepare(Partition, Ballot),
-    /// A query of a replica's flush state, sent at this time: see `write::flush_sync`.
+    /// A query, sent at this time, for the flushes that a replica knows.
     FlushSync(Mono),
     FlushProbe(OpId),
     FlushCommit(OpId),
@@ -45,7 +45,7 @@ pub(crate) struct WriteAttempt {
     pub(crate) number: u32,
 }
 
-/// Identifies one key of a client's read: its gather, and its index there.
+/// Identifies one key of a client's read: the request's operation (a *gather*), and the key's index in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KeyReadId {
     pub(crate) gather: OpId,
@@ -55,7 +55,6 @@ pub(crate) struct KeyReadId {
 /// The key reads behind one message, in the order of its keys.
 pub(crate) type KeyReadIds = SmallVec<[KeyReadId; 3]>;
 
-/// Why an entry is replayed to a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ReplayKind {
     /// It missed the write.
@@ -71,12 +70,12 @@ pub(crate) struct MissedWrite {
     pub(crate) target: Slot,
     pub(crate) key: Key,
     pub(crate) version: Version,
-    /// See [`Hint::inherited`].
+    /// Whether an earlier run of this node recorded the hint. The write may then have reached no replica.
     pub(crate) inherited: bool,
 }
 
 impl Purpose {
-    /// Whether a peer can answer alone and at once. If so, silence says that the peer itself is silent.
+    /// Whether the peer can answer without waiting for other nodes. Only then does a late reply show that it is slow.
     pub(super) fn is_prompt(&self) -> bool {
         match self {
             Self::Read(_)

@@ -1,11 +1,9 @@
-//! Reuses reply buffers. A reply's bytes are shared with the connection, and the buffer is reclaimed once they are
-//! dropped.
+//! Reuses reply buffers. A buffer is reclaimed once the connection has dropped the reply that shares its bytes.
 
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-/// The most buffers to keep.
 const KEPT_MAX: usize = 8;
 
 /// The largest reply whose buffer is kept. A buffer has at most twice the size of its reply, so a thread keeps at most

@@ -27,7 +27,6 @@ struct Chunk<T> {
     slots: Vec<SlabSlot<T>>,
 }
 
-/// Values addressed by [`SlabKey`].
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
@@ -48,7 +47,6 @@ impl<T> Slab<T> {
         Self { chunks: Vec::new(), non_full: Vec::new(), len: 0, generation: 0, generation_mask, spare: None }
     }
 
-    /// Returns the number of values.
     pub(crate) fn len(&self) -> usize {
         self.len
     }

@@ -1,7 +1,7 @@
 //! Counts clients' commands and their outcomes by memcached's rules.
 //!
-//! The coordinator counts a command. Only the leader of a write knows the size class of the old item, so it counts the
-//! hits by class.
+//! The node that the client talks to counts a command. Only the leader that orders a write knows the size class of the
+//! old item, so it counts the hits by class.
 
 use memring_protocol::message::{ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome};
 
@@ -9,7 +9,6 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::item_size;
 
-/// The counters of one thread.
 #[derive(Clone, Copy)]
 pub(crate) struct CommandCounters<'a> {
     pub(crate) shared: &'a Shared,

@@ -87,7 +87,6 @@ impl Bucket {
     }
 }
 
-/// All timers of a worker.
 #[derive(Debug)]
 pub(crate) struct Timers {
     /// All timers up to this moment have gone off.
@@ -184,9 +183,10 @@ impl Timers {
         self.first().map(|(level, index)| self.buckets[level * BUCKETS + index].earliest)
     }
 
-    /// The bucket of a future moment, on the lowest level whose present round covers it.
+    /// Returns the level and index of the bucket for a future time.
     fn bucket_of(&self, at: Mono) -> (usize, usize) {
         let (tick, past) = (at.0 >> TICK_BITS, self.past.0 >> TICK_BITS);
+        // The highest 6-bit digit in which the two ticks differ gives the level.
         let level = match tick ^ past {
             0..0x40 => 0,
             0x40..0x1000 => 1,
@@ -202,7 +202,6 @@ impl Timers {
         Some((level, self.occupied[level].trailing_zeros() as usize))
     }
 
-    /// Returns when a bucket begins and ends.
     fn span(&self, level: usize, index: usize) -> (Mono, Mono) {
         let width = TICK_BITS + LEVEL_BITS * level as u32;
         let begins = if level == LEVELS {
@@ -224,7 +223,7 @@ impl Timers {
                 break;
             }
             bucket.sweep(is_live);
-            // The bucket gets the memory of the last one.
+            // Move the entries to `scratch`, and leave its empty allocation in the bucket.
             std::mem::swap(&mut self.scratch, &mut bucket.entries);
             bucket.clear();
             self.occupied[level] &= !(1 << index);

@@ -27,6 +27,17 @@ impl PriorState {
             Self::Unknown | Self::Missing(_) => None,
         }
     }
+
+    pub(crate) fn missing(&self) -> MissReason {
+        match self {
+            Self::Missing(why) => *why,
+            Self::Unknown | Self::Held(_) => MissReason::Absent,
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        matches!(self, Self::Held(_))
+    }
 }
 
 impl Context<'_> {
@@ -39,8 +50,7 @@ impl Context<'_> {
         }
     }
 
-    /// Returns why a read would find nothing. Call it before the read, which removes a dead item and the reason with
-    /// it.
+    /// Returns why a read would find nothing. Call it before the read, which removes a dead item.
     pub(crate) fn miss_reason(&self, key: &Key) -> MissReason {
         if !self.shared.watched().has(WatchKinds::FETCHERS) {
             return MissReason::Absent;
@@ -106,19 +116,6 @@ impl Context<'_> {
             let key = key.to_bytes();
             self.effects.push(Effect::Event(Event::Stored { connection, key, status, verb, ttl_s, class, size }));
         }
-    }
-}
-
-impl PriorState {
-    pub(crate) fn missing(&self) -> MissReason {
-        match self {
-            Self::Missing(why) => *why,
-            Self::Unknown | Self::Held(_) => MissReason::Absent,
-        }
-    }
-
-    pub(crate) fn is_held(&self) -> bool {
-        matches!(self, Self::Held(_))
     }
 }
 
