@@ -2,6 +2,11 @@
 //!
 //! The calling thread becomes the control thread: it accepts connections, and runs the engine's control, the admin port
 //! and the signal handlers. The other threads are the workers and, with `--data-dir`, one for the hint files.
+//!
+//! The start has four phases. The node binds its sockets and opens only the admin port; restores the items that its
+//! last run saved; starts the workers and the control loop; and then accepts clients and peers and joins the ring. At a
+//! planned stop it waits until other nodes hold its data, ends the workers, and saves its hints (notes of writes that
+//! other replicas have missed) and its items.
 
 pub(crate) mod acceptor;
 pub(crate) mod banner;
@@ -23,6 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -68,7 +74,7 @@ use crate::telemetry::spans::Traces;
 /// none.
 const ACCEPT_WAIT: Duration = Duration::from_secs(2);
 
-/// How often they check for the ring meanwhile.
+/// The poll interval while the listeners wait for the ring.
 const READY_POLL: Duration = Duration::from_millis(2);
 
 /// The exit code when an option cannot be used, the same as for a wrong command line.
@@ -88,8 +94,8 @@ pub fn serve(config: &Config) -> ExitCode {
 /// Like [`serve`], but calls `on_listening` as soon as clients can connect.
 pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     log::start(config);
-    let fitted = cgroup::fit(config);
-    let config = fitted.as_ref().unwrap_or(config);
+    let within_cgroup = cgroup::fit(config);
+    let config = within_cgroup.as_ref().unwrap_or(config);
     let identity = match Identity::assume(config) {
         Ok(identity) => identity,
         Err(reason) => {
@@ -105,10 +111,10 @@ pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCod
         }
     };
     let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
-        // Closed last: freeing the memory of many items takes a while, during which no connect must be refused.
+        // The listeners are closed last. Freeing many items takes a while, and no connect may be refused meanwhile.
         let mut listeners = Vec::new();
         let outcome = runtime.block_on(run(config, identity, data_dir, on_listening, &mut listeners));
-        // A name that is being looked up must not hold the process.
+        // Do not wait for blocking DNS lookups at exit.
         runtime.shutdown_background();
         outcome
     });
@@ -128,6 +134,7 @@ pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCod
 struct Process {
     clock: Clock,
     shared: Arc<Shared>,
+    /// When each event loop last ran, for `/livez`.
     heartbeats: Vec<Arc<AtomicU64>>,
     traffic: Vec<Arc<Traffic>>,
     connections: Arc<Connections>,
@@ -143,7 +150,6 @@ struct Process {
     join_problems: Arc<JoinProblems>,
 }
 
-/// The listeners for clients.
 type Listeners = Vec<Rc<ClientListener>>;
 
 async fn run(
@@ -158,6 +164,7 @@ async fn run(
         .map_err(|error| format!("cannot watch signals: {error}"))?;
     let hangups = Hangups::new().map_err(|error| format!("cannot watch for SIGHUP: {error}"))?;
     let (clock, security) = (identity.clock, Arc::clone(&identity.security));
+    // Phase 1: bind all sockets. Only the admin port listens, so that probes are answered during the restore.
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
     let tls = Rc::new(TlsAcceptor::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
@@ -166,9 +173,11 @@ async fn run(
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&tls)));
     tokio::task::spawn_local(log::report_suppressed());
     process.spawn_reloader(config, hangups);
+    // Phase 2: restore. A stop signal during it ends the process.
     if !process.restore_items(config, dir.as_ref(), &mut signals).await? {
         return Ok(());
     }
+    // Phase 3: start the threads. Connections queue in the listen backlog meanwhile.
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.engine.compat.backlog)?;
     banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
     let traces =
@@ -179,59 +188,47 @@ async fn run(
     let (exit, must_exit) = oneshot::channel();
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
-    let control =
-        control_loop(&process, ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit))?;
+    let effects = ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit);
+    let control = control_loop(&process, effects)?;
     if let Some(hint_answers) = hint_answers {
         tokio::task::spawn_local(control::receive_hint_results(Rc::clone(&control), hint_answers));
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
+    // Phase 4: accept clients and peers, and look for the ring.
     let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));
     process.accept_clients(config, listeners, &dispatcher, &tls);
     let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
     on_listening();
-    tokio::task::spawn_local(acceptor::accept_peers(
-        peers,
-        PeerAcceptor::new(&process.shared, dispatcher, &control, tls),
-    ));
+    let peer_acceptor = PeerAcceptor::new(&process.shared, dispatcher, &control, tls);
+    tokio::task::spawn_local(acceptor::accept_peers(peers, peer_acceptor));
     control::spawn_tasks(&control, calls);
     process.spawn_stats_publisher();
     if !config.join.is_empty() {
         tokio::task::spawn_local(joiner.run());
     }
 
-    let mut save_deadline = None;
-    let outcome = tokio::select! {
-        stop = signals.next() => {
-            tracing::info!("{stop}");
-            let signalled = clock.mono();
-            let is_planned = stop.is_graceful() && process.stop_gracefully(&control, config.stop_wait, &mut signals).await;
-            save_deadline = is_planned.then_some(signalled.after(config.stop_wait));
-            Ok(())
-        }
-        () = until_one_exits(&handles) => Err("a worker thread has ended".to_owned()),
-        Ok(reason) = must_exit => Err(reason),
-    };
-    let is_quiet = process.join_workers(handles).await;
-    if let Some(until) = save_deadline {
+    let stopped = process.until_stopped(config, &control, &mut signals, &handles, must_exit).await;
+    let all_workers_exited = process.join_workers(handles).await;
+    if let Ok(Some(until)) = stopped {
         control::save_hints(&control, &process.shared).await;
         // A worker that still runs could acknowledge a write that the saved copies lack.
-        let control = is_quiet.then_some(&control);
+        let control = all_workers_exited.then_some(&control);
         tokio::join!(process.save_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));
     }
-    outcome
+    stopped.map(drop)
 }
 
 impl Process {
     fn new(
         config: &Config,
         identity: Identity,
-        at: BoundAddresses,
+        advertised: BoundAddresses,
         stops: mpsc::Sender<StopReason>,
     ) -> Result<Self, String> {
         let Identity { clock, name, security } = identity;
         let workers = config.threads.unwrap_or_else(threads::cores).max(1);
-        let shared = Shared::new(config.settings(name, at, clock.wall_at_start().0, random_seed(), workers));
+        let shared = Shared::new(config.settings(name, advertised, clock.wall_at_start().0, random_seed(), workers));
         let disks = ValueDisks::start(config, &shared, clock)?;
         let workers = usize::from(workers);
         let join_problems = Arc::new(JoinProblems::default());
@@ -255,7 +252,7 @@ impl Process {
             conn_limit: connections_max(config.conn_limit),
             security: Arc::clone(&security),
         };
-        let timed = if config.metrics { workers } else { 0 };
+        let timed_workers = if config.metrics { workers } else { 0 };
         let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), resources, stops, security, disks));
         Ok(Self {
             link_budget,
@@ -266,13 +263,34 @@ impl Process {
             traffic,
             connections,
             context,
-            latencies: (0..timed).map(|_| Arc::new(Latencies::new())).collect(),
+            latencies: (0..timed_workers).map(|_| Arc::new(Latencies::new())).collect(),
             phase: watch::Sender::new(Phase::Serving),
             wakers: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
             restore_progress: Arc::new(RestoreProgress::new()),
             join_problems,
         })
+    }
+
+    /// Serves until the node stops or fails. After a planned stop, returns the deadline for saving the items.
+    async fn until_stopped(
+        &self,
+        config: &Config,
+        control: &Rc<control::ControlLoop>,
+        signals: &mut Signals,
+        handles: &[JoinHandle<io::Result<()>>],
+        must_exit: oneshot::Receiver<String>,
+    ) -> Result<Option<Mono>, String> {
+        tokio::select! {
+            stop = signals.next() => {
+                tracing::info!("{stop}");
+                let signalled = self.clock.mono();
+                let is_planned = stop.is_graceful() && self.stop_gracefully(control, config.stop_wait, signals).await;
+                Ok(is_planned.then_some(signalled.after(config.stop_wait)))
+            }
+            () = until_one_exits(handles) => Err("a worker thread has ended".to_owned()),
+            Ok(reason) = must_exit => Err(reason),
+        }
     }
 
     /// Sets the shutdown phase, and wakes all workers.
@@ -301,7 +319,7 @@ impl Process {
         }
     }
 
-    /// Reads the configuration, accounts, certificates and keys again at SIGHUP, and the latter when they change.
+    /// Reloads the configuration, accounts, certificates and keys at SIGHUP, and the last two also when they change.
     fn spawn_reloader(&self, config: &Config, hangups: Hangups) {
         let (context, wakers) = (Arc::clone(&self.context), Rc::clone(&self.wakers));
         let mut reloader = Reloader::new(config, Arc::clone(&context));
@@ -344,7 +362,7 @@ impl Process {
     }
 }
 
-/// Waits until requests can be answered: there is a ring, and a node that has founded it alone is synced.
+/// Waits until there is a ring and, if this node has founded it alone, its copies are synced (complete).
 async fn until_answering(shared: &Shared) {
     while !(shared.is_ready() && (shared.settings().joining || shared.is_synced())) {
         tokio::time::sleep(READY_POLL).await;

@@ -148,7 +148,6 @@ impl PeerAcceptor {
     }
 }
 
-/// Accepts peers for ever.
 pub(crate) async fn accept_peers(listener: TcpListener, acceptor: PeerAcceptor) {
     let acceptor = Rc::new(acceptor);
     let permits = Arc::new(Semaphore::new(PEER_LINKS_MAX));
@@ -162,6 +161,7 @@ pub(crate) async fn accept_peers(listener: TcpListener, acceptor: PeerAcceptor) 
     }
 }
 
+/// Checks a peer's TLS, preamble (its first message), certificate, ring and name, and passes the link to a thread.
 async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: Rc<PeerAcceptor>) {
     let from = stream.peer_addr().ok();
     let first = match first_byte(&stream).await {
@@ -202,6 +202,7 @@ async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: 
         tracing::debug!(%sender, ?address, "refused a peer connection from another ring");
         return;
     }
+    // A node name belongs to one process, and `admits` checks that the caller's address is that process's.
     if let Some(address) = address.filter(|_| !acceptor.addresses.admits(&sender, address)) {
         tracing::debug!(%sender, %address, "refused a peer connection: another process has the same node name");
         acceptor.control.call(|control, now, fx| control.on_unknown_process(now, address, fx));

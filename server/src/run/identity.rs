@@ -1,6 +1,6 @@
 //! A node's identity: its name, its certificates, and the user that it runs as.
 //!
-//! No file or socket may be created before this, because those must belong to that user.
+//! No file or socket may be created before [`Identity::assume`] has run, because they must belong to that user.
 
 use std::sync::Arc;
 
@@ -19,8 +19,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// Reads certificates and keys, which only root may be able to, and then changes to the user of `-u`. memcached has the
-    /// same order.
+    /// Reads certificates and keys, which may need root, and then changes to the user of `-u`, as memcached does.
     pub(super) fn assume(config: &Config) -> Result<Self, String> {
         let identity = Self::read(config)?;
         if let Some(user) = &config.user {
@@ -30,7 +29,7 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Reads it without changing the process.
+    /// Reads the identity without changing the user.
     pub(super) fn read(config: &Config) -> Result<Self, String> {
         let (clock, name) = (Clock::start(), node_name(config)?);
         let security = Arc::new(Security::new(config, &name, clock)?);

@@ -1,4 +1,7 @@
 //! The order in which a node saves its items at a planned stop, and reads them back at its start.
+//!
+//! Items in memory go to a snapshot file, in the data directory or else beside the first `--disk` file. Values that are
+//! already in a `--disk` file stay there, and the snapshot refers to them.
 
 use std::rc::Rc;
 
@@ -23,16 +26,17 @@ impl Process {
         until: Mono,
         signals: &mut Signals,
     ) {
-        let mut kept = SnapshotContent::Nothing;
+        let mut snapshot_content = SnapshotContent::Nothing;
         if let Some(location) = dir.map(SnapshotFile::in_data_dir).or_else(|| self.beside_disk(config)) {
             let mut saved = None;
             if let Some(control) = control {
+                // Sealing freezes the control state, and returns what a ring member must save beside its items.
                 control.call(|control, now, _| saved = control.seal(now));
             }
-            kept = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
+            snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
         if let Some(disks) = &self.context.disks {
-            disks.save(until, kept, self.job_runner(signals)).await;
+            disks.save(until, snapshot_content, self.job_runner(signals)).await;
         }
     }
 
@@ -51,6 +55,7 @@ impl Process {
         }
         let mut location = self.beside_disk(config);
         if let Some(dir) = dir {
+            // The data directory takes precedence, so a snapshot beside the disk is deleted.
             location.replace(SnapshotFile::in_data_dir(dir)).inspect(SnapshotFile::discard);
         }
         let Some(location) = location else { return Ok(true) };

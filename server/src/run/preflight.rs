@@ -1,7 +1,7 @@
 //! Finds the errors that would prevent a start, without starting: `serve --check`.
 //!
-//! Operators check before a restart, while the old process still has its ports and locks. So those are no error, as in
-//! `nginx -t`. The check writes no file, and neither listens nor connects.
+//! Operators check before a restart, while the old process still holds its ports and locks. So a port or lock in use is
+//! no error, as in `nginx -t`. The check writes no file, and neither listens nor connects.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -37,7 +37,7 @@ pub fn check_start(config: &Config) -> Result<Vec<SocketAddr>, String> {
     may_use_uring(config.io, identity.clock)?;
     let runtime = threads::runtime().map_err(|error| format!("cannot start: {error}"))?;
     let in_use = runtime.block_on(sockets::try_ports(config));
-    // A name that is being looked up must not hold the process.
+    // Do not wait for blocking DNS lookups at exit.
     runtime.shutdown_background();
     in_use
 }

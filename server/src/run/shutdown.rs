@@ -23,7 +23,7 @@ const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);
 /// How often a stopping node checks whether its copies are safe.
 const STOP_WAIT_POLL: Duration = Duration::from_millis(20);
 
-/// How often it checks whether the clients have closed, and then whether the workers have exited.
+/// The poll interval while waiting for the clients to close, and then for the workers to exit.
 const EXIT_POLL: Duration = Duration::from_millis(5);
 
 impl Process {
@@ -37,7 +37,7 @@ impl Process {
     ) -> bool {
         let stopped = async {
             self.until_copies_are_safe(control, stop_wait).await;
-            // Clients are served meanwhile: others have taken over by the end.
+            // Announce the stop, and keep serving clients while the other nodes take over.
             control.call(Control::stop);
             tokio::time::sleep(ANNOUNCE_DELAY).await;
             self.finish_clients().await;

@@ -60,7 +60,7 @@ pub(crate) struct WorkerThread {
     pub(crate) latencies: Option<Arc<Latencies>>,
     pub(crate) context: Arc<ServerContext>,
     pub(crate) status_text: StatusFormatter,
-    /// Present if the worker is to use io_uring: where it reports whether it got a ring. Without one it uses epoll.
+    /// Where the worker reports whether io_uring could be set up; if not, it uses epoll. `None` selects epoll.
     pub(crate) uring_setup: Option<SyncSender<io::Result<()>>>,
     pub(crate) handoffs: mpsc::Receiver<Handoff>,
     pub(crate) phase: watch::Receiver<Phase>,
@@ -103,7 +103,6 @@ impl WorkerThread {
         }
     }
 
-    /// Passes completed disk reads to the engine.
     fn deliver_disk_reads(&self, thread: &Rc<WorkerLoop>) {
         let Some(disks) = &self.context.disks else { return };
         for (read, loaded) in disks.take_completed(self.number.into()) {

@@ -52,7 +52,7 @@ pub(super) fn may_use_uring(io: IoBackend, clock: Clock) -> Result<bool, String>
     }
 }
 
-/// What an operator can do when a ring cannot be set up.
+/// What an operator can do when io_uring cannot be set up.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::OutOfMemory => "raise the limit of locked memory (ulimit -l), or use --io epoll",
@@ -65,7 +65,7 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// Waits until each worker has tried to set up its ring. A limit can allow some rings and refuse the rest.
+/// Waits until each worker has tried to set up io_uring. A resource limit can let only some of them succeed.
 fn check_uring_setups(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Result<(), String> {
     let errors: Vec<io::Error> = setups.iter().filter_map(Result::err).collect();
     let Some(error) = errors.first() else { return Ok(()) };
@@ -77,7 +77,6 @@ fn check_uring_setups(io: IoBackend, setups: &Receiver<io::Result<()>>) -> Resul
     Ok(())
 }
 
-/// Starts all worker threads.
 pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Traces>) -> Result<Workers, String> {
     let use_uring = may_use_uring(io, process.clock)?;
     let (uring_setup, uring_setups) = sync_channel(process.shared.settings().workers.into());
@@ -124,7 +123,6 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
     Ok((worker_handles, handles))
 }
 
-/// Builds the control thread's event loop.
 pub(super) fn control_loop(process: &Process, effects: ControlEffects) -> Result<Rc<ControlLoop>, String> {
     let parts = LoopParts {
         clock: process.clock,
