@@ -51,7 +51,7 @@ impl BufferRing {
             NonNull::new(unsafe { alloc_zeroed(layout) }).unwrap_or_else(|| handle_alloc_error(layout))
         });
         let mut buffers = Self { entries: entries.cast(), memory, tail: 0 };
-        // SAFETY: the entries are as many, begin at a page, and live as long as the ring, which is dropped before them.
+        // SAFETY: there are `BUFFERS` page-aligned entries, and they outlive the ring, which is dropped first.
         unsafe { submitter.register_buf_ring_with_flags(entries.as_ptr() as u64, BUFFERS, GROUP, 0)? };
         (0..BUFFERS).for_each(|buffer| buffers.provide(buffer));
         buffers.publish();
@@ -96,7 +96,7 @@ impl BufferRing {
     }
 
     fn provide(&mut self, buffer: u16) {
-        // SAFETY: there are as many entries, and the kernel does not read this one before it is published.
+        // SAFETY: the index is below `BUFFERS`, and the kernel does not read this entry before it is published.
         let entry = unsafe { self.entries.add(usize::from(self.tail % BUFFERS)).as_mut() };
         entry.set_addr(self.memory.as_ptr() as u64 + u64::from(buffer) * STRIDE_BYTES as u64);
         entry.set_len(BUFFER_BYTES as u32);

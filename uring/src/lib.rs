@@ -4,7 +4,7 @@
 //! The caller identifies each socket by an index. Received data waits in a buffer of the ring until it is read. Written
 //! data is copied, because it must stay in place until the kernel has sent it. So the caller sees a non-blocking
 //! socket, as with epoll. This is a separate crate because buffers are passed to the kernel by address, and memring
-//! needs no other unsafe code for its sockets. Must not know what the bytes mean.
+//! needs no other unsafe code for its sockets. It must not know what the bytes mean.
 
 #[cfg(target_os = "linux")]
 mod buffers;

@@ -1,9 +1,10 @@
 //! Submits requests to io_uring, and turns their completions into events.
 //!
-//! More sockets can be ready than there are buffers. Before Linux 6.13 the kernel then runs all their receives at once,
-//! and the last ones fail with `ENOBUFS`. If they were resubmitted at once they would be last again, and fail in every
-//! iteration. So they wait in a queue, and each wait retries the oldest ones ahead of all others. No socket starves,
-//! and a receive normally fails once at most.
+//! A receive names no buffer: the kernel takes one from a shared pool when data arrives. More sockets can be ready than
+//! there are buffers. Before Linux 6.13 the kernel then runs all their receives at once, and the last ones fail with
+//! `ENOBUFS`. If these *starved* receives were resubmitted at once they would be last again, and fail in every
+//! iteration. So they wait in a queue, and each wait retries the oldest ones first. A receive thus normally fails once
+//! at most.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -67,7 +68,7 @@ impl Ring {
             .setup_single_issuer()
             .setup_coop_taskrun()
             .setup_defer_taskrun()
-            // So that what is ready is also found without a wait.
+            // The flag lets a submit that does not wait find finished work too.
             .setup_taskrun_flag()
             .setup_cqsize(COMPLETIONS)
             .build(ENTRIES)?;
@@ -368,7 +369,8 @@ impl Ring {
         self.push(opcode::AsyncCancel::new(id).build(), CANCEL);
     }
 
-    /// Returns the `user_data` of a request: its kind, and the generation and index of its socket.
+    /// Returns the `user_data` of a request: its kind (bits 0 to 7), and its socket's generation (8 to 31) and index. A
+    /// completion whose id differs from the current one belongs to an earlier socket with that index.
     fn request_id(&self, kind: u64, index: usize) -> u64 {
         kind | u64::from(self.sockets[index].generation & 0x00ff_ffff) << 8 | (index as u64) << 32
     }

@@ -5,7 +5,6 @@ use std::os::fd::RawFd;
 use crate::buffers::FilledBuffer;
 use crate::writes::WriteSlice;
 
-/// The state of one registered socket.
 #[derive(Default)]
 pub(crate) struct SocketState {
     /// Distinguishes the sockets that have used this index, since completions for earlier ones may arrive late.
@@ -34,7 +33,6 @@ impl SocketState {
     }
 }
 
-/// The state of a socket's receive request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum ReceiveState {
     /// There is none, so the owner may read from the socket directly.

@@ -9,7 +9,6 @@ const BLOCK_BYTES: usize = 128 * 1024;
 /// The most blocks of one thread. Clients that do not read can pin 8 MiB.
 const BLOCKS_MAX: usize = 64;
 
-/// The location of a write's bytes in the arena.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteSlice {
     block: u32,

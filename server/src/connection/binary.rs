@@ -29,14 +29,14 @@ impl Connection {
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
-        let (mut words, mut ends_batch) = (MetaFlagBuffer::new(), false);
-        let done = match parse(bytes, &self.thread.handler.limits, &mut words) {
+        let (mut meta_flags, mut is_meta_noop) = (MetaFlagBuffer::new(), false);
+        let done = match parse(bytes, &self.thread.handler.limits, &mut meta_flags) {
             BinaryStep::Incomplete { needed } => {
                 self.needed = needed;
                 if needs_large_block(needed, bytes.len()) { self.start_block(now, input) } else { Err(Stall::Input) }
             }
             BinaryStep::Command { consumed, command } => {
-                ends_batch = command == Command::MetaNoop;
+                is_meta_noop = command == Command::MetaNoop;
                 self.start_binary(now, &command, consumed).map(|()| (consumed, 0))
             }
             BinaryStep::TooLarge { consumed, swallow, key, removes } => {
@@ -57,7 +57,7 @@ impl Connection {
                 Err(Stall::Input)
             }
         };
-        self.finish_step(now, input, done, ends_batch)
+        self.finish_step(now, input, done, is_meta_noop)
     }
 
     /// Logs advice for a client that sends a request that this node does not support.
@@ -120,9 +120,9 @@ impl Connection {
     }
 
     /// Checks the client's rights and rate limits. If they forbid the request, queues the error and returns true.
-    fn reject_if_denied(&self, now: Now, demand: &RequiredAccess<'_>, bytes: usize) -> bool {
+    fn reject_if_denied(&self, now: Now, needs: &RequiredAccess<'_>, bytes: usize) -> bool {
         let Some(guard) = &self.guard else { return false };
-        let refusal = self.refusal(now.mono, guard, demand, bytes);
+        let refusal = self.refusal(now.mono, guard, needs, bytes);
         if let Some(error) = refusal {
             self.mailbox.replies.borrow_mut().reject(error);
         }
@@ -130,16 +130,15 @@ impl Connection {
     }
 
     /// Parses a completely received request with a large value into a step of the text protocol.
-    pub(super) fn parse_large_request<'a>(&self, frame: &'a [u8], words: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
+    pub(super) fn parse_large_request<'a>(&self, frame: &'a [u8], meta_flags: &'a mut MetaFlagBuffer) -> ParseStep<'a> {
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(frame));
-        match parse(frame, &self.thread.handler.limits, words) {
+        match parse(frame, &self.thread.handler.limits, meta_flags) {
             BinaryStep::Command { consumed, command } => ParseStep::Command { consumed, command },
             _ => ParseStep::Close,
         }
     }
 }
 
-/// Whether the request at the front is a SASL request.
 fn is_login(bytes: &[u8]) -> bool {
     let opcode = bytes.get(1).and_then(|number| Opcode::of_number(*number));
     matches!(opcode, Some((Opcode::SaslList | Opcode::SaslAuth | Opcode::SaslStep, _)))

@@ -6,7 +6,6 @@ use std::fmt;
 
 use bytes::BytesMut;
 
-/// A buffer that a [`BufferPool`] can reuse.
 pub(super) trait PooledBuffer: Default {
     fn capacity(&self) -> usize;
     /// Discards the content and keeps the memory.

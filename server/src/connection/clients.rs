@@ -64,7 +64,6 @@ impl Mailbox {
     }
 }
 
-/// All clients of one worker.
 pub(crate) struct Clients {
     mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
     pub(super) limits: TextLimits,
@@ -72,9 +71,7 @@ pub(crate) struct Clients {
     pub(super) get_keys_max: usize,
     /// The keys that clients have requested in this loop iteration.
     pub(super) prefetch: PrefetchBatch,
-    /// Read buffers.
     pub(super) input_pool: BufferPool<ReadBuffer>,
-    /// Output buffers.
     pub(super) output_pool: Rc<BufferPool<BytesMut>>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) stopwatch: LatencyRecorder,
@@ -83,7 +80,6 @@ pub(crate) struct Clients {
     pub(super) context: Arc<ServerContext>,
     /// The generation of the rate limits of which the connections were last notified.
     limits_generation: Cell<u64>,
-    /// The thread's number.
     worker: u16,
 }
 
@@ -131,7 +127,6 @@ impl Clients {
         }
     }
 
-    /// Creates the mailbox of the connection `id`.
     pub(super) fn register(&self, id: u64, waker: Rc<LocalWaker>) -> Rc<Mailbox> {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(

@@ -1,4 +1,8 @@
 //! Parses the commands of the text protocol from the input, and runs them in order.
+//!
+//! The `advance_*` functions return why the connection cannot continue (a `Stall`), or `None` if it can. A finished
+//! command yields `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after
+//! them.
 
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
@@ -63,9 +67,9 @@ impl Connection {
         if input.bytes().len() < self.needed || !self.thread.answers_alone() {
             return;
         }
-        if let Some((end, ends_batch)) = self.answer_batch(now, input.bytes()) {
+        if let Some((end, is_meta_noop)) = self.answer_batch(now, input.bytes()) {
             input.consume(end, 0);
-            self.note_command(now, ends_batch);
+            self.note_command(now, is_meta_noop);
         }
     }
 
@@ -99,8 +103,8 @@ impl Connection {
             return Some(Stall::Input);
         }
         let limits = &self.thread.handler.limits;
-        // memcached flushes its pending replies at an `mn`.
-        let mut ends_batch = false;
+        // memcached flushes its replies at `mn`, the meta no-op, so the next command does not count as pipelined.
+        let mut is_meta_noop = false;
         let mut prefixed = Vec::new();
         let mut step = self.scanner.parse(bytes, limits);
         if let Some(guard) = &self.guard {
@@ -144,7 +148,7 @@ impl Connection {
                 return self.note_command(now, false);
             }
             ParseStep::Command { consumed, command } => {
-                ends_batch = command == Command::MetaNoop;
+                is_meta_noop = command == Command::MetaNoop;
                 self.start_command(now, &command).map(|()| (consumed, 0))
             }
             ParseStep::TooLarge { consumed, swallow, key, removes, quiet } => {
@@ -161,7 +165,7 @@ impl Connection {
                 Err(Stall::Input)
             }
         };
-        self.finish_step(now, input, done, ends_batch)
+        self.finish_step(now, input, done, is_meta_noop)
     }
 
     /// Consumes the `(consumed, swallow)` bytes of a finished command, or returns why it stalled.
@@ -171,26 +175,25 @@ impl Connection {
         now: Now,
         input: &mut Input,
         done: Result<(usize, usize), Stall>,
-        ends_batch: bool,
+        is_meta_noop: bool,
     ) -> Option<Stall> {
         match done {
             Ok((consumed, swallow)) => {
                 input.consume(consumed, swallow);
-                self.note_command(now, ends_batch)
+                self.note_command(now, is_meta_noop)
             }
             Err(stall) => Some(stall),
         }
     }
 
     /// Records that the command at the front was consumed. Always returns `None`, meaning no stall.
-    pub(super) fn note_command(&mut self, now: Now, ends_batch: bool) -> Option<Stall> {
+    pub(super) fn note_command(&mut self, now: Now, is_meta_noop: bool) -> Option<Stall> {
         self.record_command(now);
-        self.pipelined = !ends_batch;
+        self.pipelined = !is_meta_noop;
         self.needed = 1;
         None
     }
 
-    /// Queues the error for a malformed command.
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
         if error == ErrorReply::BadDataChunk {
             self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});

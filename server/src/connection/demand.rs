@@ -3,14 +3,12 @@
 use bytes::Bytes;
 use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
 
-/// The access that one command needs, with its keys.
 pub(super) struct RequiredAccess<'a> {
     pub(super) access: Access,
     keys: CommandKeys<'a>,
 }
 
 impl<'a> RequiredAccess<'a> {
-    /// Returns what a command needs.
     pub(super) fn of(command: &'a Command<'a>) -> Self {
         Self { access: command.access(), keys: command.keys() }
     }
@@ -25,7 +23,6 @@ impl<'a> RequiredAccess<'a> {
         self.keys.map_first(Bytes::copy_from_slice)
     }
 
-    /// Counts the keys that start with `prefix`.
     pub(super) fn keys_with(&self, prefix: &[u8]) -> usize {
         self.keys.count_with_prefix(prefix)
     }

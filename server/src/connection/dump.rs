@@ -19,7 +19,6 @@ pub(super) const DUMP_AHEAD_BYTES: usize = 64 * 1024;
 /// also includes the rest of its last partition, about 600 items on a node with ten million.
 const DUMP_PAGE_ITEMS: usize = 128;
 
-/// The format of a dump's lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DumpFormat {
     /// The item's metadata, without its value.
@@ -28,7 +27,6 @@ pub(super) enum DumpFormat {
     Mgdump,
 }
 
-/// The state of a dump in progress.
 #[derive(Debug)]
 pub(super) struct Dump {
     format: DumpFormat,

@@ -59,17 +59,17 @@ impl Connection {
         if consumed < bytes.len() {
             return Ok(None);
         }
+        // The prefetch has hashed the key into its token, so the store need not hash it again.
         let token = prefetch.and_then(|index| clients.prefetch.token(index, |keys| self.thread.prefetch(keys)));
-        let known = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
+        let key = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
         let mut reply = clients.output_pool.take();
-        if !self.answer_now(now, &command, known, &mut reply) {
+        if !self.answer_now(now, &command, key, &mut reply) {
             clients.output_pool.put(reply);
             return Ok(None);
         }
         self.send_fast(now, input, consumed, reply)
     }
 
-    /// The fast path of the binary protocol.
     fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Schedule>> {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = parse_fast(bytes) else { return Ok(None) };
@@ -119,10 +119,10 @@ impl Connection {
         Ok(Some(Schedule::Wait(self.timeouts.arm_idle(now.mono, &clients.context))))
     }
 
-    fn answer_now(&self, now: Now, command: &Command<'_>, known: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
+    fn answer_now(&self, now: Now, command: &Command<'_>, key: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
         let stopwatch = &self.thread.handler.stopwatch;
         stopwatch.begin_slice(now.mono);
-        let answered = self.answer_locally(now, slice::from_ref(command), known, OUTPUT_BYTES_MAX, reply);
+        let answered = self.answer_locally(now, slice::from_ref(command), key, OUTPUT_BYTES_MAX, reply);
         stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         answered == 1
     }

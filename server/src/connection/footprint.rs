@@ -7,7 +7,6 @@ use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
 
 use super::pipeline::{Footprint, KeyHash};
 
-/// The footprint of a command.
 pub(super) fn of(command: &Command<'_>) -> Footprint {
     let writes = match command {
         // Any `mg` may take a lease, which changes the item.
@@ -36,7 +35,6 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
     }
 }
 
-/// The footprint of a meta command.
 pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
     let mut scratch = [0; KEY_BYTES_MAX];
     Footprint::Keys { hashes: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }

@@ -17,10 +17,8 @@ use crate::limits::rates::AppliedLimit;
 use crate::limits::token_bucket::Priority;
 use crate::net::listener::KeyPrefix;
 
-/// The rights, rate limits and key prefix of a restricted client.
 pub(super) struct AccessGuard {
     rights: Rights,
-    /// The rate limits that apply to the client.
     limits: Vec<AppliedLimit>,
     /// The prefix that the port adds to each of the client's keys.
     port_prefix: Option<KeyPrefix>,
@@ -41,8 +39,8 @@ impl AccessGuard {
         self.port_prefix.as_deref()
     }
 
-    /// The prefix of all keys that the client can name, if it has one: its `flush_all` removes only these. Of a port's and a
-    /// user's prefix the longer one counts.
+    /// The prefix of all keys that the client can name, if there is one: the longer of the port's and the user's. The
+    /// client's `flush_all` removes only these keys.
     pub(super) fn flush_scope(&self) -> Option<&[u8]> {
         let (port, user) = (self.port_prefix().unwrap_or_default(), &self.rights.prefix[..]);
         Some(if user.starts_with(port) { user } else { port }).filter(|scope| !scope.is_empty())
@@ -59,37 +57,38 @@ impl AccessGuard {
     }
 
     /// Returns the error if the client's rights do not allow this access.
-    fn denial(&self, demand: &RequiredAccess<'_>) -> Option<ErrorReply> {
+    fn denial(&self, needs: &RequiredAccess<'_>) -> Option<ErrorReply> {
         let Rights { role, prefix } = &self.rights;
-        match demand.access {
+        match needs.access {
             // The listed ports have other key prefixes. Without a list, clients keep using this port.
             Access::ListNodes if self.port_prefix.is_some() => return Some(ErrorReply::Unknown),
             Access::AllKeys if self.port_prefix.is_some() => return Some(ErrorReply::PortDenied),
             _ => {}
         }
-        let is_for_role = match demand.access {
+        let role_allows = match needs.access {
             Access::Any | Access::ListNodes | Access::Read => true,
             Access::Write => *role >= Role::ReadWrite,
             // A user with a prefix may drop all its items, as it may delete each. Only an admin may choose the prefix, because
             // all clients share the table of pending ones.
-            Access::FlushPrefix if !prefix.is_empty() && demand.first_key().as_deref() == self.flush_scope() => {
+            Access::FlushPrefix if !prefix.is_empty() && needs.first_key().as_deref() == self.flush_scope() => {
                 *role >= Role::ReadWrite
             }
             Access::Administer | Access::FlushPrefix => *role == Role::Admin,
             Access::AllKeys => *role == Role::Admin && prefix.is_empty(),
         };
-        if !is_for_role {
+        if !role_allows {
             return Some(ErrorReply::CommandDenied);
         }
-        (!prefix.is_empty() && demand.keys_with(prefix) < demand.keys_with(b"")).then_some(ErrorReply::KeyDenied)
+        // Every key starts with the empty prefix, so this checks whether any key lacks the user's prefix.
+        (!prefix.is_empty() && needs.keys_with(prefix) < needs.keys_with(b"")).then_some(ErrorReply::KeyDenied)
     }
 
     /// Charges a request of `bytes` bytes to all limits that cover its keys, and returns the quotas that pay for its
     /// reply. Returns `None` if one of the limits is exhausted.
-    fn charge(&self, now: Mono, demand: &RequiredAccess<'_>, bytes: usize) -> Option<Payers> {
-        let priority = if demand.access == Access::Read { Priority::High } else { Priority::Low };
+    fn charge(&self, now: Mono, needs: &RequiredAccess<'_>, bytes: usize) -> Option<Payers> {
+        let priority = if needs.access == Access::Read { Priority::High } else { Priority::Low };
         let limited =
-            || self.limits.iter().map(|limit| (limit, demand.keys_with(limit.prefix()))).filter(|(_, keys)| *keys > 0);
+            || self.limits.iter().map(|limit| (limit, needs.keys_with(limit.prefix()))).filter(|(_, keys)| *keys > 0);
         if !limited().all(|(limit, _)| limit.admits(now, priority)) {
             return None;
         }
@@ -184,7 +183,7 @@ impl Connection {
         &self,
         now: Mono,
         guard: &AccessGuard,
-        demand: &RequiredAccess<'_>,
+        needs: &RequiredAccess<'_>,
         bytes: usize,
     ) -> Option<ErrorReply> {
         let mut replies = self.mailbox.replies.borrow_mut();
@@ -192,15 +191,15 @@ impl Connection {
         if guard.admitted.get() == Some(sequence) {
             return None;
         }
-        let (refusal, payers) = match guard.denial(demand) {
+        let (refusal, payers) = match guard.denial(needs) {
             Some(denial) => {
                 // Clients probe for a node list, so that refusal is not counted.
-                if demand.access != Access::ListNodes {
+                if needs.access != Access::ListNodes {
                     self.context().resources.connections.denied.increment();
                 }
                 (Some(denial), Payers::new())
             }
-            None => match guard.charge(now, demand, bytes) {
+            None => match guard.charge(now, needs, bytes) {
                 Some(payers) => (None, payers),
                 None => (Some(ErrorReply::RateExceeded), Payers::new()),
             },

@@ -64,6 +64,7 @@ impl Input {
         if len == 0 {
             self.received = pool.take();
         }
+        // Grow by at most what has already arrived, so that an announced length alone allocates little.
         let space = needed.saturating_sub(len).clamp(READ_BYTES, READ_BYTES.max(len));
         let arrived = socket.read(self.received.spare_mut(space))?;
         if let ReadResult::Bytes(count) = arrived {
@@ -145,7 +146,6 @@ impl Input {
         self.block = Some(Box::new(block));
     }
 
-    /// Discards the partly received large data block.
     pub(super) fn drop_block(&mut self) {
         self.block = None;
     }

@@ -24,8 +24,8 @@ use super::submit::WorkerRequest;
 use super::{Connection, Stall};
 use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit};
 
-/// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block. Only a get line
-/// can be as long, and that never announces its length.
+/// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block (a value). Only
+/// a get line can be as long, but the parser asks for just one more byte of an unfinished line.
 pub(super) fn needs_large_block(needed: usize, received: usize) -> bool {
     needed > LARGE_VALUE_BYTES && needed > received + 1
 }
@@ -42,13 +42,10 @@ pub(super) struct BlockWait {
     waker: Waker,
 }
 
-/// The result of polling a [`BlockWait`].
 enum Reservation {
-    /// The budget is reserved.
     Granted(ReceivePermit),
     /// Other connections are ahead in the queue.
     Pending,
-    /// The deadline has passed.
     TimedOut,
 }
 
@@ -68,7 +65,6 @@ impl BlockWait {
         }
     }
 
-    /// Returns when the wait times out.
     pub(super) fn deadline(&self) -> Mono {
         self.deadline
     }

@@ -32,7 +32,6 @@ enum SaslExchange {
     CramMd5 { challenge: String },
 }
 
-/// The status and the text of a reply.
 type SaslReply = (Status, Cow<'static, str>);
 
 /// Who a client has logged in as, or how far its login is.
@@ -104,7 +103,7 @@ impl Connection {
                 Err(Stall::Login)
             }
             LoginStep::Attempt { consumed, user, password } => {
-                // One of memring's own commands on a binary-only listener names its user as for SASL.
+                // memring's CLI uses text even on a binary-only listener. Its user names then have a realm, as in SASL.
                 let realm = REALM.as_deref().filter(|_| self.allowed_protocol() == "binary");
                 match self.log_in(now, user, realm, Credential::Password(password)) {
                     true => Ok((consumed, Response::Stored)),

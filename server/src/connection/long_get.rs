@@ -1,7 +1,7 @@
 //! Splits a get with too many keys for one request into shorter gets. `replies` joins their replies again.
 //!
 //! The reply to a get line of 8 MiB can be a million times as long as the line. So a batch starts only when the client
-//! has read enough of the earlier replies.
+//! has read enough of the earlier replies. A *time slice* is one run of the connection by the thread's reactor.
 //!
 //! A very long line is also parsed piece by piece, before its end has arrived. Parsing all its keys at once, or freeing
 //! their memory at once, would stall the thread's other clients.
@@ -22,8 +22,8 @@ use crate::telemetry::watch::CloseReason;
 /// The most keys that one client may request in one time slice.
 const SLICE_KEYS_MAX: usize = 256;
 
-/// The lower limit for a line that was parsed in pieces. It takes thousands of time slices, so nearly every request of
-/// other clients waits for one.
+/// The smaller limit of keys per time slice for a line that was parsed in pieces. Such a get takes thousands of slices,
+/// so nearly every request of other clients waits behind one of them.
 const PIECES_SLICE_KEYS_MAX: usize = 64;
 
 /// The keys of a get or gat that have not been requested yet.
@@ -33,9 +33,7 @@ pub(super) struct LongGet {
     name: Bytes,
     /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
-    /// The number of keys in a batch.
     batch_keys: usize,
-    /// The number of keys in one time slice.
     slice_keys: usize,
 }
 
@@ -44,8 +42,7 @@ struct GetBatch {
     /// A complete command line.
     line: Vec<u8>,
     /// How many bytes of the first piece it covers.
-    covers: usize,
-    /// Whether no keys follow it.
+    covered_bytes: usize,
     is_last: bool,
 }
 
@@ -78,18 +75,18 @@ impl LongGet {
     /// Returns the next batch without consuming its keys.
     fn next_batch(&self) -> GetBatch {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
-        let mut covers = 0;
+        let mut covered_bytes = 0;
         for _ in 0..self.batch_keys.max(1) {
-            covers += word_len(&keys[covers..]);
+            covered_bytes += word_len(&keys[covered_bytes..]);
         }
-        let line = [&self.name, &keys[..covers], b"\r\n"].concat();
-        GetBatch { line, covers, is_last: covers == keys.len() && self.pieces.len() <= 1 }
+        let line = [&self.name, &keys[..covered_bytes], b"\r\n"].concat();
+        GetBatch { line, covered_bytes, is_last: covered_bytes == keys.len() && self.pieces.len() <= 1 }
     }
 
     /// Drops the keys of a batch that has started.
     fn consume(&mut self, batch: &GetBatch) {
         if let Some(piece) = self.pieces.front_mut() {
-            piece.advance(batch.covers);
+            piece.advance(batch.covered_bytes);
             if piece.is_empty() {
                 self.pieces.pop_front();
             }
@@ -102,7 +99,6 @@ impl GetBatch {
         if self.is_last { ReplyPart::Last } else { ReplyPart::Some }
     }
 
-    /// Parses the batch into a command.
     fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
         parse(&self.line, limits)
     }
@@ -115,7 +111,7 @@ fn word_len(line: &[u8]) -> usize {
 }
 
 /// An unterminated get line longer than this is parsed in pieces.
-const KEPT_BYTES: usize = 64 * 1024;
+const WHOLE_LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// How much of such a line is parsed in one time slice.
 const PIECE_BYTES: usize = 16 * 1024;
@@ -211,7 +207,7 @@ impl Connection {
     /// Switches to parsing in pieces if the input holds a long enough part of a get line. Returns whether it did.
     pub(super) fn begins_long_line(&mut self, input: &mut Input) -> bool {
         let bytes = input.bytes();
-        if bytes.len() <= KEPT_BYTES {
+        if bytes.len() <= WHOLE_LINE_BYTES_MAX {
             return false;
         }
         let Some(name) = [&b"get "[..], b"gets "].into_iter().find(|name| bytes.starts_with(name)) else {

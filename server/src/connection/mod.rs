@@ -1,8 +1,10 @@
 //! A client connection: parses commands, passes them to the engine's worker, and sends the replies in order.
 //!
-//! Each time the reactor runs a connection, it reads once, starts every complete command that may start, and writes
-//! once. Its memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies, and `pipeline`
-//! the commands in flight. At a limit the connection stops reading. Must not know what commands do.
+//! Each run by the reactor is one *time slice*: the connection reads once, starts every complete command that may
+//! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
+//! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
+//! and `pipeline` the commands in flight. At a limit the connection stops reading. This layer must not know what
+//! commands do.
 //!
 //! ```text
 //! socket ─> input ─> parse ─> footprint: may it start? ─> worker
@@ -66,7 +68,6 @@ use crate::node::context::ServerContext;
 use crate::peer::event_loop::EventLoop;
 use crate::telemetry::watch::CloseReason;
 
-/// A worker's event loop.
 pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;
 
 /// The amount of unsent replies at which a connection stops starting commands. More would delay other clients, and many
@@ -105,11 +106,10 @@ struct Connection {
     guard: Option<Box<AccessGuard>>,
     /// The last run ended for lack of input.
     wants_input: bool,
-    /// Nothing is buffered or in flight either, so the next command may take the fast path.
+    /// The last run left nothing buffered or in flight, so the next command may take the fast path.
     is_idle: bool,
     /// The key of a received command that is deferred to the end of the loop iteration.
     prefetch: Option<PrefetchIndex>,
-    /// The state of a `watch`, once it has started.
     watch: Option<Box<WatchStream>>,
 }
 
@@ -120,7 +120,6 @@ enum Mode {
     Opening,
     /// Serves the text protocol.
     Commands,
-    /// Serves the binary protocol.
     Binary,
     /// Parses a long get line of the text protocol in pieces.
     LongLine(Box<LongLine>),
@@ -206,7 +205,6 @@ impl Connection {
         }
     }
 
-    /// Returns the connection's entry in the registry.
     fn entry(&self) -> &ConnectionEntry {
         self.admission.entry()
     }
@@ -223,12 +221,14 @@ impl Connection {
 
     /// Does everything that is possible without blocking, and returns when to run again.
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
+        // A `prefetch` means that the last run has read a command and deferred it, so this run does not read again.
         let was_idle = std::mem::replace(&mut self.is_idle, false);
         let prefetch = self.prefetch.take();
         if prefetch.is_some() || self.wants_input && self.socket.is_readable() {
             if prefetch.is_none() {
                 self.read(input)?;
             }
+            // Try the fast path, which answers a single command of an idle client from the local store.
             if was_idle && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
                 if prefetch.is_none() && self.defer_for_prefetch(input) {
                     return Ok(Schedule::Defer);
@@ -273,7 +273,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Records that the client has sent a command.
     fn record_command(&mut self, now: Now) {
         self.timeouts.record_input(now.mono);
         self.entry().record_command(now.mono);
@@ -353,12 +352,12 @@ impl Connection {
     /// Runs every complete command that may start.
     fn advance(&mut self, now: Now, input: &mut Input) -> Stall {
         self.thread.handler.stopwatch.begin_slice(now.mono);
-        let stall = self.advance_at(now, input);
+        let stall = self.advance_until_stall(now, input);
         self.thread.handler.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
         stall
     }
 
-    fn advance_at(&mut self, now: Now, input: &mut Input) -> Stall {
+    fn advance_until_stall(&mut self, now: Now, input: &mut Input) -> Stall {
         let allowance = self.context().resources.backlog.connection_limit(SLICE_OUTPUT_BYTES);
         self.mailbox.replies.borrow_mut().set_output_limit(allowance);
         loop {

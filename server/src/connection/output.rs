@@ -15,7 +15,6 @@ use crate::net::reactor::Socket;
 /// the thread.
 const SLICE_BYTES: usize = 128 * 1024;
 
-/// The write side of one connection.
 pub(super) struct Output {
     /// When the client last accepted bytes, while some are unsent.
     last_write: Option<Mono>,

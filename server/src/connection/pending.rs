@@ -37,7 +37,6 @@ impl ReplyPart {
 /// The bookkeeping for a request whose reply has not been encoded yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingReply {
-    /// Which part of the client's command it is.
     pub(super) part: ReplyPart,
     /// The latency histogram's labels, if the request is timed.
     pub(super) label: Option<CommandLabel>,
@@ -48,19 +47,16 @@ pub(super) struct PendingReply {
 /// The headers of a connection's binary requests. Each reply echoes parts of its request's header.
 #[derive(Debug, Default)]
 pub(super) struct BinaryRequests {
-    /// The request that starts next.
     pub(super) next: Option<Request>,
     /// Requests that have started and have no reply yet, oldest first.
     unanswered: VecDeque<Request>,
 }
 
 impl BinaryRequests {
-    /// Moves `next` to the unanswered requests.
     pub(super) fn start_next(&mut self) {
         self.unanswered.extend(self.next.take());
     }
 
-    /// Removes the oldest unanswered request.
     pub(super) fn take(&mut self) -> Option<Request> {
         self.unanswered.pop_front()
     }

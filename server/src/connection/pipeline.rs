@@ -21,9 +21,7 @@ pub(crate) struct KeyHash(pub(crate) u64);
 /// What a command touches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Footprint {
-    /// No key.
     Nothing,
-    /// These keys.
     Keys {
         /// The hash of each key. Duplicates are allowed.
         hashes: SmallVec<[KeyHash; 2]>,
@@ -85,7 +83,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
     }
 
-    /// The number that the next request gets.
     pub(crate) fn next_sequence(&self) -> u64 {
         self.next
     }
@@ -100,7 +97,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.slots.is_empty()
     }
 
-    /// How many requests wait for their answers.
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight
     }
@@ -110,7 +106,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.waiting_bytes
     }
 
-    /// Whether a command with this footprint may start now.
     pub(crate) fn may_start(&self, footprint: &Footprint) -> bool {
         if self.slots.is_empty() {
             return true;
@@ -133,7 +128,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
     }
 
-    /// Whether a request waits for its reply.
     pub(crate) fn awaits(&self, sequence: u64) -> bool {
         let first = self.next - self.slots.len() as u64;
         let index = sequence.checked_sub(first).and_then(|index| usize::try_from(index).ok());
@@ -163,7 +157,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
     }
 
-    /// Appends a request whose reply is already known.
     pub(crate) fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
         self.waiting_bytes += reply_bytes;
         self.push(PipelineSlot { tag, footprint: None, reply: Some(reply), reply_bytes });

@@ -1,6 +1,7 @@
 //! Hashes and prefetches the keys of several clients together, before any of them is answered.
 //!
-//! A lookup stalls on cache misses, and the misses of several lookups can overlap. No reply depends on this.
+//! A lookup stalls on CPU cache misses, and the misses of several lookups can overlap. A key's *token* is the hash by
+//! which the store finds it. Prefetching is only an optimisation: no reply depends on it.
 
 use std::cell::RefCell;
 

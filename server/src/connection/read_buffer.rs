@@ -8,9 +8,7 @@ use super::buffer_pool::PooledBuffer;
 #[derive(Debug, Default)]
 pub(super) struct ReadBuffer {
     memory: Vec<u8>,
-    /// The offset of the first unconsumed byte.
     start: usize,
-    /// The offset of the free space.
     end: usize,
 }
 

@@ -1,7 +1,10 @@
 //! Orders, encodes and limits the replies of one connection.
 //!
 //! Small replies are appended to one buffer. A large value is not copied: it is sent from the store's memory, between
-//! two such buffers.
+//! two such buffers. A very large one is *pinned*: since it stays in memory until the client has read it, it needs a
+//! permit from a budget that all connections share.
+//!
+//! A *long get* has so many keys that it runs as several batches, whose replies are joined into one here.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -37,7 +40,6 @@ const END: &[u8] = b"END\r\n";
 /// The most pieces in one vectored write: two replies with large values, and the bytes after them.
 const WRITE_PIECES: usize = 5;
 
-/// The replies of one connection.
 #[derive(Debug)]
 pub(super) struct Replies {
     pipeline: Pipeline<PendingReply, Response>,
@@ -91,7 +93,6 @@ impl Replies {
         }
     }
 
-    /// Switches to the binary protocol.
     pub(super) fn set_binary(&mut self) {
         self.binary = Some(Box::default());
     }
@@ -120,7 +121,6 @@ impl Replies {
         }
     }
 
-    /// The number that the next request gets.
     pub(super) fn next_sequence(&self) -> u64 {
         self.pipeline.next_sequence()
     }
@@ -130,7 +130,6 @@ impl Replies {
         self.pipeline.is_idle()
     }
 
-    /// How many requests wait for their answers.
     pub(super) fn in_flight(&self) -> usize {
         self.pipeline.in_flight()
     }
@@ -140,12 +139,10 @@ impl Replies {
         self.unsent() + self.pipeline.waiting_bytes() >= self.output_limit
     }
 
-    /// Returns the amount of pending bytes at which [`Self::is_full`] holds.
     pub(super) fn output_limit(&self) -> usize {
         self.output_limit
     }
 
-    /// Sets the amount of pending bytes at which [`Self::is_full`] holds.
     pub(super) fn set_output_limit(&mut self, bytes: usize) {
         self.output_limit = bytes;
     }
@@ -155,9 +152,9 @@ impl Replies {
     }
 
     /// Takes over the unsent remainder of a reply from the fast path. Nothing else may be unsent.
-    pub(super) fn set_unsent(&mut self, release_buffer: BytesMut) {
+    pub(super) fn set_unsent(&mut self, remainder: BytesMut) {
         debug_assert!(self.unsent() == 0);
-        self.output = release_buffer;
+        self.output = remainder;
     }
 
     /// Lets `answer` write replies directly into the output, if nothing is in flight. `answer` returns how many
@@ -206,7 +203,6 @@ impl Replies {
         self.pipeline.start(pending, footprint);
     }
 
-    /// Queues an error behind the requests in flight.
     pub(super) fn reject(&mut self, error: ErrorReply) {
         self.push_ready(Response::Failed(error));
     }
@@ -287,6 +283,7 @@ impl Replies {
         } else if !self.put_pinned(part, request.as_ref(), response) {
             return;
         }
+        // More batches of this long get follow. They continue a list of values, and are dropped after an error.
         if part == ReplyPart::Some {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
@@ -303,7 +300,6 @@ impl Replies {
         self.output.truncate(end);
     }
 
-    /// Takes an output buffer from the pool if there is none.
     fn acquire_buffer(&mut self) {
         if self.output.capacity() == 0 {
             self.output = self.pool.take();
@@ -353,7 +349,6 @@ impl Replies {
 /// The encoded bytes that wait for the socket.
 
 impl Replies {
-    /// How many bytes there are to send.
     pub(super) fn unsent(&self) -> usize {
         self.pieces_bytes + self.output.len()
     }

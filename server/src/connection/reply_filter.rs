@@ -25,21 +25,18 @@ impl ReplyFilter {
         is_needed.then(|| Box::new(Self { meter, port_prefix }))
     }
 
-    /// Calls [`Meter::charge`] if bytes are limited.
     pub(super) fn charge(&mut self, now: Mono, from: u64, payers: Payers) {
         if let Some(meter) = &mut self.meter {
             meter.charge(now, from, payers);
         }
     }
 
-    /// Calls [`Meter::count`] if bytes are limited.
     pub(super) fn count(&mut self, bytes: usize) {
         if let Some(meter) = &mut self.meter {
             meter.count(bytes);
         }
     }
 
-    /// Whether a prefix is stripped from the keys in replies.
     pub(super) fn strips_prefix(&self) -> bool {
         self.port_prefix.is_some()
     }
@@ -59,8 +56,8 @@ pub(super) type Payers = SmallVec<[Arc<Quota>; 2]>;
 pub(super) struct Meter {
     /// The sequence number of the next reply.
     next: u64,
-    /// The first sequence number, admission time and payers of each run of replies; a run ends where the next starts.
-    /// The requests in flight bound its length.
+    /// Runs of consecutive replies with the same payers: the first sequence number, the admission time and the payers.
+    /// A run ends where the next starts. There are at most as many as requests in flight.
     paid: VecDeque<(u64, Mono, Payers)>,
 }
 

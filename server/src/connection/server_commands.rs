@@ -66,7 +66,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Answers `stats conns`.
     fn connection_stats(&self, now: Now) -> Response {
         self.entry().record_command(now.mono);
         self.entry().set_state(ConnectionState::Command);
@@ -78,7 +77,6 @@ impl Connection {
         Response::Stats(lines(&self.thread.handler.context))
     }
 
-    /// Answers `stats tls`.
     fn tls_stats(&self) -> Response {
         let lines = self.context().security.lines();
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Borrowed(name), value)).collect())

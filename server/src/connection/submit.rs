@@ -1,7 +1,9 @@
 //! Submits a connection's requests to the engine's worker, and queues the replies that it gives immediately.
 //!
-//! Each path also passes its requests to the tracer and the usage sampler. A request that is not sampled only decrements
-//! the sampler's countdown, and everything else about sampling is cold.
+//! Each path also passes its requests to the tracer and the usage sampler. A request that is not sampled only
+//! decrements the sampler's countdown, and everything else about sampling is cold. A request is *observed* if either of
+//! them may want it. A `Ticket`, the connection's id and the request's sequence number, matches the worker's response
+//! to its request.
 
 use std::cell::Cell;
 use std::slice;
@@ -100,9 +102,10 @@ impl Connection {
     ) -> Result<bool, Stall> {
         let replies = self.mailbox.replies.borrow();
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
-        // With nothing in flight, most requests are answered before `call_at` returns and never need a footprint.
-        let known = if replies.is_idle() { None } else { Some(footprint()) };
-        if known.as_ref().is_some_and(|footprint| !replies.may_start(footprint)) {
+        // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
+        // in flight it is computed only if needed, since most requests are answered before `call_at` returns.
+        let early_footprint = if replies.is_idle() { None } else { Some(footprint()) };
+        if early_footprint.as_ref().is_some_and(|footprint| !replies.may_start(footprint)) {
             return Err(Stall::InFlight);
         }
         drop(replies);
@@ -125,15 +128,16 @@ impl Connection {
                 }
                 let mut replies = self.mailbox.replies.borrow_mut();
                 let answers_this = |effect: &Effect| matches!(effect, Effect::Respond(to, _) if *to == ticket);
-                if known.is_none() && effects.first().is_some_and(answers_this) {
+                // If the worker has answered at once and no reply precedes this one, bypass the pipeline.
+                if early_footprint.is_none() && effects.first().is_some_and(answers_this) {
                     if let Effect::Respond(_, response) = effects.remove(0) {
                         clients.stopwatch.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
                         replies.push_immediate(part, &response);
                     }
                 } else {
                     clients.traffic.count_started();
-                    let due = PendingReply { part, label: label.get(), started: now.mono };
-                    replies.start(due, known.unwrap_or_else(footprint));
+                    let pending = PendingReply { part, label: label.get(), started: now.mono };
+                    replies.start(pending, early_footprint.unwrap_or_else(footprint));
                     clients
                         .slow_candidates
                         .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());
@@ -155,16 +159,16 @@ impl Connection {
         &self,
         now: Now,
         commands: &[Command<'_>],
-        known: Option<KeyRef<'_>>,
+        hashed_key: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
         let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
         if thread.sampler.observes(commands.len()) {
-            return self.answer_observed(now, commands, known, reply_bytes_max, out);
+            return self.answer_observed(now, commands, hashed_key, reply_bytes_max, out);
         }
         let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
-        let answered = thread.answer_batch(now, commands, known, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
     }
@@ -176,7 +180,7 @@ impl Connection {
         &self,
         now: Now,
         commands: &[Command<'_>],
-        known: Option<KeyRef<'_>>,
+        hashed_key: Option<KeyRef<'_>>,
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
@@ -187,7 +191,7 @@ impl Connection {
         }
         let start = out.len();
         let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
-        let answered = thread.answer_batch(now, commands, known, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
         }

@@ -87,7 +87,7 @@ struct PartialRequest {
 }
 
 impl PartialRequest {
-    /// Whether it exceeds the size at which all connections together could reach the limit.
+    /// Whether the request holds so much that all connections together could reach the limit if they did the same.
     fn is_large(&self) -> bool {
         self.held.bytes() > PARTIAL_BYTES_MAX
     }
@@ -133,7 +133,7 @@ impl Connection {
             .timeouts
             .partial
             .get_or_insert_with(|| Box::new(PartialRequest { began: now.mono, held: BacklogShare::new(backlog) }));
-        // The earlier partial request has been completed since, or it is the server that makes it wait.
+        // Restart the timeout if the earlier request has completed since, or if the server causes the wait.
         if partial.began < last_command || stall != Stall::Input {
             partial.began = now.mono;
         }

@@ -12,14 +12,14 @@ use std::collections::VecDeque;
 pub(super) struct RecordBoundaries {
     /// For each record that is not answered yet, the sequence number behind its last request.
     awaited: VecDeque<u64>,
-    /// Where records end in the unsent output, counted like `sent`.
+    /// Where the unsent records end, as offsets from the start of all output.
     ends: VecDeque<u64>,
     /// Bytes of the output that were sent.
     sent: u64,
 }
 
 impl RecordBoundaries {
-    /// The requests before this sequence number came in earlier records than all later ones.
+    /// Records that an incoming TLS record has ended just before the request with this sequence number.
     pub(super) fn end_before(&mut self, sequence: u64) {
         if self.awaited.back() != Some(&sequence) {
             self.awaited.push_back(sequence);

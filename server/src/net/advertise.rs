@@ -21,7 +21,7 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     if let Some(JoinTarget { host, .. }) = &config.advertise.peer {
         let address = first_address(host).await.map_err(|why| format!("--advertise {host}: {why}"))?;
         if address.is_loopback() && !listen.is_loopback() && host.parse::<IpAddr>().is_err() {
-            // As /etc/hosts often has it for the host's own name.
+            // /etc/hosts often maps the host's own name to a loopback address.
             tracing::warn!("--advertise {host}: resolves to {address} on this host, which other hosts cannot reach");
         }
         return Ok(address);
@@ -47,7 +47,7 @@ pub(crate) async fn own_address(config: &Config, listen: IpAddr, flag: &str) -> 
     if !config.join.is_empty() {
         return Err(why);
     }
-    // Clients of this host need no network.
+    // Start anyway, because clients on this host need no network.
     tracing::warn!("{why}, or no other host can join this node");
     Ok(if listen.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() })
 }

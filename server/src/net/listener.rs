@@ -26,7 +26,6 @@ impl Endpoint {
         Self::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port()))
     }
 
-    /// Returns the IP address of a TCP endpoint.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         match self {
             Self::Tcp(address) => Some(address.ip()),
@@ -48,7 +47,6 @@ impl fmt::Display for Endpoint {
 /// The prefix that a listener adds to each key of its clients.
 pub(crate) type KeyPrefix = Arc<[u8]>;
 
-/// Listens for clients.
 pub(crate) enum ClientListener {
     Tcp {
         listener: TcpListener,
@@ -69,7 +67,6 @@ pub(crate) struct AcceptedClient {
 }
 
 impl ClientListener {
-    /// Returns the listener's address.
     pub(crate) fn endpoint(&self) -> Endpoint {
         match self {
             Self::Tcp { address, .. } => Endpoint::Tcp(*address),
@@ -93,12 +90,10 @@ impl ClientListener {
         if let Self::Tcp { protocol, .. } = self { *protocol } else { None }
     }
 
-    /// Returns the listener's key prefix.
     pub(crate) fn prefix(&self) -> Option<&KeyPrefix> {
         if let Self::Tcp { prefix, .. } = self { prefix.as_ref() } else { None }
     }
 
-    /// Accepts the next client.
     pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
         match self {
             Self::Tcp { listener, address, .. } => {

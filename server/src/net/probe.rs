@@ -17,7 +17,6 @@ use tokio::net::TcpStream;
 /// The timeout for the connect, and for each response after it.
 const STEP_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The timeout for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The start of a TLS alert record (RFC 8446, 5.1), with which a node that requires TLS answers plaintext.
@@ -26,7 +25,6 @@ const TLS_ALERT: &[u8] = &[0x15, 0x03];
 /// The most bytes to read: more than a preamble and a refusal, and enough to identify another service.
 const RESPONSE_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
 
-/// What a probe has found at an address.
 #[derive(Debug)]
 pub(crate) enum ProbeResult {
     /// The connect failed.
@@ -41,7 +39,6 @@ pub(crate) enum ProbeResult {
     Memcached,
     /// An HTTP server, such as an admin port.
     Http,
-    /// A node that accepts only TLS.
     RequiresTls,
     /// The TLS handshake failed: the other side has no TLS, or is not trusted.
     TlsFailed(io::Error),

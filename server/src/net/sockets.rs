@@ -27,7 +27,6 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
 
-/// All of a node's sockets.
 pub(crate) struct Sockets {
     pub(crate) clients: Vec<ClientSocket>,
     pub(crate) peers: BoundTcp,
@@ -44,7 +43,6 @@ pub(crate) struct BoundTcp {
     address: SocketAddr,
     /// The option that has configured it, for error messages.
     flag: String,
-    /// The TLS mode for its clients.
     tls: ListenTls,
     protocol: Option<&'static str>,
     /// The prefix that is added to its clients' keys.
@@ -76,7 +74,6 @@ impl BoundTcp {
         Ok(Self { socket, address, flag: flag.to_owned(), tls: ListenTls::Inherit, protocol: None, prefix: None })
     }
 
-    /// Starts listening.
     fn listen(self, backlog: i32) -> Result<TcpListener, String> {
         let listening = self.socket.listen(backlog).and_then(|()| TcpListener::from_std(self.socket.into()));
         listening.map_err(|error| cannot_listen(self.address, &self.flag, &error))
@@ -84,17 +81,14 @@ impl BoundTcp {
 }
 
 impl ClientSocket {
-    /// Returns the address of a TCP socket.
     fn tcp_address(&self) -> Option<SocketAddr> {
         if let Self::Tcp(bound) = self { Some(bound.address) } else { None }
     }
 
-    /// Whether the socket has no key prefix.
     fn is_unprefixed(&self) -> bool {
         !matches!(self, Self::Tcp(BoundTcp { prefix: Some(_), .. }))
     }
 
-    /// Starts listening.
     fn listen(self, backlog: i32) -> Result<ClientListener, String> {
         match self {
             Self::Tcp(bound) => {
@@ -119,12 +113,10 @@ struct Binder {
     in_use: Option<Vec<SocketAddr>>,
 }
 
-/// The TCP sockets of a node.
 struct Ports {
     clients: Vec<ClientSocket>,
     peers: BoundTcp,
     admin: BoundTcp,
-    /// The IP address that is advertised to other nodes.
     advertised_ip: IpAddr,
 }
 
@@ -140,6 +132,7 @@ impl Binder {
         match (BoundTcp::new(address, only_v6, flag), &mut self.in_use) {
             (Err(error), Some(in_use)) if error.kind() == io::ErrorKind::AddrInUse => {
                 in_use.push(address);
+                // Bind any free port instead, which still checks that the IP address is usable.
                 let mut any_port = address;
                 any_port.set_port(0);
                 BoundTcp::new(any_port, only_v6, flag)
@@ -300,7 +293,6 @@ fn cannot_listen(address: SocketAddr, flag: &str, error: &io::Error) -> String {
     format!("cannot listen on {address} (--{flag}): {error}")
 }
 
-/// Resolves a host name to its first address.
 pub(crate) async fn first_address(host: &str) -> Result<IpAddr, String> {
     let mut found = lookup_host((host, 0)).await.map_err(|error| error.to_string())?;
     found.next().map(|address| normalize(address.ip())).ok_or_else(|| "no such host".to_owned())

@@ -1,4 +1,5 @@
-//! The event loop of one thread: passes inputs to its state machine, and performs the effects that come out.
+//! The event loop of one thread. It passes inputs to its *machine*, the engine's worker or control, and performs the
+//! *effects* that the machine returns instead of doing I/O, such as sending a message.
 //!
 //! Workers and the control thread share this code for links and timers. Effects that only one of them has (clients,
 //! gossip) go to its [`EffectHandler`]. A worker thread runs nothing but this loop. On the control thread it is a tokio
@@ -57,6 +58,7 @@ pub(crate) struct EventLoop<M, S> {
     pub(crate) sampler: RequestSampler,
     /// An empty vector whose allocation is reused.
     spare_effects: Cell<Vec<Effect>>,
+    /// Peers whose links have closed, and of which the machine has not been notified yet.
     lost: RefCell<BTreeSet<SocketAddr>>,
     /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
@@ -152,8 +154,8 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     fn send(self: &Rc<Self>, peer: SocketAddr, push: impl FnOnce(&Outbox)) {
-        // A loss that is about to be reported covers this message too. On a new link it would arrive although it counts
-        // as lost.
+        // Do not dial a peer whose loss is still unreported. The machine is about to treat all its requests to that
+        // peer as lost, so this one must not arrive over a new link.
         if !self.lost.borrow().contains(&peer) && !crate::peer::link::send(self, peer, push) {
             self.peer_lost(peer);
         }
@@ -170,7 +172,6 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
     }
 
-    /// Runs the loop for ever as a tokio task.
     pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
         #[expect(
             deprecated,

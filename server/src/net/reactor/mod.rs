@@ -92,7 +92,7 @@ impl Poller {
 pub(crate) struct Reactor {
     clock: Clock,
     now: Cell<Now>,
-    // Dropped before the descriptor that it watches.
+    // Declared before `poll`, so that it is dropped before the epoll descriptor that it watches.
     uring: OnceCell<Rc<RefCell<Ring>>>,
     poll: RefCell<Poll>,
     events: RefCell<Events>,
@@ -256,12 +256,10 @@ impl Reactor {
         !self.run_queue.is_empty() || self.events.borrow().iter().count() == EVENTS_MAX
     }
 
-    /// Returns the earliest deadline of any task.
     pub(crate) fn next_deadline(&self) -> Mono {
         self.tasks.borrow().next_deadline()
     }
 
-    /// Drops all tasks.
     pub(crate) fn drop_tasks(&self) {
         // A separate statement ends the borrow, because dropping a task may wake others.
         let tasks = self.tasks.take();

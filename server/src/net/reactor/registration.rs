@@ -22,7 +22,6 @@ impl Registration {
         Self { ring: Rc::clone(ring), index }
     }
 
-    /// Starts receiving on a connected socket.
     pub(super) fn begin(&self) {
         self.ring.borrow_mut().begin(self.index);
     }

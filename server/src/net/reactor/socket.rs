@@ -54,11 +54,9 @@ impl Readiness {
     }
 }
 
-/// The result of one read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReadResult {
     Bytes(usize),
-    /// No data is available now.
     WouldBlock,
     /// The peer has closed its sending side.
     Eof,
@@ -99,12 +97,10 @@ impl Socket {
         Self { registration: None, stream, ready: Readiness::WRITE, tls: None }
     }
 
-    /// Wraps a stream that is registered with io_uring.
     pub(super) fn registered(registration: Registration, stream: RawStream) -> Self {
         Self { registration: Some(registration), ..Self::new(stream) }
     }
 
-    /// Adds a TLS layer to the socket.
     pub(crate) fn with_tls(mut self, session: Session, scratch: &Rc<TlsBuffers>) -> Self {
         if session.has_plaintext() {
             // The first data arrived together with the end of the handshake.
@@ -114,7 +110,6 @@ impl Socket {
         self
     }
 
-    /// Returns the TLS session, if there is one.
     pub(crate) fn session(&self) -> Option<&Session> {
         self.tls.as_ref().map(|tls| tls.session())
     }
@@ -138,7 +133,6 @@ impl Socket {
         let _ = self.run_tls(TlsLayer::flush);
     }
 
-    /// Runs `work` with the TLS layer and the underlying socket.
     fn run_tls<T>(&mut self, work: impl FnOnce(&mut TlsLayer, &mut Self) -> io::Result<T>) -> io::Result<T> {
         let Some(mut tls) = self.tls.take() else { return Err(ErrorKind::NotConnected.into()) };
         let done = work(&mut tls, self);
@@ -177,7 +171,6 @@ impl Socket {
         self.tls.is_some()
     }
 
-    /// Whether TLS has decrypted more than was read.
     pub(crate) fn has_decrypted(&self) -> bool {
         self.ready.has(Readiness::DECRYPTED)
     }
@@ -347,7 +340,6 @@ impl Socket {
         if self.tls.is_some() { self.run_tls(TlsLayer::close) } else { Ok(()) }
     }
 
-    /// Closes the sending side.
     pub(crate) fn shutdown_write(&self) -> io::Result<()> {
         self.options().shutdown(Shutdown::Write)
     }
@@ -381,7 +373,6 @@ impl Socket {
         }
     }
 
-    /// Gives access to the socket options.
     pub(crate) fn options(&self) -> SockRef<'_> {
         SockRef::from(&self.stream)
     }

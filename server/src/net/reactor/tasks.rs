@@ -48,7 +48,6 @@ impl Tasks {
         waker
     }
 
-    /// Stores the task for a reserved index.
     pub(super) fn fill(&mut self, index: usize, task: Box<dyn Task>) {
         self.slots[index].task = Some(task);
     }
@@ -78,7 +77,6 @@ impl Tasks {
         &self.slots[index].waker
     }
 
-    /// Frees the index of a finished task.
     pub(super) fn free(&mut self, index: usize) {
         debug_assert!(self.slots[index].task.is_none(), "only a task that was taken out can finish");
         let deadline = std::mem::replace(&mut self.slots[index].deadline, NEVER);
@@ -89,7 +87,6 @@ impl Tasks {
         self.free.push(index);
     }
 
-    /// Returns the earliest deadline.
     pub(super) fn next_deadline(&self) -> Mono {
         self.next_deadline
     }

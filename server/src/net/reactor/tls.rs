@@ -15,8 +15,8 @@ use super::socket::{ReadResult, Socket};
 /// The minimum size of one read of ciphertext: enough for the messages of a handshake.
 const READ_BYTES_MIN: usize = 4 * 1024;
 
-/// An upper bound for the overhead of one record.
-const RECORD_BYTES: usize = 256;
+/// What a read of ciphertext adds to the wanted plaintext: an upper bound for the overhead of one record.
+const READ_SLACK_BYTES: usize = 256;
 
 /// The most record boundaries that a caller can set in one write. It bounds the memory for the records' overhead.
 const CUTS_MAX: usize = 256;
@@ -35,7 +35,6 @@ impl TlsBuffers {
     }
 }
 
-/// The TLS state of a socket.
 pub(super) struct TlsLayer {
     session: Session,
     scratch: Rc<TlsBuffers>,
@@ -62,7 +61,7 @@ impl TlsLayer {
         }
         let mut incoming = self.scratch.incoming.borrow_mut();
         // Read little more than the caller wants, because the excess would have to be buffered.
-        let len = (buffer.len() + RECORD_BYTES).max(READ_BYTES_MIN);
+        let len = (buffer.len() + READ_SLACK_BYTES).max(READ_BYTES_MIN);
         if incoming.len() < len {
             incoming.resize(len, 0);
         }
@@ -81,7 +80,6 @@ impl TlsLayer {
         }
     }
 
-    /// Appends at most `max` decrypted bytes to `buffer`.
     pub(super) fn read_append(
         &mut self,
         socket: &mut Socket,
@@ -109,17 +107,21 @@ impl TlsLayer {
         self.encrypt_and_write(socket, &bytes[..bytes.len().min(PLAIN_BYTES_MAX)], &[])
     }
 
+    /// Encrypts and sends `plain`, with a new record at each offset in `cuts`. Returns its length, or `None` if
+    /// blocked.
     fn encrypt_and_write(&mut self, socket: &mut Socket, plain: &[u8], cuts: &[usize]) -> io::Result<Option<usize>> {
         loop {
             if !self.flush(socket)? {
                 return Ok(None);
             }
+            // This is the caller's retry of a blocked write, whose ciphertext the flush has just finished sending.
             if self.pending > 0 {
                 return Ok(Some(std::mem::take(&mut self.pending)));
             }
             let mut encrypted = self.scratch.encrypted.borrow_mut();
             encrypted.resize(CIPHERTEXT_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
             let Some(count) = self.session.encrypt_records(plain, cuts, &mut encrypted).map_err(invalid_data)? else {
+                // Nothing was encrypted. Flush TLS's own output and retry, or wait if the handshake is unfinished.
                 if self.session.is_established() {
                     continue;
                 }

@@ -1,4 +1,7 @@
 //! Decides which addresses of `--listen` that share a port need a socket, and which conflict.
+//!
+//! A wildcard socket gets the connections to all addresses of its port, and one on `::` those of IPv4 too, unless it is
+//! IPv6 only. So `0.0.0.0:11211,127.0.0.1:11211` needs one socket, which cannot give the two different TLS modes.
 
 use std::net::{Ipv6Addr, SocketAddr};
 
@@ -13,11 +16,11 @@ pub(super) struct ResolvedListen<'a> {
 
 /// Whether a listener on `::` must be IPv6 only, because the port has an IPv4 listener that it cannot replace.
 pub(super) fn is_only_v6(own: ResolvedListen<'_>, all: &[ResolvedListen<'_>]) -> bool {
-    let is_rival = |other: &ResolvedListen<'_>| {
-        let is_beside = other.address.is_ipv4() && other.address.port() == own.address.port();
-        is_beside && (other.address.ip().is_unspecified() || !is_alike(own, *other))
+    let needs_own_v4_socket = |other: &ResolvedListen<'_>| {
+        let is_v4_on_same_port = other.address.is_ipv4() && other.address.port() == own.address.port();
+        is_v4_on_same_port && (other.address.ip().is_unspecified() || !has_same_tls_and_protocol(own, *other))
     };
-    own.address.ip() == Ipv6Addr::UNSPECIFIED && own.address.port() != 0 && all.iter().any(is_rival)
+    own.address.ip() == Ipv6Addr::UNSPECIFIED && own.address.port() != 0 && all.iter().any(needs_own_v4_socket)
 }
 
 /// Whether the address at this index needs a socket, or another one gets its clients. It is an error if that one would
@@ -29,7 +32,7 @@ pub(super) fn needs_socket(all: &[ResolvedListen<'_>], index: usize) -> Result<b
     };
     match all.iter().enumerate().find(replaces) {
         None => Ok(true),
-        Some((_, other)) if is_alike(own, *other) => Ok(false),
+        Some((_, other)) if has_same_tls_and_protocol(own, *other) => Ok(false),
         Some((_, other)) => Err(format!(
             "--listen {},{}: {} cannot have two kinds of TLS or two protocols; give each its own port",
             other.entry, own.entry, own.address
@@ -39,12 +42,12 @@ pub(super) fn needs_socket(all: &[ResolvedListen<'_>], index: usize) -> Result<b
 
 /// Whether a listener gets the connections to this address.
 pub(super) fn covers(listener: SocketAddr, is_only_v6: bool, address: SocketAddr) -> bool {
-    let takes_family = if listener.is_ipv6() { address.is_ipv6() || !is_only_v6 } else { address.is_ipv4() };
-    let is_wildcard = listener.ip().is_unspecified() && takes_family && listener.port() == address.port();
+    let accepts_family = if listener.is_ipv6() { address.is_ipv6() || !is_only_v6 } else { address.is_ipv4() };
+    let is_wildcard = listener.ip().is_unspecified() && accepts_family && listener.port() == address.port();
     address.port() != 0 && (listener == address || is_wildcard)
 }
 
-fn is_alike(one: ResolvedListen<'_>, other: ResolvedListen<'_>) -> bool {
+fn has_same_tls_and_protocol(one: ResolvedListen<'_>, other: ResolvedListen<'_>) -> bool {
     (one.entry.tls, one.entry.protocol) == (other.entry.tls, other.entry.protocol)
 }
 

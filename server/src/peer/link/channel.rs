@@ -1,4 +1,9 @@
 //! The I/O of a connected link, on either side: reads frames, delivers complete messages, and sends what is queued.
+//!
+//! A link is a TCP connection between two nodes. The side that has dialled sends requests, and the other side replies.
+//! A link opens with a *preamble*, which names the node and its feature bits. A long message travels in fragments:
+//! after the first one the sender waits for *credit*, which the receiver grants once it has reserved memory. While too
+//! many large replies of this process are unsent, received requests are *parked* in a queue.
 
 use std::collections::VecDeque;
 use std::io;
@@ -41,7 +46,6 @@ const BUDGET_POLL: Duration = Duration::from_millis(5);
 /// The most requests of one link that are parked until the process's large replies are sent. More are refused.
 const PARKED_MAX: usize = 4096;
 
-/// Why a link was closed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("{0}")]
@@ -92,7 +96,6 @@ pub(super) enum LinkEvent<'a> {
     Trace(RequestId, TraceContext),
 }
 
-/// Which side of a link this is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Side {
     /// Sends requests. Replies are read however much is unsent, because they complete the requests.
@@ -120,7 +123,6 @@ pub(super) struct Channel {
     send_progress: Option<(u64, Mono)>,
 }
 
-/// Receives the events of a link.
 pub(super) trait EventSink {
     fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError>;
 }
@@ -170,12 +172,12 @@ impl Channel {
             self.refuse_arrival(id, sink)?;
         }
         if self.socket.is_readable()
-            && !self.is_full()
+            && !self.has_too_much_unsent()
             && links.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
         {
             return Err(LinkError::Closed);
         }
-        let was_full = self.decode(now, links, sink)?;
+        let decode_was_paused = self.decode(now, links, sink)?;
         self.outbox.flush(&mut self.socket)?;
         self.report_sent(sink)?;
         self.unpark(sink)?;
@@ -183,9 +185,9 @@ impl Channel {
             return Err(LinkError::Overflowed);
         }
         self.check_timeouts(now)?;
-        let is_full = self.is_full();
+        let is_paused = self.has_too_much_unsent();
         // The flush may have made space to decode buffered frames, and there may be more to read or send.
-        let continues = !is_full && (was_full || self.socket.is_readable())
+        let continues = !is_paused && (decode_was_paused || self.socket.is_readable())
             || self.outbox.has_sendable() && self.socket.is_writable();
         Ok(if continues {
             Schedule::Yield
@@ -200,7 +202,7 @@ impl Channel {
             return Ok(false);
         }
         loop {
-            if self.is_full() {
+            if self.has_too_much_unsent() {
                 return Ok(true);
             }
             // These messages have short replies, so they are not parked behind large unsent replies.
@@ -285,7 +287,7 @@ impl Channel {
     }
 
     fn unpark(&mut self, sink: &mut impl EventSink) -> Result<(), LinkError> {
-        while !self.parked.is_empty() && !self.is_full() && !self.budget.is_full_of_replies() {
+        while !self.parked.is_empty() && !self.has_too_much_unsent() && !self.budget.is_full_of_replies() {
             let Some(message) = self.parked.pop_front() else { break };
             let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
             self.inbox.release(*id);
@@ -328,6 +330,7 @@ impl Channel {
             return Ok(());
         }
         let now = now.mono;
+        // Restart the send timeout whenever another frame of a long message has been started.
         self.send_progress = frames.map(|frames| match self.send_progress {
             Some((before, since)) if before == frames => (before, since),
             _ => (frames, now),
@@ -344,7 +347,7 @@ impl Channel {
         Ok(())
     }
 
-    fn is_full(&self) -> bool {
+    fn has_too_much_unsent(&self) -> bool {
         self.side == Side::Serving && self.outbox.unsent_bytes() > LINK_REPLY_BYTES_MAX
     }
 

@@ -1,5 +1,5 @@
-//! Reads the preamble of an incoming link, which says whether the peer belongs to this cluster and which thread the
-//! link is for.
+//! Reads the preamble of an incoming link: its first message, which says whether the peer belongs to this cluster and
+//! which thread the link is for.
 //!
 //! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`].
 
@@ -23,7 +23,6 @@ const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// the kernel's limits.
 pub(crate) const PEER_LINKS_MAX: usize = 32 * 1024;
 
-/// Why an incoming link is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
     #[error("{0}")]
@@ -58,7 +57,7 @@ pub(crate) fn refusal(settings: &Settings) -> Bytes {
     let mut bytes = BytesMut::from(&preamble(settings, 0)[..]);
     let message = RingMessage::OtherCluster { cluster: settings.cluster.clone() };
     let request = Request::Control(ControlRequest::Ring { from: settings.name.clone(), message });
-    // Two legal names fit any frame.
+    // Encoding cannot fail: a node name and a cluster name always fit a frame.
     let _ = frame::encode(&Message::Request(RequestId(0), request), &mut bytes);
     bytes.freeze()
 }

@@ -1,4 +1,7 @@
 //! Reassembles the messages that arrive on one link, and grants the peer credit for large ones as the budget allows.
+//!
+//! The first fragment of a large message announces its length. The peer sends the rest only after it gets *credit*,
+//! which is granted once that length is reserved in the memory budget that all links share.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -28,10 +31,10 @@ pub(super) enum Acceptance {
 
 /// The incoming half of a link.
 pub(super) struct Inbox {
-    streams: FrameDecoder,
+    decoder: FrameDecoder,
     budget: Arc<LinkBudget>,
     outbox: Rc<Outbox>,
-    of_replies: bool,
+    receives_replies: bool,
     permits: BTreeMap<RequestId, OwnedSemaphorePermit>,
     /// Messages that wait for the budget, in the order in which they started.
     waiting: Vec<(RequestId, PermitFuture)>,
@@ -39,20 +42,19 @@ pub(super) struct Inbox {
 
 impl Inbox {
     /// Creates the incoming half of a link that sends its credits through `outbox`.
-    pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, of_replies: bool) -> Self {
+    pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, receives_replies: bool) -> Self {
         Self {
-            streams: FrameDecoder::default(),
+            decoder: FrameDecoder::default(),
             budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
-            of_replies,
+            receives_replies,
             permits: BTreeMap::new(),
             waiting: Vec::new(),
         }
     }
 
-    /// Takes one frame from the front of `input`.
     pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
-        self.streams.decode(input)
+        self.decoder.decode(input)
     }
 
     /// Handles the first fragment of a message of `bytes` bytes. The peer gets credit for the rest when the budget
@@ -80,15 +82,15 @@ impl Inbox {
         }
         let waker = self.outbox.waker();
         let mut cx = Context::from_waker(&waker);
-        let mut found = Vec::new();
+        let mut reserved = Vec::new();
         self.waiting.retain_mut(|(id, acquire)| match acquire.as_mut().poll(&mut cx) {
             Poll::Ready(permit) => {
-                found.extend(permit.map(|permit| (*id, permit)));
+                reserved.extend(permit.map(|permit| (*id, permit)));
                 false
             }
             Poll::Pending => true,
         });
-        found
+        reserved
             .into_iter()
             .filter_map(|(id, permit)| (self.grant(id, permit) == Acceptance::Refused).then_some(id))
             .collect()
@@ -103,22 +105,22 @@ impl Inbox {
 
     /// Whether the peer has credit for a message that it has not finished.
     pub(super) fn expects_fragments(&self) -> bool {
-        self.streams.expects_fragments()
+        self.decoder.expects_fragments()
     }
 
     fn grant(&mut self, id: RequestId, permit: OwnedSemaphorePermit) -> Acceptance {
-        if !self.streams.grant(id) {
+        if !self.decoder.grant(id) {
             tracing::warn!("refused a message from a peer: no memory for it");
             self.decline(id);
             return Acceptance::Refused;
         }
         self.permits.insert(id, permit);
-        self.outbox.push_credit(id, self.of_replies, SendCredit::Granted);
+        self.outbox.push_credit(id, self.receives_replies, SendCredit::Granted);
         Acceptance::Accepted
     }
 
     fn decline(&mut self, id: RequestId) {
-        self.streams.deny(id);
-        self.outbox.push_credit(id, self.of_replies, SendCredit::Denied);
+        self.decoder.deny(id);
+        self.outbox.push_credit(id, self.receives_replies, SendCredit::Denied);
     }
 }

@@ -24,7 +24,6 @@ pub(crate) struct Caller {
     pub(crate) features: u64,
     /// Stays valid while no other process has taken the peer's name.
     pub(crate) pass: LinkPermit,
-    /// The TLS session, if the link has one.
     pub(crate) session: Option<Session>,
 }
 
@@ -82,7 +81,7 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
     }
 }
 
-/// Filters the events of a link whose pass is no longer valid: only ring messages are delivered.
+/// Filters the events of a link whose pass is no longer valid. Only messages about the ring's membership are delivered.
 #[cold]
 fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'a>, LinkError> {
     match event {
@@ -121,7 +120,7 @@ fn deliver<M: Machine, S: EffectHandler>(
             outbox.push(&Message::Reply(id, refusal));
         }
         LinkEvent::UnknownMutation(id) => {
-            // Only a write's own refusal shows that nothing was done. Any other reply would leave it in doubt.
+            // Only a `WriteReply` tells the peer that nothing was written. After any other reply it could not be sure.
             outbox.push(&Message::Reply(id, Reply::Write(WriteReply::Refused(Refusal::Busy))));
         }
         LinkEvent::Trace(id, context) => {

@@ -1,7 +1,9 @@
 //! Schedules the fragments of the long messages that one link sends.
 //!
-//! At most `STREAMS_MAX` messages are started, and the others wait. Started messages for which the peer has granted
-//! credit are sent round robin. Values are shared, not copied.
+//! Starting a message sends its first fragment. The peer then grants *credit* for the rest once it has reserved memory,
+//! or denies it. At most `STREAMS_MAX` messages are started, and the others wait. Those with credit are sent round
+//! robin, a fragment at a time. Values are shared, not copied. A request that cannot be sent gets a substitute reply, a
+//! refusal made up locally, so that its sender need not wait for a timeout.
 
 use std::collections::VecDeque;
 use std::io;
@@ -40,6 +42,7 @@ pub(super) struct LongQueue {
     /// How many frames have been started.
     frames: u64,
     refused: Vec<Message>,
+    /// Requests of which another fragment was sent since the link's task last asked.
     progressed: Vec<RequestId>,
 }
 
@@ -84,7 +87,6 @@ impl LongQueue {
         self.waiting.push_back(message);
     }
 
-    /// Bytes of messages that are not in a frame yet.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -125,11 +127,11 @@ impl LongQueue {
         !self.frame.is_empty()
     }
 
-    pub(super) fn has_sendable(&self, in_fragments: bool) -> bool {
+    pub(super) fn has_sendable(&self, peer_takes_fragments: bool) -> bool {
         self.is_inside_frame()
             || !self.unfragmented.is_empty()
             || self.started.iter().any(|started| started.has_credit)
-            || (in_fragments && self.may_begin())
+            || (peer_takes_fragments && self.may_begin())
     }
 
     fn may_begin(&self) -> bool {
@@ -137,13 +139,13 @@ impl LongQueue {
     }
 
     /// Starts the next frame. Returns false if nothing may be sent.
-    pub(super) fn begin_frame(&mut self, in_fragments: bool) -> bool {
+    pub(super) fn begin_frame(&mut self, peer_takes_fragments: bool) -> bool {
         if let Some(message) = self.unfragmented.pop_front() {
             self.begin_unfragmented(message);
             return true;
         }
         // First fragments have priority, so that the peer reserves memory while other messages are sent.
-        let next = if in_fragments && self.may_begin() {
+        let next = if peer_takes_fragments && self.may_begin() {
             self.waiting.pop_front().map(|message| StartedMessage { message, has_credit: false })
         } else {
             let at = self.started.iter().position(|started| started.has_credit);

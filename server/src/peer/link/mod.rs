@@ -89,7 +89,6 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 #[cfg(target_os = "linux")]
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
-/// How often the lengths of the send queues are published.
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most bytes of one read.
@@ -215,7 +214,6 @@ impl Links {
         }
     }
 
-    /// Returns a random duration below `time`.
     fn jitter(&self, time: Duration) -> Duration {
         let fraction = self.rng.next_u64() % 1024;
         time * fraction as u32 / 1024

@@ -30,7 +30,7 @@ const FLUSH_BYTES_MAX: usize = 1024 * 1024;
 /// The protocol features that the peer supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum PeerFeatures {
-    /// Not known yet. Long messages are held, and so are those with an expiry in fractions of a second.
+    /// The peer's preamble has not arrived. Long messages are held, and so are those with a sub-second expiry.
     Unknown,
     /// The feature bits of the peer's preamble.
     Known(u64),
@@ -56,7 +56,6 @@ impl PeerFeatures {
         if downgraded.is_some() || self.has_evictions() { downgraded } else { message.without_eviction_fields() }
     }
 
-    /// Returns how expiry times are encoded for this peer.
     fn expiry_format(self) -> ExpiryFormat {
         match self {
             Self::Unknown => ExpiryFormat::WholeSecondsOnly,
@@ -122,7 +121,7 @@ impl Outbox {
         } else {
             frame::encode_unfragmented(message, peer.expiry_format(), unsent).map(|()| None)
         };
-        self.queued(unsent, start, encoded, || message.clone());
+        self.finish_push(unsent, start, encoded, || message.clone());
     }
 
     /// Like [`Outbox::push`], for a borrowed replicate request that other peers get too.
@@ -136,7 +135,7 @@ impl Outbox {
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.len();
         let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), unsent);
-        self.queued(unsent, start, encoded, message);
+        self.finish_push(unsent, start, encoded, message);
     }
 
     /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
@@ -147,7 +146,7 @@ impl Outbox {
     }
 
     /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in `unsent`.
-    fn queued(
+    fn finish_push(
         &self,
         unsent: &mut BytesMut,
         start: usize,
@@ -161,6 +160,7 @@ impl Outbox {
                 unsent.truncate(start);
                 return self.hold(message(), bytes);
             }
+            // The expiry has a fraction of a second, whose encoding depends on the peer's features.
             Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
             Ok(None) => {}
             Ok(Some(long)) => self.long.borrow_mut().push(long),
@@ -250,7 +250,6 @@ impl Outbox {
         self.short_bytes() + self.long.borrow().bytes()
     }
 
-    /// Whether there is something that could be sent now.
     pub(super) fn has_sendable(&self) -> bool {
         self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.peer.get().has_fragments())
     }
@@ -276,7 +275,6 @@ impl Outbox {
         }
     }
 
-    /// Wakes the link's task.
     pub(super) fn wake(&self) {
         self.waker.wake();
     }

@@ -65,7 +65,7 @@ struct OutgoingLink<M, S> {
     peer: SocketAddr,
     outbox: Rc<Outbox>,
     state: DialState,
-    /// How often the node had left a ring when it dialled.
+    /// How many rings this node had left when it dialled. The link closes when that count changes.
     rings_left: u64,
 }
 
