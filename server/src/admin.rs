@@ -54,7 +54,6 @@ const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/met
 /// The largest body of a preStop hook's report: one line, plus JSON overhead.
 const REPORT_BYTES_MAX: usize = 4096;
 
-/// The state that all request handlers share.
 pub(crate) struct Admin {
     pub(crate) shared: Arc<Shared>,
     pub(crate) join_problems: Arc<JoinProblems>,
@@ -97,7 +96,6 @@ impl Admin {
     }
 }
 
-/// Serves the admin port until the listener fails.
 pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<TlsAcceptor>) {
     let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
     let history = Arc::clone(&admin);

@@ -82,7 +82,6 @@ pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
     others.into_iter().zip(answers).collect()
 }
 
-/// Creates the semaphore that limits concurrent fan-outs.
 pub(crate) fn fan_out_limit() -> Semaphore {
     Semaphore::new(FAN_OUTS_MAX)
 }

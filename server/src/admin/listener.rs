@@ -69,7 +69,6 @@ pub(crate) struct AdminListener {
 }
 
 impl AdminListener {
-    /// Starts accepting connections.
     pub(crate) fn open(listener: TcpListener, tls: Rc<TlsAcceptor>) -> Self {
         let (sender, clients) = mpsc::channel(CONNECTIONS_MAX);
         tokio::task::spawn_local(accept_loop(listener, tls, sender));

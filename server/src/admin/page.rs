@@ -35,7 +35,6 @@ pub(super) async fn index() -> Response {
     document("text/html; charset=utf-8", include_str!("page/index.html"))
 }
 
-/// Returns a route for each embedded file.
 pub(super) fn files<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let mut routes = Router::new();
     for (path, content_type, text) in FILES {

@@ -106,7 +106,6 @@ fn flag_text(spec: &OptionSpec, matches: &ArgMatches) -> Option<String> {
     }
 }
 
-/// The path and content of a config file.
 pub(super) struct ConfigFile {
     pub path: String,
     pub text: String,
@@ -254,7 +253,6 @@ pub(super) fn value_in_file(
     Ok(ProvidedValue { source: ValueSourceKind::ConfigFile(file.path.clone()), name, text })
 }
 
-/// Returns the name of an option's environment variable.
 pub(super) fn variable(name: &str) -> String {
     format!("MEMRING_{}", name.replace('-', "_").to_ascii_uppercase())
 }

@@ -214,7 +214,6 @@ impl Default for Config {
     }
 }
 
-/// The default of `--peer-port`.
 const DEFAULT_PEER_PORT: u16 = 11_212;
 
 impl Config {

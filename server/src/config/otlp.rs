@@ -18,7 +18,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest timeout, which also stands for 0, the specification's "no limit".
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The maximum number of headers.
 const HEADERS_MAX: usize = 64;
 
 /// Headers that describe the body, which only the exporter knows.

@@ -48,7 +48,6 @@ impl fmt::Display for TraceReceiver {
     }
 }
 
-/// Parses the value of `--traces-to`.
 pub(super) fn receiver(text: &str) -> Result<TraceReceiver, String> {
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let mut receiver = parse(&url, OTLP_PORT)?;

@@ -23,7 +23,6 @@ pub struct ConfigSources {
     pub(super) defaults: Vec<(String, String)>,
 }
 
-/// The result of reading the file again.
 #[derive(Debug)]
 pub(crate) struct Reread {
     /// The configuration that the file now specifies.

@@ -43,7 +43,6 @@ pub struct SecurityOptions {
     pub open_probes: bool,
 }
 
-/// The longest token.
 const TOKEN_BYTES_MAX: usize = 4096;
 
 /// The shortest token. A shorter one could be guessed.

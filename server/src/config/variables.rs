@@ -4,7 +4,6 @@ use super::layers::{is_service_link, variable};
 use super::options::OPTIONS;
 use super::suggestion::nearest;
 
-/// The prefix of all of memring's variables.
 const PREFIX: &str = "MEMRING_";
 
 /// Variables that are not options of `serve`: those of other commands, and one that is passed to a background process.

@@ -29,13 +29,11 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Creates an empty backlog for a node with this memory limit.
     pub(crate) fn new(memory_limit_bytes: usize) -> Arc<Self> {
         let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_DIVISOR);
         Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
     }
 
-    /// Whether the limit is exceeded.
     pub(crate) fn is_over(&self) -> bool {
         self.bytes() > self.limit_bytes
     }
@@ -45,12 +43,10 @@ impl Backlog {
         if self.is_over() { normal.min(OVERLOAD_BYTES_MAX) } else { normal }
     }
 
-    /// Returns the limit.
     pub(crate) fn limit_bytes(&self) -> usize {
         self.limit_bytes
     }
 
-    /// Returns the buffered bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -64,17 +60,14 @@ pub(crate) struct BacklogShare {
 }
 
 impl BacklogShare {
-    /// Creates an empty share.
     pub(crate) fn new(backlog: &Arc<Backlog>) -> Self {
         Self { backlog: Arc::clone(backlog), bytes: 0 }
     }
 
-    /// Returns the size of the share.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Sets the size of the share.
     pub(crate) fn set(&mut self, bytes: usize) {
         if bytes > self.bytes {
             self.backlog.bytes.fetch_add(bytes - self.bytes, Ordering::Relaxed);

@@ -44,7 +44,6 @@ impl<K: Ord, V: Forgettable> BoundedMap<K, V> {
         Self { entries: BTreeMap::new(), overflow: Arc::new(overflow), swept: None }
     }
 
-    /// Returns the value of a key that is in the map.
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
         self.entries.get(key)
     }

@@ -17,7 +17,6 @@ use crate::limits::registry::{ConnectionEntry, Registry};
 use crate::net::listener::{Endpoint, KeyPrefix};
 use crate::runtime::counter::SharedCounter;
 
-/// Client connections of the process.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     pub(crate) registry: Registry,
@@ -40,7 +39,6 @@ pub(crate) struct Connections {
     pub(crate) slow_readers: SharedCounter,
     /// Logins tried.
     pub(crate) logins: SharedCounter,
-    /// Failed logins.
     pub(crate) failed_logins: SharedCounter,
     /// Logins that were delayed because others from their address had failed.
     pub(crate) delayed_logins: SharedCounter,
@@ -120,12 +118,10 @@ impl Connections {
         self.paused.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Whether all listeners can accept.
     pub(crate) fn is_accepting(&self) -> bool {
         self.paused.load(Ordering::Relaxed) == 0
     }
 
-    /// Returns how often a listener had to pause.
     pub(crate) fn pauses(&self) -> u64 {
         self.pauses.value()
     }
@@ -160,7 +156,6 @@ pub(crate) struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// Returns the connection's entry in the registry.
     pub(crate) fn entry(&self) -> &Arc<ConnectionEntry> {
         &self.entry
     }
@@ -203,7 +198,6 @@ impl Traffic {
         self.finished.add(requests as u64);
     }
 
-    /// Returns the number of requests in flight.
     pub(crate) fn in_flight(&self) -> u64 {
         // The worker may finish requests between the two loads.
         let finished = self.finished.value();

@@ -76,7 +76,6 @@ impl LargeValueBudget {
         Some(self.receive_permit(bytes, permit))
     }
 
-    /// Whether a client waits for the receive budget.
     pub(crate) fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
@@ -107,12 +106,10 @@ impl LargeValueBudget {
         self.sent_bytes() >= self.bytes_max / 2
     }
 
-    /// Bytes of values that are being received.
     pub(crate) fn received_bytes(&self) -> usize {
         self.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of values that are being sent.
     pub(crate) fn sent_bytes(&self) -> usize {
         self.sent.lock().bytes
     }

@@ -27,12 +27,10 @@ pub(crate) const LOGIN_WAIT: Duration = Duration::from_millis(250);
 pub(crate) struct LoginThrottle(Mutex<BoundedMap<Option<IpAddr>, RateLimiter>>);
 
 impl LoginThrottle {
-    /// Creates a throttle without any failures.
     pub(crate) fn new() -> Self {
         Self(Mutex::new(BoundedMap::new(new_limiter())))
     }
 
-    /// Whether a login from this address must be delayed.
     pub(crate) fn must_delay(&self, now: Mono, from: Option<IpAddr>) -> bool {
         self.0.lock().get(&from).is_some_and(|limiter| !limiter.allows(now, Priority::High))
     }

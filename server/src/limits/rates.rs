@@ -20,7 +20,6 @@ use crate::runtime::counter::SharedCounter;
 /// The period of all rates.
 const SECOND: Duration = Duration::from_secs(1);
 
-/// All limits of the process.
 #[derive(Debug)]
 pub(crate) struct RateLimits {
     rules: Mutex<Vec<Arc<Rule>>>,
@@ -98,13 +97,13 @@ impl RateLimits {
         rules.into_iter().map(|rule| (rule.limit.to_string(), rule.refused.reads.value(), rule.refused.writes.value()))
     }
 
-    /// Requests refused since the start.
     pub(crate) fn refused_total(&self) -> u64 {
         self.refused_total.value()
     }
 
     /// Returns the limits that apply to a client. Without logins there is no user, and on a Unix socket no address.
     pub(crate) fn limits_for(&self, now: Mono, user: Option<&[u8]>, address: Option<IpAddr>) -> Vec<AppliedLimit> {
+        // Each `?` skips a rule that does not apply. A `None` in the key makes all matching clients share a quota.
         let apply = |rule: &Arc<Rule>| {
             let user = match &rule.limit.users {
                 LimitScope::All => None,
@@ -164,7 +163,6 @@ impl AppliedLimit {
         admits
     }
 
-    /// Counts keys that are read or written.
     pub(crate) fn count_keys(&self, now: Mono, keys: usize) {
         if let Some(limiter) = &self.quota.operations {
             limiter.spend(now, keys as u64);

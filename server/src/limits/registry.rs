@@ -32,7 +32,6 @@ pub(crate) struct ConnectionEntry {
     state: AtomicU8,
     /// When it last sent a command, in microseconds.
     last_command: AtomicU64,
-    /// Whether it speaks the binary protocol.
     is_binary: AtomicBool,
 }
 
@@ -40,11 +39,9 @@ pub(crate) struct ConnectionEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum ConnectionState {
-    /// A listener.
     Listening,
     /// Waits for a command.
     Read,
-    /// Runs a command.
     Command,
     /// Waits for the rest of a data block.
     DataBlock,
@@ -89,7 +86,6 @@ impl Registry {
         entry
     }
 
-    /// Removes an entry.
     pub(crate) fn remove(&self, entry: &ConnectionEntry) {
         self.entries.lock().remove(&entry.number);
     }
@@ -116,7 +112,6 @@ impl ConnectionEntry {
         self.state.store(state as u8, Ordering::Relaxed);
     }
 
-    /// Notes that it has sent a command.
     pub(crate) fn record_command(&self, now: Mono) {
         self.last_command.store(now.0, Ordering::Relaxed);
     }
@@ -126,7 +121,6 @@ impl ConnectionEntry {
         Mono(self.last_command.load(Ordering::Relaxed))
     }
 
-    /// Notes that it speaks the binary protocol.
     pub(crate) fn set_binary(&self) {
         self.is_binary.store(true, Ordering::Relaxed);
     }

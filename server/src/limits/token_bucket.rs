@@ -16,7 +16,7 @@ const DEBT_PERIODS_MAX: u64 = 10;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Rate {
     count: u64,
-    over_ns: u64,
+    period_ns: u64,
 }
 
 /// A lock-free token bucket.
@@ -24,10 +24,9 @@ pub(crate) struct Rate {
 pub(crate) struct RateLimiter {
     rate: Rate,
     /// When the bucket will be full again, in nanoseconds of the monotonic clock.
-    spent_until: AtomicU64,
+    full_at_ns: AtomicU64,
 }
 
-/// The priority of a request for tokens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Priority {
     /// Allowed while any tokens are left.
@@ -39,12 +38,12 @@ pub(crate) enum Priority {
 impl Rate {
     /// Creates a rate of `count` tokens, at least one, per `over`.
     pub(crate) fn new(count: u64, over: Duration) -> Self {
-        Self { count: count.max(1), over_ns: u64::try_from(over.as_nanos()).unwrap_or(u64::MAX) }
+        Self { count: count.max(1), period_ns: u64::try_from(over.as_nanos()).unwrap_or(u64::MAX) }
     }
 
     /// Returns the nanoseconds that it takes to refill `count` tokens.
     fn time_for(self, count: u64) -> u64 {
-        let ns = u128::from(count) * u128::from(self.over_ns) / u128::from(self.count);
+        let ns = u128::from(count) * u128::from(self.period_ns) / u128::from(self.count);
         u64::try_from(ns).unwrap_or(u64::MAX)
     }
 }
@@ -52,13 +51,13 @@ impl Rate {
 impl RateLimiter {
     /// Creates a full bucket.
     pub(crate) fn new(rate: Rate) -> Self {
-        Self { rate, spent_until: AtomicU64::new(0) }
+        Self { rate, full_at_ns: AtomicU64::new(0) }
     }
 
     /// Whether enough tokens are left for a request of this priority.
     pub(crate) fn allows(&self, now: Mono, priority: Priority) -> bool {
-        let spent = self.spent_until.load(Ordering::Relaxed).saturating_sub(nanoseconds(now));
-        let budget = self.rate.over_ns;
+        let spent = self.full_at_ns.load(Ordering::Relaxed).saturating_sub(nanoseconds(now));
+        let budget = self.rate.period_ns;
         match priority {
             Priority::High => spent < budget,
             Priority::Low => spent < budget / 2,
@@ -68,14 +67,15 @@ impl RateLimiter {
     /// Takes `count` tokens, and goes into debt if there are too few.
     pub(crate) fn spend(&self, now: Mono, count: u64) {
         let (now, cost) = (nanoseconds(now), self.rate.time_for(count));
-        let latest = now.saturating_add(self.rate.over_ns.saturating_mul(DEBT_PERIODS_MAX));
+        let latest = now.saturating_add(self.rate.period_ns.saturating_mul(DEBT_PERIODS_MAX));
+        // Move the time at which the bucket is full forward by the cost, up to the debt limit and never backwards.
         let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(latest.max(until)));
-        let _ = self.spent_until.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
+        let _ = self.full_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
 
     /// Whether the bucket is full, and so equivalent to a new one.
     pub(crate) fn is_full(&self, now: Mono) -> bool {
-        self.spent_until.load(Ordering::Relaxed) <= nanoseconds(now)
+        self.full_at_ns.load(Ordering::Relaxed) <= nanoseconds(now)
     }
 }
 

@@ -18,7 +18,6 @@ use crate::peer::event_loop::{EffectHandler, EventLoop};
 use crate::security::gossip::SecureGossipSocket;
 use crate::storage::hint_disk::HintDisk;
 
-/// The control thread's event loop.
 pub(crate) type ControlLoop = EventLoop<Control, ControlEffects>;
 
 /// The largest packet that UDP carries.
@@ -91,7 +90,6 @@ type Call = Box<dyn FnOnce(&mut Control, Now, &mut Vec<Effect>) + Send>;
 #[derive(Clone)]
 pub(crate) struct ControlHandle(mpsc::Sender<Call>);
 
-/// The calls of a [`ControlHandle`].
 pub(crate) struct ControlCalls(mpsc::Receiver<Call>);
 
 impl ControlHandle {
@@ -134,7 +132,6 @@ async fn run_loop(thread: Rc<ControlLoop>) {
     tracing::error!(%error, "the control thread cannot wait for sockets");
 }
 
-/// Hands packets to the engine for ever.
 async fn receive_packets(thread: Rc<ControlLoop>) {
     let udp = Rc::clone(&thread.handler.udp);
     let mut packet = vec![0; PACKET_BYTES_MAX];
@@ -200,7 +197,6 @@ pub(crate) async fn save_hints(thread: &Rc<ControlLoop>, shared: &Shared) {
     }
 }
 
-/// Runs the calls of the admin port for ever.
 async fn run_calls(thread: Rc<ControlLoop>, ControlCalls(mut calls): ControlCalls) {
     while let Some(call) = calls.recv().await {
         thread.call(call);

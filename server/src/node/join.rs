@@ -37,10 +37,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// How often the reason for waiting is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long one name may take to look up.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Its search domains decide what a short name means.
+/// The search domains in this file decide what a short host name means.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// The most targets whose problems are reported, and the most addresses of each that are probed.
@@ -73,6 +72,7 @@ pub(crate) struct Joiner {
     security: Arc<Security>,
     targets: Vec<JoinTarget>,
     port: u16,
+    /// A hash of the `--join` list, which the engine gets with the addresses.
     digest: u64,
     logged_at: Cell<Option<Mono>>,
 }
@@ -203,7 +203,7 @@ impl Joiner {
         let named = |address: SocketAddr| if is_name { format!("{address} ({target})") } else { address.to_string() };
         // A name may have addresses of an unusable family, as localhost often has.
         let reachable = others.iter().copied().filter(|address| self.unreachable_from_here(*address).is_none());
-        let mut worst = match others.first() {
+        let mut verdict = match others.first() {
             Some(first) if reachable.clone().next().is_none() => {
                 let why = self.unreachable_from_here(*first).unwrap_or_default();
                 Diagnosis::Problem(format!("{} {why}", named(*first)))
@@ -215,19 +215,18 @@ impl Joiner {
             let session = self.security.dial(address).and_then(Result::ok);
             let result = probe(address, &self.preamble, &self.shared.settings().cluster, session).await;
             if matches!(&result, ProbeResult::Node(node, _) if !self.is_known(node)) {
-                // It may have started only now.
+                // The node may have just started, so give its gossip time to arrive.
                 tokio::time::sleep(ANSWER_TIME).await;
             }
             match self.interpret(&named(address), result) {
                 Diagnosis::Healthy => return Diagnosis::Healthy,
-                diagnosis @ Diagnosis::Problem(_) if matches!(worst, Diagnosis::Own) => worst = diagnosis,
+                diagnosis @ Diagnosis::Problem(_) if matches!(verdict, Diagnosis::Own) => verdict = diagnosis,
                 Diagnosis::Problem(_) | Diagnosis::Own => {}
             }
         }
-        worst
+        verdict
     }
 
-    /// See [`unreachable`].
     fn unreachable_from_here(&self, address: SocketAddr) -> Option<String> {
         unreachable(self.listen_address.ip(), self.shared.settings().peer.ip(), address.ip())
     }
@@ -275,13 +274,11 @@ impl Joiner {
     }
 }
 
-/// The result of probing a target.
 enum Diagnosis {
     /// The target is this node itself.
     Own,
     /// The target is a node whose gossip arrives.
     Healthy,
-    /// A description of what is wrong.
     Problem(String),
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Reloader {
     /// The last memory limit of the configuration that was applied. While it stays the same, a reload leaves the limit of a
     /// `cache_memlimit` command alone.
     memory_limit_bytes: usize,
-    /// The namespaces of the start, with the shares in force.
+    /// The namespaces (key prefixes) that the node started with, and their current shares of the memory.
     shares: Vec<Namespace>,
     limits: Vec<RateLimit>,
 }
@@ -71,6 +71,7 @@ impl Reloader {
         }
         let size = |bytes: usize| MemoryPortion::Bytes(bytes as u64).to_string();
         let change = |from, to| [SettingChange { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
+        // The control group caps an increase, but never forces the limit below its current value.
         let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
         let refusal = if is_default && requested < current {
             // A file that an editor has only half written must not empty the cache.
@@ -111,6 +112,7 @@ impl Reloader {
         let current = shared.levels();
         let changes = level_changes(&current, &requested);
         let replicas = shared.topology().layout().map_or(self.started.engine.replicas, |layout| layout.config.replicas);
+        // A level is how many copies a request waits for. Refuse only a new one that exceeds the replica count.
         let already_above = current.above(replicas);
         match requested.above(replicas).into_iter().find(|level| !already_above.contains(level)) {
             Some(level) => {

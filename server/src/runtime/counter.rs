@@ -7,17 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) struct SharedCounter(AtomicU64);
 
 impl SharedCounter {
-    /// Adds one.
     pub(crate) fn increment(&self) {
         self.add(1);
     }
 
-    /// Adds `count`.
     pub(crate) fn add(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    /// Returns the count.
     pub(crate) fn value(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

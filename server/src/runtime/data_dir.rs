@@ -54,7 +54,6 @@ impl DataDir {
         }
     }
 
-    /// Returns the directory's path.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

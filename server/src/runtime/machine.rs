@@ -39,7 +39,6 @@ pub(crate) trait Machine: 'static {
         self.on_peer_request(now, link, id, Request::Compare(compare.to_request()), fx);
     }
 
-    /// Handles a batch of acknowledgements.
     fn on_peer_acknowledgements(
         &mut self,
         now: Now,

@@ -64,7 +64,6 @@ pub(crate) fn connections_that_fit(requested: usize, open_files_max: Option<u64>
     usize::try_from(available).map_or(requested, |available| requested.min(available.max(1)))
 }
 
-/// The host's name.
 pub(crate) fn host_name() -> Option<String> {
     let name =
         ["/proc/sys/kernel/hostname", "/etc/hostname"].iter().find_map(|path| std::fs::read_to_string(path).ok())?;

@@ -8,7 +8,6 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 /// The most threads of a runtime for tokio's blocking calls. Only name lookups use them, one at a time.
 const BLOCKING_THREADS_MAX: usize = 2;
 
-/// Starts a thread.
 pub(crate) fn spawn<T: Send + 'static>(
     name: String,
     work: impl FnOnce() -> T + Send + 'static,

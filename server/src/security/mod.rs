@@ -217,7 +217,6 @@ impl Security {
         self.current().token.as_ref().is_some_and(|token| constant_time_eq(token.as_bytes(), presented))
     }
 
-    /// Returns the names and values of `stats tls`.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let current = self.current();
         let expiry = current.certificate_expiry.map(|expiry| ("cert_expires", expiry.to_string()));

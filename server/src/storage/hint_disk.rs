@@ -1,4 +1,5 @@
-//! The hint files. A dedicated thread performs the engine's disk calls, so that nothing else waits for the disk.
+//! The hint files. A hint notes that another replica, its *target*, has missed a write, and a *segment* is one file of
+//! hints. A dedicated thread performs the engine's disk calls, so that nothing else waits for the disk.
 //!
 //! The engine bounds the queue: one write and one read for each target, and at most one removal for each segment.
 //! Nothing is synced. Written data outlives the process, and repair finds what a power failure loses.
@@ -15,10 +16,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::runtime::data_dir::DataDir;
 use crate::runtime::threads;
 
-/// The name of the subdirectory for segments.
 const DIRECTORY: &str = "hints";
 
-/// The control thread's handle of the hint thread.
 pub(crate) struct HintDisk {
     calls: mpsc::Sender<HintDiskCall>,
 }
@@ -51,7 +50,7 @@ fn serve(mut files: SegmentFiles, requests: &mpsc::Receiver<HintDiskCall>, answe
 
 struct SegmentFiles {
     directory: PathBuf,
-    /// Whether the existing segments have been listed. An earlier write might append to a segment of a previous run.
+    /// Whether the directory has been listed. Until then a write might append to a segment of a previous run.
     is_listed: bool,
     /// Whether the last write failed, so that a disk that stays full is logged once.
     is_failing: bool,

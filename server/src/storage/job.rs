@@ -60,7 +60,6 @@ impl FileJob {
         self.cancelled.load(Ordering::Relaxed)
     }
 
-    /// Records that `done` of `total` is finished.
     pub(crate) fn set_progress(&self, done: u64, total: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.done.fetch_max(done, Ordering::Relaxed);
@@ -81,7 +80,6 @@ pub(crate) struct JobRunner<'a> {
 }
 
 impl JobRunner<'_> {
-    /// Runs a job that saves items.
     pub(crate) async fn save(&mut self, work: impl FnOnce(&FileJob) + Send + 'static) {
         let report = |percent, should_log: bool| {
             if should_log {

@@ -1,9 +1,9 @@
 //! Histograms of request latency by command, level and outcome.
 //!
-//! The engine has no clock, so the server measures. A command's latency runs from the time slice in which its bytes
-//! were read, or in which it could start, to the one in which its reply is ready. All commands that are answered in one
-//! time slice share one more reading of the clock. Each worker has its own histograms, which need no locked
-//! instructions, and the reader sums them.
+//! The engine has no clock, so the server measures. A *time slice* is one run of a connection by its thread. A
+//! command's latency runs from the slice in which its bytes were read, or in which it could start, to the one in which
+//! its reply is ready. All commands that are answered in one slice share one more reading of the clock. Each worker has
+//! its own histograms, which need no locked instructions, and the reader sums them.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -22,13 +22,10 @@ pub(crate) const BOUNDS_US: [u64; 17] = [
     5_000_000, 10_000_000,
 ];
 
-/// The values of the `command` label.
 const COMMANDS: &[&str] = CommandName::DATA;
 
-/// The values of the `level` label.
 pub(crate) const LEVELS: [&str; 5] = ["one", "quorum", "all", "count", "none"];
 
-/// The values of the `outcome` label.
 pub(crate) const OUTCOMES: [&str; 5] = ["hit", "miss", "error", "refused", "unmet"];
 
 /// For each bit length of a latency, the first bucket that it may be in. Its bucket is that or one of the next two.
@@ -86,12 +83,10 @@ impl CommandLabel {
         Self::of_name(name, level)
     }
 
-    /// Returns the value of the `command` label.
     pub(crate) fn command(self) -> &'static str {
         COMMANDS[usize::from(self.0) / LEVELS.len()]
     }
 
-    /// Returns the value of the `level` label.
     pub(crate) fn level(self) -> &'static str {
         LEVELS[usize::from(self.0) % LEVELS.len()]
     }
@@ -120,7 +115,6 @@ impl CommandOutcome {
         OUTCOMES[self as usize]
     }
 
-    /// Classifies a response.
     pub(crate) fn of(response: &Response) -> Self {
         match response {
             Response::Values { values, .. } if values.is_empty() => Self::Miss,
@@ -190,7 +184,6 @@ const fn first_buckets() -> [u8; 65] {
     first
 }
 
-/// Returns the bucket of a latency in microseconds.
 pub(crate) fn bucket_of(us: u64) -> usize {
     let bits = u64::BITS - us.leading_zeros();
     let mut bucket = usize::from(FIRST_BUCKETS[bits as usize]);
@@ -249,23 +242,21 @@ impl Latencies {
 pub(crate) struct LatencyRecorder {
     /// `None` measures nothing.
     latencies: Option<Arc<Latencies>>,
-    /// The start of the current time slice.
     slice_start: Cell<Mono>,
     /// The series of the last command answered in this time slice, and how many in a row had it. Pipelined commands are
     /// mostly alike.
     last: Cell<(Series, u32)>,
-    /// Whether `before`, the counts of the earlier commands in this time slice, has any entries.
-    has_before: Cell<bool>,
-    before: RefCell<SmallVec<[(Series, u32); INLINE_SERIES]>>,
+    /// Whether `earlier`, the counts of the earlier commands in this time slice, has any entries.
+    has_earlier: Cell<bool>,
+    earlier: RefCell<SmallVec<[(Series, u32); INLINE_SERIES]>>,
 }
 
 impl LatencyRecorder {
     pub(crate) fn new(latencies: Option<Arc<Latencies>>) -> Self {
         let (slice_start, last) = (Cell::new(NO_SLICE), Cell::new((Series(0), 0)));
-        Self { latencies, slice_start, last, has_before: Cell::new(false), before: RefCell::default() }
+        Self { latencies, slice_start, last, has_earlier: Cell::new(false), earlier: RefCell::default() }
     }
 
-    /// Whether anything is measured.
     pub(crate) fn is_on(&self) -> bool {
         self.latencies.is_some()
     }
@@ -286,8 +277,8 @@ impl LatencyRecorder {
         let us = now().0.saturating_sub(started.0);
         latencies.add(series, us, count.into());
         self.last.set((series, 0));
-        if self.has_before.replace(false) {
-            self.before.borrow_mut().drain(..).for_each(|(series, count)| latencies.add(series, us, count.into()));
+        if self.has_earlier.replace(false) {
+            self.earlier.borrow_mut().drain(..).for_each(|(series, count)| latencies.add(series, us, count.into()));
         }
     }
 
@@ -318,17 +309,17 @@ impl LatencyRecorder {
         if last == series || count == 0 {
             self.last.set((series, count + 1));
         } else {
-            self.note_before(last, count);
+            self.note_earlier(last, count);
             self.last.set((series, 1));
         }
     }
 
-    fn note_before(&self, series: Series, count: u32) {
-        self.has_before.set(true);
-        let mut before = self.before.borrow_mut();
-        match before.iter_mut().rev().find(|(known, _)| *known == series) {
+    fn note_earlier(&self, series: Series, count: u32) {
+        self.has_earlier.set(true);
+        let mut earlier = self.earlier.borrow_mut();
+        match earlier.iter_mut().rev().find(|(known, _)| *known == series) {
             Some((_, known)) => *known += count,
-            None => before.push((series, count)),
+            None => earlier.push((series, count)),
         }
     }
 }

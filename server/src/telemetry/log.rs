@@ -25,19 +25,16 @@ const LINES_PER_WINDOW: u64 = 20;
 /// The target of lines that are never suppressed, because an operator has requested them and their number is bounded.
 pub(crate) const UNLIMITED: &str = "memring_server::operator";
 
-/// How long a window is.
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// The line counts of the current window. The number of callsites bounds its size.
 static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
 
-/// Lines suppressed since the start.
 static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
 
 /// The most recent lines of level info and above.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
-/// How many recent lines are kept.
 const RECENT_MAX: usize = 100;
 
 /// A line longer than that is cut.
@@ -107,7 +104,6 @@ impl io::Write for RecentWriter {
     }
 }
 
-/// Returns how many lines were suppressed since the start.
 pub(crate) fn suppressed_lines() -> u64 {
     SUPPRESSED.load(Ordering::Relaxed)
 }

@@ -14,7 +14,6 @@ use prometheus_client::registry::Registry;
 
 use crate::telemetry::spans::Exemplar;
 
-/// The type of a metric family.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetricKind {
     /// A monotonic counter, whose name ends in `_total`.
@@ -26,13 +25,11 @@ pub(super) enum MetricKind {
     Histogram,
 }
 
-/// The value of one series.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum MetricValue {
     Integer(u64),
     Float(f64),
     Histogram {
-        /// The sum of all observations.
         sum: f64,
         /// Each bucket's upper bound and non-cumulative count. The last bound is infinite.
         buckets: Vec<(f64, u64)>,
@@ -77,7 +74,6 @@ impl Families {
         self.add(family, [(Labels::new(), value)]);
     }
 
-    /// Encodes all families as OpenMetrics 1.0.
     pub(super) fn open_metrics(self) -> Result<String, fmt::Error> {
         let exemplars = self.exemplars();
         let written = self.encoded()?;

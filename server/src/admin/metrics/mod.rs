@@ -25,7 +25,6 @@ const OPEN_METRICS: &str = "application/openmetrics-text";
 const OPEN_METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const TEXT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The sources from which metrics are gathered.
 pub(crate) struct Metrics {
     pub(crate) context: Arc<ServerContext>,
     /// The latency histograms of each worker; empty if requests are not timed.
@@ -33,7 +32,6 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Responds to a scrape in the format that it accepts.
     pub(crate) fn respond(&self, now: Now, headers: &HeaderMap) -> Response {
         let families = self.gather(now);
         let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());

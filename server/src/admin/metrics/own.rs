@@ -254,7 +254,6 @@ const WITH_TLS: &[Metric] = &[
         Any(&[], |s| s.context.security.certificate_expiry().map(|at| (Vec::new(), Integer(at))).into_iter().collect())),
 ];
 
-/// Adds all of memring's own metrics to `families`.
 pub(super) fn collect(context: &ServerContext, latencies: Vec<LatencySum>, now: UnixMillis, families: &mut Families) {
     let (node, inputs) = (report::node_stats(&context.shared, now), StatInputs::new(&context.shared, now));
     for own in OWN_STATS {

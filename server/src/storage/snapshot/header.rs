@@ -1,4 +1,7 @@
 //! The header of a snapshot file, and the checks that decide whether the file may be restored.
+//!
+//! The header holds the state of `flush_all`, which removes items by their stamp (logical write time): the `floor` up
+//! to which all are flushed, a `pending` flush with a delay, and a `paced` flush that is spread over some time.
 
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ const MAGIC: [u8; 16] = *b"memring snapshot";
 /// The version that a ring's only member writes. It has not changed, so that earlier releases can read its items.
 const VERSION_ALONE: u16 = 2;
 
-/// The version that any other member writes.
+/// The version that a member of a ring with several nodes writes.
 const VERSION_MEMBER: u16 = 3;
 
 /// The offset of the count of restore attempts. It stops a file that crashes the process from doing so at every start.
@@ -31,7 +34,6 @@ pub(super) const BYTES: usize = 96;
 /// The bytes of the header that its checksum covers.
 const CHECKSUMMED: std::ops::Range<usize> = 20..92;
 
-/// Why a snapshot file is not restored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SnapshotRejection {
     #[error("it is not a snapshot")]
@@ -163,8 +165,7 @@ impl SnapshotHeader {
 }
 
 impl SnapshotHeader {
-    /// Whether a delayed flush was pending when the file was written. Version 1 stores that with the items, so it may
-    /// have been.
+    /// Whether a delayed flush was pending when the file was written. A version 1 header does not say, so assume it.
     fn has_pending_flush(&self) -> bool {
         let pending = self.flush.pending.is_some_and(|(_, at)| at > self.written_at);
         self.version == 1 || pending || self.flush.running(self.written_at).is_some()

@@ -43,10 +43,9 @@ use crate::runtime::data_dir::DataDir;
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
 
-/// The file's name in the data directory.
 const NAME: &str = "items.snapshot";
 
-/// More threads would wait for the disk, or for each other.
+/// The most threads that restore a snapshot. More would wait for the disk, or for each other.
 const READERS_MAX: u16 = 8;
 
 /// The time that a member gets for writing even if it has used up `--stop-wait` waiting for other nodes.
@@ -62,12 +61,11 @@ pub(crate) struct SnapshotFile {
 enum SnapshotLocation {
     /// In the data directory, which an earlier process may have used.
     InDataDir { was_used: bool },
-    /// Beside the first disk file, which records the id of its last run's snapshot. Releases that do not know this
-    /// location leave the snapshot there while they run.
+    /// Beside the first `--disk` file, which records the `id` of the snapshot that its last run wrote. A snapshot with
+    /// another id is stale: older releases do not know this location, and leave the file there while they run.
     BesideDisk { id: u64 },
 }
 
-/// What a stopping node has saved in its snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SnapshotContent {
     Nothing,
@@ -95,22 +93,22 @@ impl SnapshotFile {
         shared: &Arc<Shared>,
         saved: Option<SavedCopies>,
         deadline: Mono,
-        mut waiting: JobRunner<'_>,
+        mut runner: JobRunner<'_>,
     ) -> SnapshotContent {
         let (path, shared) = (self.path.clone(), Arc::clone(shared));
         if let Some(saved) = saved {
-            let (deadline, id) = (deadline.max(waiting.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
+            let (deadline, id) = (deadline.max(runner.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
             let written = Arc::clone(&id);
-            let work = move |attempt: &FileJob| {
-                written.get_or_init(|| write::write_copies(&path, &shared, saved, attempt, deadline));
+            let work = move |job: &FileJob| {
+                written.get_or_init(|| write::write_copies(&path, &shared, saved, job, deadline));
             };
-            waiting.save(work).await;
+            runner.save(work).await;
             return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
         }
         if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
             return SnapshotContent::Nothing;
         }
-        waiting.save(move |attempt| write::write_items(&path, &shared, attempt, deadline)).await;
+        runner.save(move |job| write::write_items(&path, &shared, job, deadline)).await;
         SnapshotContent::Items
     }
 
@@ -120,13 +118,13 @@ impl SnapshotFile {
         &self,
         shared: &Arc<Shared>,
         progress: &RestoreProgress,
-        mut waiting: JobRunner<'_>,
+        mut runner: JobRunner<'_>,
     ) -> io::Result<bool> {
         let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
-        let work = move |attempt: &FileJob| {
+        let work = move |job: &FileJob| {
             let settings = shared.settings();
             let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
-            match SnapshotReader::open(&path, id, &shared, attempt) {
+            match SnapshotReader::open(&path, id, &shared, job) {
                 OpenedSnapshot::Readable(reading) => {
                     threads::run_parallel("snapshot", settings.workers.min(READERS_MAX), || reading.work());
                     reading.finish();
@@ -140,10 +138,10 @@ impl SnapshotFile {
                 OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
             }
         };
-        let result = waiting.restore(progress, work).await;
+        let result = runner.restore(progress, work).await;
         if matches!(result, Ok(true)) {
-            // Discard the file on the thread that sees signals. A stop before this line leaves the file, and a later
-            // one saves a new snapshot.
+            // Discard the file here, on the thread that handles signals, so that no items are lost: a stop before this
+            // line leaves the file for the next start, and a later stop saves a new snapshot.
             self.discard();
         }
         result
@@ -151,7 +149,7 @@ impl SnapshotFile {
 
     /// Renames the snapshot at once, and deletes it in the background, because that is slow for a large file.
     pub(crate) fn discard(&self) {
-        // The first releases gave this name to a snapshot that was being written, which is equally useless.
+        // Early releases wrote unfinished snapshots under this name, so such a file is deleted as well.
         let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
         if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.

@@ -1,5 +1,8 @@
 //! Restores a snapshot, on several threads.
 //!
+//! A snapshot is a header followed by checksummed *pages* of items. A node that was alone restores every intact page.
+//! The file of a member of a larger ring is used completely or not at all, since other nodes rely on what it holds.
+//!
 //! The file begins with the items that would be evicted last, so a truncated file has lost the least valuable ones. It
 //! is read from its end, because the eviction queues are FIFO: this process then evicts in the same order as the last
 //! one, even with less memory. A store that never evicts refuses what comes last, so for such a store the file is read
@@ -53,11 +56,11 @@ impl PageExtent {
         }))
     }
 
-    fn read(file: &File, read: u64) -> io::Result<Self> {
+    fn read(file: &File, at: u64) -> io::Result<Self> {
         let mut fields = [0; PAGE_PREFIX_BYTES as usize];
-        file.read_exact_at(&mut fields, read)?;
+        file.read_exact_at(&mut fields, at)?;
         let number = |from: usize| u32::from_le_bytes(std::array::from_fn(|byte| fields[from + byte]));
-        Ok(Self { offset: read + PAGE_PREFIX_BYTES, length: number(0), checksum: number(4) })
+        Ok(Self { offset: at + PAGE_PREFIX_BYTES, length: number(0), checksum: number(4) })
     }
 }
 
@@ -73,7 +76,6 @@ struct PageIndex {
     truncation: Option<&'static str>,
 }
 
-/// The totals of the pages that were read.
 #[derive(Debug, Default)]
 struct RestoreTally {
     restored: RestoreStats,
@@ -88,7 +90,7 @@ pub(super) struct SnapshotReader<'a> {
     head: SnapshotHeader,
     index: PageIndex,
     /// Set if the file is that of a member of a larger ring.
-    loading: Option<SectionLoader<'a>>,
+    member_loader: Option<SectionLoader<'a>>,
     /// Pages in the order in which they are read.
     order: Vec<PageExtent>,
     next: AtomicUsize,
@@ -97,10 +99,9 @@ pub(super) struct SnapshotReader<'a> {
     large: Mutex<()>,
     now: UnixMillis,
     shared: &'a Shared,
-    attempt: &'a FileJob,
+    job: &'a FileJob,
 }
 
-/// The result of opening a snapshot.
 pub(super) enum OpenedSnapshot<'a> {
     Missing,
     /// The file was unusable, and has been removed.
@@ -111,7 +112,7 @@ pub(super) enum OpenedSnapshot<'a> {
 impl<'a> SnapshotReader<'a> {
     /// Opens the snapshot at `path`, which must have this `id` if one is given. An unusable file is removed, so that no
     /// later start finds it.
-    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, attempt: &'a FileJob) -> OpenedSnapshot<'a> {
+    pub(super) fn open(path: &Path, id: Option<u64>, shared: &'a Shared, job: &'a FileJob) -> OpenedSnapshot<'a> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return OpenedSnapshot::Missing,
@@ -121,20 +122,20 @@ impl<'a> SnapshotReader<'a> {
                 return OpenedSnapshot::Rejected;
             }
         };
-        match Self::begin(path, &file, id, shared, attempt) {
-            Ok((head, index, loading, order)) => OpenedSnapshot::Readable(Box::new(Self {
+        match Self::begin(path, &file, id, shared, job) {
+            Ok((head, index, member_loader, order)) => OpenedSnapshot::Readable(Box::new(Self {
                 path: path.to_owned(),
                 file,
                 head,
                 index,
-                loading,
+                member_loader,
                 order,
                 next: AtomicUsize::new(0),
                 tally: Mutex::default(),
                 large: Mutex::new(()),
-                now: attempt.clock.now().cluster,
+                now: job.clock.now().cluster,
                 shared,
-                attempt,
+                job,
             })),
             Err(why) => {
                 tracing::warn!("ignoring and deleting {}: {why}", path.display());
@@ -149,29 +150,31 @@ impl<'a> SnapshotReader<'a> {
         file: &File,
         id: Option<u64>,
         shared: &'a Shared,
-        attempt: &FileJob,
+        job: &FileJob,
     ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
         let to_text = |error: io::Error| error.to_string();
         let length = file.metadata().map_err(to_text)?.len();
         let mut first = vec![0; length.min(header::BYTES as u64) as usize];
         file.read_exact_at(&mut first, 0).map_err(to_text)?;
         let settings = shared.settings();
-        let check = |head: SnapshotHeader| head.check(settings, attempt.clock.now().cluster).map(|()| head);
+        let check = |head: SnapshotHeader| head.check(settings, job.clock.now().cluster).map(|()| head);
         let head = SnapshotHeader::parse(&first).and_then(check).map_err(|why: SnapshotRejection| why.to_string())?;
         if id.is_some_and(|id| id != head.id()) {
             return Err(SnapshotRejection::AlreadyUsed.to_string());
         }
+        // Count the attempt first, so that a file that crashes the process is rejected after a few starts.
         file.write_all_at(&(head.attempts + 1).to_le_bytes(), ATTEMPTS_OFFSET).map_err(to_text)?;
         let index = PageIndex::scan(file, length, &head).map_err(to_text)?;
-        let (loading, mut order) = if head.is_of_member() {
+        let (member_loader, mut order) = if head.is_of_member() {
             if let Some(why) = index.truncation {
                 return Err(why.to_owned());
             }
             let (first, others) = index.pages.split_first().ok_or("it is empty")?;
-            let loading = SectionLoader::new(shared, &read_page(file, first)?).map_err(|why| why.to_string())?;
-            (Some(loading), others.to_vec())
+            let member_loader = SectionLoader::new(shared, &read_page(file, first)?).map_err(|why| why.to_string())?;
+            (Some(member_loader), others.to_vec())
         } else {
             if let Some(table) = &index.prefix_flushes {
+                // A delayed flush must not reach the nodes that this node joins.
                 if settings.joining {
                     return Err(SnapshotRejection::PendingFlush.to_string());
                 }
@@ -186,12 +189,12 @@ impl<'a> SnapshotReader<'a> {
             order.reverse();
         }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
-        Ok((head, index, loading, order))
+        Ok((head, index, member_loader, order))
     }
 
     /// Restores pages until none are left. Several threads may call this at once.
     pub(super) fn work(&self) {
-        while !self.attempt.is_cancelled() {
+        while !self.job.is_cancelled() {
             let position = self.next.fetch_add(1, Ordering::Relaxed);
             let Some(page) = self.order.get(position) else { return };
             let result = self.read(page);
@@ -201,7 +204,7 @@ impl<'a> SnapshotReader<'a> {
                 Err(why) => tally.lost.get_or_insert((0, why)).0 += 1,
             }
             drop(tally);
-            self.attempt.set_progress(position as u64 + 1, self.order.len() as u64);
+            self.job.set_progress(position as u64 + 1, self.order.len() as u64);
         }
     }
 
@@ -217,8 +220,8 @@ impl<'a> SnapshotReader<'a> {
     }
 
     fn restore(&self, page: &[u8], value: &Bytes) -> Result<RestoreStats, String> {
-        match &self.loading {
-            Some(loading) => loading.load(page, value).map_err(|why| why.to_string()),
+        match &self.member_loader {
+            Some(member_loader) => member_loader.load(page, value).map_err(|why| why.to_string()),
             None => self.shared.restore(self.now, page, value).map_err(|why| why.to_string()),
         }
     }
@@ -226,10 +229,10 @@ impl<'a> SnapshotReader<'a> {
     /// Restores a page with a single large item, whose value gets its own allocation.
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
-        let before = if self.loading.is_some() { BEFORE_ITEM_BYTES } else { 0 };
+        let before = if self.member_loader.is_some() { BEFORE_ITEM_BYTES } else { 0 };
         if page.length as usize > self.shared.settings().store.item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
-            return match self.loading {
-                // Its eviction mark would not cover the item.
+            return match self.member_loader {
+                // It cannot be skipped: the eviction mark, which tells other nodes what may be missing, omits it.
                 Some(_) => Err("an item is larger than --max-item-size".to_owned()),
                 None => Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() }),
             };
@@ -249,17 +252,17 @@ impl<'a> SnapshotReader<'a> {
 
     /// Completes the restore and logs its result, after all threads have finished.
     pub(super) fn finish(self) {
-        if self.attempt.is_cancelled() {
+        if self.job.is_cancelled() {
             tracing::info!("keeping {} for the next start", self.path.display());
             // Undo the attempt count: the file did not cause the interruption.
             let _ = self.file.write_all_at(&self.head.attempts.to_le_bytes(), ATTEMPTS_OFFSET);
             return;
         }
         let RestoreTally { restored, lost } = self.tally.into_inner();
-        let (item_count, took) = (self.shared.items_held(), self.attempt.elapsed().as_millis());
-        if let Some(loading) = self.loading {
+        let (item_count, took) = (self.shared.items_held(), self.job.elapsed().as_millis());
+        if let Some(member_loader) = self.member_loader {
             let (path, item_count) = (self.path.display(), self.shared.keys_held());
-            return match (loading.finish(lost.is_none()), lost) {
+            return match (member_loader.finish(lost.is_none()), lost) {
                 (Ok(()), _) => tracing::info!(
                     "restored {item_count} items in {took} ms; they count once they are compared with the other nodes"
                 ),
@@ -297,6 +300,7 @@ impl PageIndex {
         while at + PAGE_PREFIX_BYTES <= length {
             let page = PageExtent::read(file, at)?;
             if page.length == END_MARKER && head.version > 1 {
+                // The trailer: an 8-byte count of items, optionally followed by the page of prefix flushes.
                 let mut count = [0; 8];
                 index.prefix_flushes = PageExtent::read_if_last(file, page.offset + 8, length)?;
                 if page.offset + 8 == length || index.prefix_flushes.is_some() {

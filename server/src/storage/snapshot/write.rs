@@ -16,7 +16,6 @@ use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 use super::FileJob;
 use super::header::{self, SnapshotHeader};
 
-/// How much of a snapshot was written.
 struct WriteSummary {
     items: u64,
     bytes: u64,
@@ -24,14 +23,14 @@ struct WriteSummary {
     truncation: Option<String>,
 }
 
-/// Writes the items of a ring's only member, until the attempt is cancelled or the deadline passes.
-pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &FileJob, deadline: Mono) {
-    let (now, held) = (attempt.clock.now().cluster, shared.items_held());
+/// Writes the items of a ring's only member, until the job is cancelled or the deadline passes.
+pub(super) fn write_items(path: &Path, shared: &Shared, job: &FileJob, deadline: Mono) {
+    let (now, held) = (job.clock.now().cluster, shared.items_held());
     let header =
         SnapshotHeader::new(&shared.settings().cluster, shared.wall_ahead().to_wall(now), held, shared.flush_state());
     let mut snapshot = SnapshotCursor::default();
     let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
-    let written = write_file(path, header, &mut pages, attempt, deadline);
+    let written = write_file(path, header, &mut pages, job, deadline);
     if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
         && let Err(error) = append_prefix_flushes(path, shared, &written)
     {
@@ -40,7 +39,7 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &FileJob, deadl
         return;
     }
     match written {
-        Ok(WriteSummary { items, bytes, truncation: None }) => log_saved(path, items, bytes, attempt),
+        Ok(WriteSummary { items, bytes, truncation: None }) => log_saved(path, items, bytes, job),
         Ok(WriteSummary { items, truncation: Some(why), .. }) => {
             let path = path.display();
             tracing::error!("saved only the {items} most-read of {held} items to {path}: {why}");
@@ -49,7 +48,8 @@ pub(super) fn write_items(path: &Path, shared: &Shared, attempt: &FileJob, deadl
     }
 }
 
-/// A flush that has happened needs no record, because its items are not written. A delayed one must still happen after the restart.
+/// Appends the table of prefix flushes, so that a delayed one still happens after the restart. One that has already
+/// happened needs no record, because its items are not written.
 fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<WriteSummary>) -> io::Result<()> {
     if !matches!(written, Ok(WriteSummary { truncation: None, .. })) {
         return Err(io::Error::other("the file is incomplete"));
@@ -64,14 +64,14 @@ pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
     saved: SavedCopies,
-    attempt: &FileJob,
+    job: &FileJob,
     deadline: Mono,
 ) -> Option<u64> {
-    let written_at = shared.wall_ahead().to_wall(attempt.clock.now().cluster);
+    let written_at = shared.wall_ahead().to_wall(job.clock.now().cluster);
     let header = SnapshotHeader::of_member(&shared.settings().cluster, written_at, shared.keys_held());
-    let why = match write_file(path, header, &mut SectionWriter::new(shared, saved), attempt, deadline) {
+    let why = match write_file(path, header, &mut SectionWriter::new(shared, saved), job, deadline) {
         Ok(WriteSummary { items, bytes, truncation: None }) => {
-            log_saved(path, items, bytes, attempt);
+            log_saved(path, items, bytes, job);
             return Some(header.id());
         }
         Ok(WriteSummary { truncation: Some(why), .. }) => why,
@@ -83,8 +83,8 @@ pub(super) fn write_copies(
     None
 }
 
-fn log_saved(path: &Path, items: u64, bytes: u64, attempt: &FileJob) {
-    tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), attempt.elapsed().as_millis());
+fn log_saved(path: &Path, items: u64, bytes: u64, job: &FileJob) {
+    tracing::info!("saved {items} items to {} ({bytes} bytes, {} ms)", path.display(), job.elapsed().as_millis());
 }
 
 /// Writes the header, the pages and the trailer. A failure to write a page is reported as truncation, and not as an
@@ -93,17 +93,17 @@ fn write_file(
     path: &Path,
     header: SnapshotHeader,
     pages: &mut dyn Iterator<Item = SnapshotPage>,
-    attempt: &FileJob,
+    job: &FileJob,
     deadline: Mono,
 ) -> io::Result<WriteSummary> {
-    // Like the file of values, it holds what clients have stored.
+    // Only the owner may read the file, because it holds what clients have stored.
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all(&header.to_bytes())?;
     let mut written = WriteSummary { items: 0, bytes: header::BYTES as u64, truncation: None };
     for page in pages {
-        let result = if attempt.is_cancelled() {
+        let result = if job.is_cancelled() {
             Err("the node has to stop at once".to_owned())
-        } else if attempt.clock.mono() > deadline {
+        } else if job.clock.mono() > deadline {
             Err("the time of --stop-wait is over".to_owned())
         } else {
             write_page(&mut file, &page).map_err(|error| error.to_string())
@@ -112,7 +112,7 @@ fn write_file(
             Ok(bytes) => {
                 written.items += page.items;
                 written.bytes += bytes;
-                attempt.set_progress(written.items, header.items.unwrap_or(0));
+                job.set_progress(written.items, header.items.unwrap_or(0));
             }
             Err(why) => {
                 // Without the partial page, the file is a valid snapshot of fewer items.

@@ -48,13 +48,12 @@ struct Disk {
     has_reads: Condvar,
     inboxes: Arc<[ReadInbox]>,
     is_stopping: AtomicBool,
-    /// See [`disk::DiskScan::stays_closed`].
+    /// The file could not be marked as in use: see [`disk::DiskScan::stays_closed`].
     stays_closed: AtomicBool,
-    /// See [`disk::DiskScan::snapshot`].
+    /// The id of the snapshot that the last run has written: see [`disk::DiskScan::snapshot`].
     snapshot: AtomicU64,
 }
 
-/// The node's disk files with their reader and writer threads.
 pub(crate) struct ValueDisks {
     disks: Vec<Arc<Disk>>,
     inboxes: Arc<[ReadInbox]>,
@@ -115,7 +114,6 @@ impl ValueDisks {
         assert!(self.inboxes[thread].wake.set(wake).is_ok(), "a thread starts once");
     }
 
-    /// Queues a read for `thread`.
     pub(crate) fn read(&self, thread: usize, read: DiskRead) {
         let disk = &self.disks[read.disk()];
         if disk.queue.lock().push(self.clock.mono(), read, thread) {

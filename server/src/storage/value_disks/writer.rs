@@ -18,14 +18,15 @@ use crate::storage::snapshot::SnapshotContent;
 /// How long values wait at most to be batched with others. A crash loses the writes of this interval.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The time for writing footers even if `--stop-wait` is over. Without them, a standalone node loses all its values.
+/// The time for closing the file's segments with their footers, even if `--stop-wait` is over. Without footers, a
+/// standalone node loses all its values.
 const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
     /// Restores the values in the files, and starts the writer threads. Returns false if the node must stop instead.
-    pub(crate) async fn restore(&self, progress: &RestoreProgress, mut waiting: JobRunner<'_>) -> Result<bool, String> {
+    pub(crate) async fn restore(&self, progress: &RestoreProgress, mut runner: JobRunner<'_>) -> Result<bool, String> {
         let no_thread = |error| format!("cannot start a thread: {error}");
-        if !waiting.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
+        if !runner.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
         }
         if let Some(disk) = self.disks.iter().find(|disk| disk.stays_closed.load(Ordering::Relaxed)) {
@@ -51,9 +52,9 @@ impl ValueDisks {
 
     /// Closes the files for the next run, within the deadline or until the next stop signal. The values in memory are
     /// written too, unless a snapshot holds them.
-    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut waiting: JobRunner<'_>) {
+    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut runner: JobRunner<'_>) {
         let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
-        let saved = waiting.save(self.on_each(move |disk, attempt| disk.close(attempt, deadline, snapshot_content)));
+        let saved = runner.save(self.on_each(move |disk, job| disk.close(job, deadline, snapshot_content)));
         if tokio::time::timeout(self.clock.until(deadline) + CLOSING_MIN, saved).await.is_err() {
             tracing::error!("a disk for values does not answer; exiting without it");
         }
@@ -62,24 +63,24 @@ impl ValueDisks {
     /// Returns a job that runs `work` on all disks in parallel.
     fn on_each<F: Fn(&Disk, &FileJob) + Send + Sync>(&self, work: F) -> impl FnOnce(&FileJob) + use<F> {
         let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
-        move |attempt| {
+        move |job| {
             let next = || remaining.lock().pop();
-            threads::run_parallel("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, attempt)));
+            threads::run_parallel("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, job)));
         }
     }
 }
 
 impl Disk {
-    fn open(&self, attempt: &FileJob) {
+    fn open(&self, job: &FileJob) {
         let on_progress = |done: u64, total: u64| {
-            attempt.set_progress(done * 100 / total, 100);
-            !attempt.is_cancelled()
+            job.set_progress(done * 100 / total, 100);
+            !job.is_cancelled()
         };
-        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(attempt.clock.now(), on_progress));
+        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(job.clock.now(), on_progress));
         let Some(DiskScan { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
         self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
-        let (name, took) = (self.file.name(), attempt.elapsed().as_millis());
+        let (name, took) = (self.file.name(), job.elapsed().as_millis());
         if damaged > 0 {
             tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
         }
@@ -97,14 +98,14 @@ impl Disk {
         }
     }
 
-    fn close(&self, attempt: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
+    fn close(&self, job: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
         let Some(mut writer) = self.writer.lock().take() else { return };
-        let (clock, name) = (attempt.clock, self.file.name());
+        let (clock, name) = (job.clock, self.file.name());
         // Writing out and closing each get half of the time and of the progress range.
         let on_progress = |from: u64, deadline: Mono| {
             move |done: u64, total: u64| {
-                attempt.set_progress(from + done * 50 / total.max(1), 100);
-                !attempt.is_cancelled() && clock.mono() < deadline
+                job.set_progress(from + done * 50 / total.max(1), 100);
+                !job.is_cancelled() && clock.mono() < deadline
             }
         };
         match snapshot_content {
@@ -119,7 +120,7 @@ impl Disk {
             }
         }
         match writer.close(clock.now(), on_progress(50, deadline)) {
-            Ok(0) => tracing::info!("closed {name} in {} ms", attempt.elapsed().as_millis()),
+            Ok(0) => tracing::info!("closed {name} in {} ms", job.elapsed().as_millis()),
             Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
             Err(error) => tracing::error!("cannot close {name}: {error}"),
         }

@@ -11,7 +11,6 @@ use serde::Serialize;
 use super::timeline::{MemberChange, MemberSample, Timeline};
 use crate::telemetry::latency::BOUNDS_US;
 
-/// The length of one interval.
 pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The number of intervals that are kept: half an hour, in less than 100 KB.
@@ -90,7 +89,6 @@ impl History {
         self.0.lock().timeline.sample(now, members);
     }
 
-    /// Returns the recorded starts and state changes of members.
     pub(crate) fn changes(&self) -> Vec<MemberChange> {
         self.0.lock().timeline.changes()
     }

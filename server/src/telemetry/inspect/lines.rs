@@ -12,7 +12,6 @@ use memring_protocol::text::put_uri_encoded;
 use super::{History, SlowRequests};
 use crate::telemetry::usage::UsageWindow;
 
-/// The number of hot keys that are reported.
 pub(crate) const HOT_KEYS_MAX: usize = 32;
 
 type StatsReply = Vec<(Cow<'static, str>, String)>;

@@ -16,14 +16,12 @@ use parking_lot::Mutex;
 /// A request that takes at least this long is slow.
 pub(crate) const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 
-/// The number of slow requests that are kept.
 const LOG_ENTRIES_MAX: usize = 128;
 
 /// The number of requests that a worker tracks at once. More are in flight if a node hangs, but these are enough to
 /// show that.
 const TRACKED_MAX: usize = 64;
 
-/// An entry of the slow request log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SlowRequest {
     /// When the request was answered, in Unix milliseconds.

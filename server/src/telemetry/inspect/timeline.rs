@@ -15,7 +15,6 @@ const CHANGES_MAX: usize = 512;
 /// A member that was wrongly declared failed raises its start time a little to return. That is no restart.
 const RENEWAL_MS_MAX: u64 = 100;
 
-/// A member at the time of a sample.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemberSample<'a> {
     pub(crate) name: &'a str,

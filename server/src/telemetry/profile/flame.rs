@@ -19,7 +19,6 @@ const HEAD_HEIGHT: usize = 64;
 /// memring's functions, those of other Rust code, and the rest.
 const COLOURS: [&str; 3] = ["#f4a259", "#f7dc8b", "#b9cde3"];
 
-/// A node of the call tree.
 #[derive(Default)]
 struct CallNode {
     /// The samples in this function and its callees.
@@ -27,7 +26,6 @@ struct CallNode {
     calls: BTreeMap<Arc<str>, Self>,
 }
 
-/// Renders the profile of `node` as SVG.
 pub(crate) fn draw(profile: &Profile, node: &str) -> String {
     let mut root = CallNode::default();
     for stack in &profile.stacks {
@@ -60,7 +58,6 @@ pub(crate) fn draw(profile: &Profile, node: &str) -> String {
 
 struct FlameGraph {
     boxes: String,
-    /// Samples of the whole profile.
     total_samples: u64,
     rows: usize,
 }

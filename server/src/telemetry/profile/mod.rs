@@ -42,7 +42,6 @@ struct Stack {
 /// Allows only one profile at a time.
 pub(crate) struct Profiler(Arc<Semaphore>);
 
-/// The permission to record a profile.
 pub(crate) struct ProfilePermit {
     _permit: OwnedSemaphorePermit,
 }

@@ -11,7 +11,6 @@ use crate::telemetry::gzip::gzip;
 /// The id of the only mapping, which marks the profile as already symbolized.
 const MAPPING: u64 = 1;
 
-/// Encodes and compresses a profile.
 pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
     let mut strings = StringTable::default();
     let mut written = ProtoMessage::default();
@@ -77,7 +76,6 @@ impl StringTable {
     }
 }
 
-/// A message of protocol buffers.
 #[derive(Default)]
 struct ProtoMessage(Vec<u8>);
 

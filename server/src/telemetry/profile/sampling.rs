@@ -26,7 +26,6 @@ const HERTZ_MAX: u32 = 99;
 /// The maximum number of samples in a profile, each above a kilobyte. Machines with many cores sample at a lower rate.
 const SAMPLES_MAX: u32 = 16_384;
 
-/// A directory that is backed by memory.
 const MEMORY_DIR: &str = "/dev/shm";
 
 /// The symbol that libgcc uses for lock-free function lookup (since glibc 2.35 and GCC 12).

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 /// Identifies a bucket among all histograms: command, level, outcome and bucket index.
 pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 
-/// A request that was traced.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Exemplar {
     pub(crate) trace: [u8; 16],
@@ -25,7 +24,6 @@ impl Exemplars {
         self.0.lock().insert(bucket, exemplar);
     }
 
-    /// Returns a copy of all exemplars.
     pub(crate) fn all(&self) -> BTreeMap<BucketKey, Exemplar> {
         self.0.lock().clone()
     }

@@ -46,7 +46,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The default port of OTLP over gRPC.
 const GRPC_PORT: u16 = 4317;
 
-/// The numbers of spans that were sent and dropped.
 #[derive(Debug, Default)]
 pub(crate) struct SpanCounts {
     pub(crate) sent: SharedCounter,
@@ -73,13 +72,11 @@ impl SpanSink {
         }
     }
 
-    /// Counts a span that was dropped at a limit.
     pub(super) fn count_dropped(&self) {
         self.counts.dropped.increment();
     }
 }
 
-/// The task that sends spans.
 pub(super) struct SpanExporter {
     transport: OtlpTransport,
     service: ServiceIdentity,

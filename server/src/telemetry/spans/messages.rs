@@ -4,7 +4,6 @@ use prost::Message;
 
 use super::span::{RequestSummary, Span, SpanRole};
 
-/// The node and cluster that the exported spans come from.
 #[derive(Clone, Debug)]
 pub(super) struct ServiceIdentity {
     pub(super) node: String,
@@ -128,7 +127,7 @@ struct PartialSuccess {
     error_message: String,
 }
 
-/// `google.rpc.SpanStatus`, the body of a failure.
+/// `google.rpc.Status`, the body of a failure.
 #[derive(Clone, PartialEq, Message)]
 struct RpcStatus {
     #[prost(string, tag = "2")]
@@ -146,7 +145,6 @@ pub(super) fn decode_status(body: &[u8]) -> Option<String> {
     RpcStatus::decode(body).ok().map(|status| status.message)
 }
 
-/// Encodes the body of one export request.
 pub(super) fn encode(service: &ServiceIdentity, spans: &[Span]) -> Vec<u8> {
     let resource = Resource {
         attributes: vec![

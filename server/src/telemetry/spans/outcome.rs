@@ -8,7 +8,6 @@ use axum::http::{HeaderValue, Response, StatusCode, header};
 
 use super::messages::{decode_partial_success, decode_status};
 
-/// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The receiver's reason is truncated to this length in the log.
@@ -21,11 +20,9 @@ pub(super) struct ExportOutcome {
     pub(super) status: Option<StatusCode>,
     /// The number of spans that the receiver has accepted.
     pub(super) accepted: u64,
-    /// Whether the same request may be sent again.
     pub(super) is_retryable: bool,
     /// How long the receiver wants the exporter to wait.
     pub(super) retry_after: Option<Duration>,
-    /// A problem to log, if there was one.
     pub(super) problem: Option<String>,
 }
 

@@ -8,7 +8,6 @@ use memring_protocol::text::Command;
 
 use crate::runtime::rng::Rng;
 
-/// The trace sampler of one thread.
 pub(crate) struct TraceSampler {
     /// The fraction of requests that are traced, from 0 to 1.
     ratio: f64,

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use memring_protocol::frame::TraceContext;
 
-/// A finished span.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Span {
     /// The trace id and the span's own id.
@@ -29,7 +28,6 @@ pub(super) enum SpanRole {
     PeerHandler,
 }
 
-/// The attributes of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct RequestSummary {
     /// The consistency level.

@@ -30,7 +30,6 @@ const CALLS_MAX: usize = 512;
 /// A request that is unanswered after this long never will be, because its link has closed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The tracer of one thread.
 pub(crate) struct Tracer {
     sampler: TraceSampler,
     sink: SpanSink,
@@ -58,7 +57,6 @@ struct SpanOrigin {
     wall_offset_us: u64,
 }
 
-/// A traced request from a client or a peer.
 struct TracedRequest {
     cause: Cause,
     origin: SpanOrigin,
@@ -68,7 +66,6 @@ struct TracedRequest {
     labels: Option<(CommandLabel, Option<u64>)>,
 }
 
-/// A traced request from this node to a peer.
 struct TracedCall {
     id: RequestId,
     peer: SocketAddr,
@@ -261,7 +258,6 @@ impl SpanOrigin {
 
 const REPLICATE: &str = "replicate";
 
-/// Returns the span name for a request to a peer.
 fn name_of(request: &Request) -> &'static str {
     match request {
         Request::Read(_) => "read",

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-/// Rows of each kind in a report.
 const ROWS_MAX: usize = 32;
 
 /// Characters that stay readable in a line of `stats usage`.

@@ -1,8 +1,8 @@
 //! Chooses the requests of one worker that are sampled for usage.
 //!
-//! The request path has one check for whether a request is observed, which traces and usage share. It is a countdown, so an
-//! unobserved request costs a comparison and a subtraction. The gap between samples follows the load: a quiet worker samples every
-//! request, and a busy one takes a few samples a second. Each sample stands for all requests since the previous one.
+//! The *gap* is the number of requests between two samples. It follows the load: a quiet worker samples every request,
+//! and a busy one takes a few samples a second. Each sample stands for all requests since the previous one. Traces and
+//! usage share one countdown on the request path, so an unobserved request costs a comparison and a subtraction.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -33,7 +33,6 @@ const PENDING_MAX: usize = 128;
 /// Keeps the countdown below zero while tracing is on, because the tracer has to see every request.
 const TRACING_OFFSET: i64 = 1 << 62;
 
-/// The sampler of one worker.
 pub(crate) struct RequestSampler {
     /// Requests that pass before the next sample, minus `offset`.
     countdown: Cell<i64>,
@@ -92,6 +91,7 @@ impl RequestSampler {
         let paid_until = self.paid_until.get().max(now).after(SAMPLE_INTERVAL);
         self.paid_until.set(paid_until.min(now.after(BURST)));
         let is_late = now.since(self.sampled_at.replace(now)) > 2 * SAMPLE_INTERVAL;
+        // Double the gap if samples have come too fast for a whole burst, and halve it if this one came late.
         match paid_until.since(now) > BURST {
             true => self.begin_gap((gap * 2).min(GAP_MAX)),
             false if is_late => self.begin_gap(gap / 2),

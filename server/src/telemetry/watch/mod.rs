@@ -42,7 +42,6 @@ pub(crate) enum CloseReason {
     Shutdown,
 }
 
-/// All watchers of the process.
 pub(crate) struct Watchers {
     shared: Arc<Shared>,
     clock: Clock,
@@ -89,21 +88,18 @@ impl Watchers {
         Some(WatchHandle { watchers: Arc::clone(self), gid })
     }
 
-    /// Publishes that a client has connected.
     pub(crate) fn publish_opened(&self, connection: u64, from: &Endpoint) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_opened(connection, from, line));
         }
     }
 
-    /// Publishes that a client's connection has closed.
     pub(crate) fn publish_closed(&self, connection: u64, from: &Endpoint, reason: CloseReason) {
         if self.shared.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_closed(connection, from, reason, line));
         }
     }
 
-    /// Publishes an event of the engine.
     pub(crate) fn publish(&self, event: &Event) {
         match event {
             Event::EvictionsMissed(count) => {
