@@ -7,11 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::real::{Node, Process, capture, eventually, memring, nobody, with_few_files};
-
-fn object(text: &str) -> Value {
-    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
-}
+use crate::real::{Node, Process, capture, eventually, memring, nobody, object, with_few_files};
 
 fn bench(node: &Node, words: &str) -> Command {
     let mut command = memring(&["bench", "--json", "--warm-up", "0s", "--server", &node.address]);

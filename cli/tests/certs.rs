@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use crate::certificates;
-use crate::real::{capture, memring};
+use crate::real::{capture, memring, runtime};
 
 fn certs(words: &[&str]) -> (Option<i32>, String, String) {
     capture(memring(&["certs"]).args(words))
@@ -216,8 +216,7 @@ impl Cluster {
             listener.set_nonblocking(true).expect("a socket");
             let own = Arc::clone(&own);
             let serve = move || {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-                runtime.block_on(async { own.serve(node, TcpListener::from_std(listener).expect("a socket")).await });
+                runtime().block_on(async { own.serve(node, TcpListener::from_std(listener).expect("a socket")).await });
             };
             std::thread::Builder::new().spawn(serve).expect("a thread");
         }

@@ -3,27 +3,14 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::real::{Node, capture, eventually, memring};
-
-fn folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder).expect("a folder");
-    folder
-}
+use crate::real::{Node, capture, empty_folder, eventually, memring};
+use crate::text_client::Connection;
 
 /// The lines that answer these requests, and values in between.
 fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
-    let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
-    stream.get_mut().write_all(requests).expect("sent");
-    stream.get_mut().write_all(b"mn\r\n").expect("sent");
-    let mut answers = Vec::new();
-    while !answers.ends_with(b"MN\r\n") {
-        assert!(stream.read_until(b'\n', &mut answers).expect("an answer") > 0, "closed");
-    }
+    let mut answers = Connection::open(&node.address).send(requests).send("mn\r\n").read_through("MN\r\n");
     answers.truncate(answers.len() - 4);
     answers
 }
@@ -31,7 +18,7 @@ fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
 #[test]
 fn a_file_brings_all_items_to_another_cluster() {
     let (pair, other, folder) =
-        (Node::pair(["a", "b"]), Node::start(&["--replicas", "1", "-I", "2m"]), folder("exported"));
+        (Node::pair(["a", "b"]), Node::start(&["--replicas", "1", "-I", "2m"]), empty_folder("exported"));
     let mut requests: Vec<u8> =
         (0..1000).flat_map(|number| format!("ms item-{number} 3 q F{number} T600\r\nabc\r\n").into_bytes()).collect();
     requests.extend_from_slice(b"ms YSBiAA== 1 b q\r\nx\r\n");
@@ -63,7 +50,7 @@ fn a_file_brings_all_items_to_another_cluster() {
 
 #[test]
 fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
-    let (node, folder) = (Node::alone(), folder("cut"));
+    let (node, folder) = (Node::alone(), empty_folder("cut"));
     let requests: String = (0..50).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     exchange(&node, requests.as_bytes());
     let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]).current_dir(&folder));
@@ -99,7 +86,7 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
 
 #[test]
 fn values_on_disk_are_exported_without_evicting_small_items() {
-    let folder = folder("export-from-disk");
+    let folder = empty_folder("export-from-disk");
     let disk = format!("{}:256m", folder.join("values").display());
     let node = Node::start(&["--replicas", "1", "-t", "1", "-m", "16", "-I", "1m", "--disk", &disk]);
     let stat = |name: &str| {
@@ -126,7 +113,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
 
 #[test]
 fn a_dash_is_standard_output_and_standard_input() {
-    let (source, target, folder) = (Node::alone(), Node::alone(), folder("piped"));
+    let (source, target, folder) = (Node::alone(), Node::alone(), empty_folder("piped"));
     let requests: String = (0..100).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     exchange(&source, requests.as_bytes());
     let export = || {
@@ -175,7 +162,7 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
         Node::start(&[&options[..], &["--name", name, "-m", memory, "--join", &first.peers]].concat())
     });
     let nodes = [&first, &second, &third];
-    let is_ready = |node: &&Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
+    let is_ready = |node: &&Node| node.members() == 3 && node.is_synced();
     eventually("all hold their share", || nodes.iter().all(is_ready).then_some(()));
     let value = "x".repeat(8000);
     for number in 0..1500 {

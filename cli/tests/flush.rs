@@ -1,26 +1,18 @@
 //! `memring flush` against a real node: at once, over a time, stopped half way, and by prefix.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::real::{self, Node, Process, memring, nobody};
+use crate::real::{self, Node, Process, memring, nobody, object, text};
+use crate::text_client::Connection;
 
 const KEYS: usize = 300;
 
 /// Sends a command and reads until the answer ends so.
 fn request(node: &Node, command: &str, end: &str) -> String {
-    let mut client = TcpStream::connect(&node.address).expect("it answers");
-    client.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
-    client.write_all(command.as_bytes()).expect("sent");
-    let (mut answer, mut buffer) = (String::new(), [0; 4096]);
-    while !answer.ends_with(end) {
-        let read = client.read(&mut buffer).expect("answered");
-        assert!(read > 0, "closed after {answer:?}");
-        answer.push_str(std::str::from_utf8(&buffer[..read]).expect("text"));
-    }
-    answer
+    let mut client = Connection::open(&node.address).with_timeout(Duration::from_secs(30));
+    text(&client.send(command).read_through(end)).to_owned()
 }
 
 fn fill(node: &Node) {
@@ -31,10 +23,6 @@ fn fill(node: &Node) {
 fn found(node: &Node) -> usize {
     let keys: String = (0..KEYS).map(|key| format!(" key-{key}")).collect();
     request(node, &format!("get{keys}\r\n"), "END\r\n").matches("VALUE ").count()
-}
-
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("text")
 }
 
 #[test]
@@ -93,7 +81,6 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
 #[test]
 fn a_flush_with_json_prints_an_object_a_line() {
     let node = Node::alone();
-    let object = |line: &str| -> serde_json::Value { serde_json::from_str(line).expect("JSON") };
     let (code, stdout, _) = real::capture(&mut memring(&["flush", "--json", "--server", &node.address]));
     assert_eq!((code, object(&stdout)), (Some(0), serde_json::json!({ "flushed": true })));
     let (code, stdout, _) =

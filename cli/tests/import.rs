@@ -5,14 +5,15 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memring_client::{Access, Answer, BinaryPipeline, Connection, Item, Limits};
 use serde_json::Value;
 
-use crate::real::{self, Node, Process, capture, eventually, memring, unused_port};
+use crate::real::{self, Node, Process, capture, empty_folder, eventually, memring, runtime, unused_port};
+use crate::text_client;
 
 /// A memcached with items of up to 2 MB. None if there is no program.
 pub(crate) fn memcached() -> Option<(Process, String)> {
@@ -41,13 +42,11 @@ pub(crate) fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
 /// Flags, time left and value.
 type Found = (String, i64, Vec<u8>);
 
-struct Client(BufReader<TcpStream>);
+struct Client(text_client::Connection);
 
 impl Client {
     fn of(address: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("it listens");
-        stream.set_nodelay(true).expect("a socket");
-        Self(BufReader::new(stream))
+        Self(text_client::Connection::open(address).with_nodelay())
     }
 
     /// Stores items that are given as their `ms` lines and values; all must be taken.
@@ -58,17 +57,11 @@ impl Client {
             requests.extend_from_slice(&[value, b"\r\n"].concat());
             count += 1;
         }
-        self.0.get_mut().write_all(&requests).expect("sent");
+        self.0.send(requests);
         for _ in 0..count {
-            let answer = self.line();
+            let answer = self.0.line();
             assert!(answer.starts_with("HD"), "{answer}");
         }
-    }
-
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.0.read_line(&mut line).expect("an answer");
-        line.trim_end().to_owned()
     }
 
     /// The flags, time left and value of a key as an `mg` line has it; None without one.
@@ -80,30 +73,22 @@ impl Client {
         let mut found = Vec::new();
         for keys in keys.chunks(100) {
             let requests: String = keys.iter().map(|key| format!("mg {key} v f t\r\n")).collect();
-            self.0.get_mut().write_all(requests.as_bytes()).expect("sent");
+            self.0.send(requests);
             found.extend(keys.iter().map(|_| self.found()));
         }
         found
     }
 
     fn found(&mut self) -> Option<Found> {
-        let line = self.line();
+        let line = self.0.line();
         let mut words = line.strip_prefix("VA ")?.split(' ');
         let bytes: usize = words.next()?.parse().ok()?;
         let (flags, ttl) = (words.next()?.to_owned(), words.next()?.strip_prefix('t')?.parse().ok()?);
         let mut value = vec![0; bytes + 2];
-        self.0.read_exact(&mut value).expect("a value");
+        self.0.0.read_exact(&mut value).expect("a value");
         value.truncate(bytes);
         Some((flags, ttl, value))
     }
-}
-
-/// A folder for the state of one test's imports.
-fn folder(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder).expect("a folder");
-    folder
 }
 
 fn import(from: &str, node: &Node, folder: &Path, more: &[&str]) -> Command {
@@ -123,7 +108,7 @@ fn times_to_live(number: usize) -> i64 {
 #[test]
 fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::start(&["--replicas", "1", "-m", "256", "-I", "2m"]), folder("killed"));
+    let (node, folder) = (Node::start(&["--replicas", "1", "-m", "256", "-I", "2m"]), empty_folder("killed"));
     let mut old = Client::of(&source);
     #[expect(clippy::disallowed_methods, reason = "dates are of the real time")]
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs() as i64;
@@ -191,7 +176,7 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
 #[test]
 fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::alone(), folder("counted"));
+    let (node, folder) = (Node::alone(), empty_folder("counted"));
     let large = vec![b'v'; 20_000];
     let keys = ["user:1", "user:2", "user:3", "page:1"];
     Client::of(&source).store(keys.into_iter().map(|key| (format!("{key} 1"), &b"x"[..])));
@@ -214,7 +199,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
 
 #[test]
 fn a_ring_is_copied_each_item_once() {
-    let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), folder("ring"));
+    let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), empty_folder("ring"));
     Client::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
     let (code, output, errors) = capture(&mut import(&pair[1].address, &node, &folder, &[]));
     let counted = "500 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
@@ -226,7 +211,7 @@ fn a_ring_is_copied_each_item_once() {
 
 #[test]
 fn a_source_may_want_a_login_and_tls_of_its_own() {
-    let folder = folder("secure");
+    let folder = empty_folder("secure");
     let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
     assert_eq!(capture(&mut memring(&["certs", "create", &path("tls"), "--node", "n1"])).0, Some(0));
     let [cert, key, ca] = ["n1.crt", "n1.key", "ca.crt"].map(|name| path(&format!("tls/{name}")));
@@ -272,7 +257,7 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
 
 #[test]
 fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
-    let (node, folder) = (Node::alone(), folder("unlisted"));
+    let (node, folder) = (Node::alone(), empty_folder("unlisted"));
     for (option, why) in [
         (&["-o", "no_lru_crawler"][..], "its LRU crawler is off, which lists its keys: send it `lru_crawler enable`"),
         (&["-X"], "it runs with -X (--disable-dumping), and so does not list its keys"),
@@ -287,7 +272,7 @@ fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
 
 #[test]
 fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
-    let (node, folder) = (Node::alone(), folder("old"));
+    let (node, folder) = (Node::alone(), empty_folder("old"));
     // It knows no command that came with 1.6.
     let old = TcpListener::bind("127.0.0.1:0").expect("a port");
     let source = old.local_addr().expect("an address").to_string();
@@ -314,7 +299,7 @@ fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
 
 #[test]
 fn what_cannot_be_imported_is_one_line() {
-    let (node, folder) = (Node::alone(), folder("refused"));
+    let (node, folder) = (Node::alone(), empty_folder("refused"));
     let nobody = real::nobody();
     std::fs::write(folder.join("notes.json"), "{}").expect("written");
     for (from, more, code, line) in [
@@ -335,14 +320,13 @@ fn what_cannot_be_imported_is_one_line() {
 fn binary(server: &str, requests: &BinaryPipeline) -> Vec<Answer> {
     let limits = Limits { deadline: std::time::Duration::from_secs(60), ..Limits::default() };
     let run = async { Connection::open_binary(server, limits, &Access::default()).await?.run_binary(requests).await };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(run).expect("answered")
+    runtime().block_on(run).expect("answered")
 }
 
 #[test]
 fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (first, second, folder) = (Node::alone(), Node::alone(), folder("any-key"));
+    let (first, second, folder) = (Node::alone(), Node::alone(), empty_folder("any-key"));
     let mut keys = vec![b"a X".to_vec(), b"SELECT id\r\nFROM users".to_vec()];
     for byte in [b' ', b'\n', b'\r', b'\t', 0, 0x7f, 0xff, b'k'] {
         keys.extend([1, 186, 187, 250].map(|length| vec![byte; length]));
@@ -379,7 +363,7 @@ fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
 #[test]
 fn a_key_on_several_servers_is_copied_only_if_they_agree() {
     let Some((_memcached, first)) = memcached() else { return };
-    let (second, node, folder) = (Node::alone(), Node::alone(), folder("duplicates"));
+    let (second, node, folder) = (Node::alone(), Node::alone(), empty_folder("duplicates"));
     for (server, items) in [
         (&first, [("differs 1", b"a"), ("flags 1 F1", b"x"), ("same 1", b"x"), ("first 1", b"x")]),
         (&second.address, [("differs 1", b"b"), ("flags 1 F2", b"x"), ("same 1 T600", b"x"), ("second 1", b"x")]),
@@ -432,7 +416,7 @@ fn refusing_proxy(server: &str, script: Vec<(&'static str, &'static str)>) -> (S
 #[test]
 fn temporary_refusals_of_the_source_are_retried() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::alone(), folder("retried"));
+    let (node, folder) = (Node::alone(), empty_folder("retried"));
     Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
     let script = vec![
         ("version", "ERROR Too many open connections\r\n"),
@@ -451,7 +435,7 @@ fn temporary_refusals_of_the_source_are_retried() {
 #[test]
 fn a_target_that_is_too_small_gets_a_warning() {
     let (source, small) = (Node::alone(), Node::start(&["--replicas", "1", "-t", "1", "-m", "4"]));
-    let (value, folder) = ([b'v'; 8000], folder("too-small"));
+    let (value, folder) = ([b'v'; 8000], empty_folder("too-small"));
     Client::of(&source.address).store((0..1000).map(|number| (format!("{number} 8000"), &value[..])));
     let export =
         capture(memring(&["export", "items", "--rate", "0", "--server", &source.address]).current_dir(&folder));

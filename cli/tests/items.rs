@@ -3,13 +3,9 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::real::{Node, capture, memring, nobody};
-
-fn object(text: &str) -> Value {
-    serde_json::from_str(text).expect("JSON")
-}
+use crate::real::{Node, capture, memring, nobody, object};
 
 #[test]
 fn what_is_set_is_got_and_deleted() {

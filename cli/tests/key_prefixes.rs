@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, capture, eventually, memring, signal, unused_port};
+use crate::real::{Node, capture, eventually, memring, serve_command, signal, unused_port};
 
 const PREFIX: &str = "blooms:";
 
@@ -25,7 +25,7 @@ fn cluster() -> Vec<(Node, String)> {
         nodes.push((node, address));
     }
     eventually("all hold their share", || {
-        let is_ready = |node: &Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
+        let is_ready = |node: &Node| node.members() == 3 && node.is_synced();
         nodes.iter().all(|(node, _)| is_ready(node)).then_some(())
     });
     nodes
@@ -191,7 +191,7 @@ fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
 fn a_flush_on_a_port_with_a_prefix_removes_only_its_keys() {
     let prefixed = &format!("127.0.0.1:{}", unused_port());
     let node = Node::start(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{PREFIX}")]);
-    eventually("the node has a ring", || node.get("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+    eventually("the node has a ring", || node.is_synced().then_some(()));
     let whole = &node.address;
     let binary = |opcode: u8| [&[0x80, opcode][..], &[0; 22]].concat();
     let stored = |keys: &[&str]| {
@@ -229,7 +229,7 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
     let file = |name| authority.text(name);
 
     let prefixed = format!("127.0.0.1:{}", unused_port());
-    let mut serve = memring(&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0", "--replicas", "1"]);
+    let mut serve = serve_command(&["--replicas", "1"]);
     serve.args(["--tls-cert", &file("node.crt"), "--tls-key", &file("node.key"), "--auth-file", &file("users")]);
     serve.args(["--config", &file("memring.toml")]);
     let node = Node::run(serve.env("MEMRING_LISTEN", format!("127.0.0.1,{prefixed}/{PREFIX}")));

@@ -1,19 +1,15 @@
 //! `memring keys` on real nodes that hold copies.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use serde_json::Value;
 
 use crate::real::{Node, capture, memring};
 use crate::terminal::Terminal;
+use crate::text_client::send_and_quit;
 
 fn store(node: &Node, requests: &str) {
-    let mut stream = TcpStream::connect(&node.address).expect("it listens");
-    stream.write_all(format!("{requests}quit\r\n").as_bytes()).expect("sent");
-    let mut answers = String::new();
-    stream.read_to_string(&mut answers).expect("answered");
+    let answers = send_and_quit(node, requests);
     assert_eq!(answers.lines().filter(|line| *line != "HD").count(), 0, "{answers}");
 }
 

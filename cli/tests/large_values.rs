@@ -2,12 +2,11 @@
 //!
 //! `LARGE_MB="1024 2048"` says how much memory the nodes have, one after the other.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::ops::Range;
 use std::process::Command;
 
 use crate::real::{Node, capture, memring};
+use crate::text_client::Connection;
 
 const MB: usize = 1 << 20;
 
@@ -21,37 +20,27 @@ const TURNOVERS: usize = 5;
 const MAPPINGS_A_GB: usize = 200;
 
 struct Client {
-    stream: BufReader<TcpStream>,
+    connection: Connection,
     block: Vec<u8>,
 }
 
 impl Client {
     fn of(node: &Node) -> Self {
-        let stream = TcpStream::connect(&node.address).expect("it listens");
-        stream.set_nodelay(true).expect("a socket");
-        Self { stream: BufReader::new(stream), block: vec![b'v'; VALUE_BYTES.end + 2] }
-    }
-
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.stream.read_line(&mut line).expect("an answer");
-        line.trim_end().to_owned()
+        Self { connection: Connection::open(&node.address).with_nodelay(), block: vec![b'v'; VALUE_BYTES.end + 2] }
     }
 
     fn set(&mut self, key: usize, bytes: usize) -> String {
         self.block[bytes..bytes + 2].copy_from_slice(b"\r\n");
-        let stream = self.stream.get_mut();
-        stream.write_all(format!("set key-{key} 0 0 {bytes}\r\n").as_bytes()).expect("sent");
-        stream.write_all(&self.block[..bytes + 2]).expect("sent");
+        self.connection.send(format!("set key-{key} 0 0 {bytes}\r\n")).send(&self.block[..bytes + 2]);
         self.block[bytes..bytes + 2].fill(b'v');
-        self.line()
+        self.connection.line()
     }
 
     fn stats<const N: usize>(&mut self, names: [&str; N]) -> [usize; N] {
-        self.stream.get_mut().write_all(b"stats\r\n").expect("sent");
+        self.connection.send("stats\r\n");
         let mut found = [0; N];
         loop {
-            let line = self.line();
+            let line = self.connection.line();
             let mut words = line.split(' ').skip(1);
             let Some(name) = words.next() else { return found };
             if let Some(at) = names.iter().position(|wanted| *wanted == name) {

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use memring_client::{Client, Error, Login, Options};
 use serde_json::Value;
 
-use crate::real::{Node, capture, eventually, memring};
+use crate::real::{Node, capture, eventually, memring, scratch_path};
 
 /// A folder of its own for each test process, with a server's file and one with a password alone.
 struct Folder(PathBuf);
 
 impl Folder {
     fn new(name: &str) -> Self {
-        let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()));
+        let folder = scratch_path(name);
         std::fs::create_dir_all(&folder).expect("a folder");
         std::fs::write(folder.join("users"), "\u{feff}ann:x\r\nbob:pass word\r\n\r\n").expect("written");
         std::fs::write(folder.join("password"), "pass word\n").expect("written");
@@ -130,9 +130,7 @@ fn a_failed_member_is_an_exit_code() {
 fn a_node_may_take_a_drain_from_operators_alone() {
     let first = Node::start(&["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disable-drain"]);
-    eventually("both hold their share", || {
-        (second.get("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
-    });
+    eventually("both hold their share", || (second.is_synced() && first.members() == 2).then_some(()));
     // The command goes to the admin port then, where it can.
     let (code, text, error) = capture(&mut memring(&["drain", "--server", &second.address]));
     assert!(code == Some(0) && text.contains("drained: "), "{text}{error}");

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, Process, capture, eventually, memring, signal, with_few_files};
+use crate::real::{Node, Process, capture, eventually, memring, scratch_path, signal, text, with_few_files};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -20,13 +20,9 @@ fn memcached(arguments: &[&str]) -> Command {
     command
 }
 
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("text")
-}
-
 #[test]
 fn a_link_called_memcached_is_memcached() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("link-{}", std::process::id()));
+    let folder = scratch_path("link");
     fs::create_dir_all(&folder).expect("a folder");
     let link = folder.join("memcached");
     std::os::unix::fs::symlink(MEMRING, &link).expect("a link");

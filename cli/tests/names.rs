@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::real::{Node, Process, eventually, memring, signal};
+use crate::real::{Node, Process, eventually, serve_command, signal};
 
 /// How often a supervisor starts a process again that ends.
 const RESTARTS: usize = 4;
@@ -21,7 +21,7 @@ fn cluster() -> [Node; 3] {
     let (second, third) = (join("n2"), join("n3"));
     let nodes = [first, second, third];
     eventually("a whole ring", || {
-        let is_whole = |node: &Node| node.members() == 3 && node.get("/startupz").starts_with("HTTP/1.0 200");
+        let is_whole = |node: &Node| node.members() == 3 && node.is_synced();
         nodes.iter().all(is_whole).then_some(())
     });
     nodes
@@ -49,7 +49,7 @@ fn work(node: &Node, name: &str, stops: &AtomicBool) -> u64 {
 
 /// A second process of the name n2.
 fn twin(join: &Node) -> Command {
-    let mut command = memring(&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0", "--name", "n2"]);
+    let mut command = serve_command(&["--name", "n2"]);
     command.args(["--unmet", "error", "--join", &join.peers]).stderr(Stdio::piped());
     command
 }

@@ -2,10 +2,9 @@
 //! own, which nothing leaves.
 #![cfg(target_os = "linux")]
 
-use std::path::Path;
 use std::process::Command;
 
-use crate::real::{self, Node, capture, memring};
+use crate::real::{self, Node, capture, copy_environment, memring, scratch_path, serve_command};
 
 /// Two networks, of which the second has the way to the world.
 const TWO_NETWORKS: &str = "link d0 10.9.0.1/24; link d1 10.8.0.1/24; ip route add default via 10.8.0.254 dev d1";
@@ -18,12 +17,7 @@ pub(crate) fn within(network: &str, command: &Command) -> Command {
     );
     let mut inside = Command::new("unshare");
     inside.args(["-rn", "sh", "-c", &script]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => inside.env(name, value),
-            None => inside.env_remove(name),
-        };
-    }
+    copy_environment(command, &mut inside);
     inside
 }
 
@@ -35,12 +29,6 @@ pub(crate) fn are_there_namespaces() -> bool {
         eprintln!("not tested: no network namespace can be made here (unshare, ip)");
     }
     may
-}
-
-fn serve(arguments: &[&str]) -> Command {
-    let mut serve = memring(&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]);
-    serve.args(arguments);
-    serve
 }
 
 /// A command of the binary in a node's network.
@@ -70,7 +58,7 @@ fn a_node_advertises_the_address_on_the_route_to_its_peers() {
         (both, &["-l", "0.0.0.0,::", "--join", "fd00::2"], "[fd00::1]:"),
         ("", &["-l", "0.0.0.0"], "127.0.0.1:"),
     ] {
-        let node = Node::run(&mut within(network, &serve(arguments)));
+        let node = Node::run(&mut within(network, &serve_command(arguments)));
         assert!(node.advertised.starts_with(advertised), "{arguments:?} in {network:?}: {}", node.advertised);
     }
 }
@@ -108,7 +96,7 @@ fn nodes_of_both_families_meet() {
         return;
     }
     let network = "link d0 fd00::1/64 nodad; link d1 10.9.0.1/24";
-    let first = Node::run(&mut within(network, &serve(&["-l", "::", "--name", "a", "--replicas", "2"])));
+    let first = Node::run(&mut within(network, &serve_command(&["-l", "::", "--name", "a", "--replicas", "2"])));
     let port = first.peers.rsplit_once(':').expect("an address").1;
     let mut others = Vec::new();
     for (name, host) in [("b", "10.9.0.1"), ("c", "[fd00::1]"), ("d", "[::ffff:10.9.0.1]")] {
@@ -139,7 +127,7 @@ int socket(int domain, int type, int protocol) {
 
 #[test]
 fn a_node_on_every_address_starts_where_there_is_no_ipv6() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("no-ipv6-{}", std::process::id()));
+    let folder = scratch_path("no-ipv6");
     std::fs::create_dir_all(&folder).expect("a folder");
     let (source, library) = (folder.join("sockets.c"), folder.join("sockets.so"));
     std::fs::write(&source, NO_IPV6).expect("written");

@@ -5,6 +5,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::real::{Node, capture, eventually, memring};
+use crate::text_client::admin_json;
 
 /// A node with one thread that joins these others, or founds a ring.
 pub(crate) fn node(name: &str, join: &[&Node], options: &[&str]) -> Node {
@@ -32,8 +33,7 @@ pub(crate) fn three(options: &[&str]) -> [Node; 3] {
 
 /// The JSON of `/api/cluster`.
 pub(crate) fn cluster(node: &Node) -> Value {
-    let answer = node.get("/api/cluster");
-    serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
+    admin_json(node, "/api/cluster")
 }
 
 /// Waits until a node lists these members, and all that are alive have their data.

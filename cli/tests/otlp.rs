@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::Instant;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, eventually, memring, signal};
+use crate::real::{Node, eventually, runtime, serve_command, signal};
 
 /// A request that a receiver has read.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ impl Receiver {
                 };
             }
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime = runtime();
         std::thread::spawn(move || {
             runtime.block_on(async {
                 tokio::select! { () = accept => {} _ = stopped => {} }
@@ -80,8 +80,7 @@ impl Receiver {
 
     /// A node that traces every request to this receiver, which it knows by the standard variable.
     fn node(&self, scheme: &str, variables: &[(&str, &str)]) -> Node {
-        let mut serve = memring(&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]);
-        serve.args(["--replicas", "1", "--traces-ratio", "1", "--threads", "1"]);
+        let mut serve = serve_command(&["--replicas", "1", "--traces-ratio", "1", "--threads", "1"]);
         serve.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("{scheme}://{}/otlp", self.address));
         serve.envs(variables.iter().map(|(name, value)| (format!("OTEL_EXPORTER_OTLP_{name}"), value)));
         Node::run(&mut serve)

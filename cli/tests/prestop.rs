@@ -10,7 +10,7 @@ use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificates::Authority;
-use crate::real::{Node, eventually, memring, nobody};
+use crate::real::{Node, eventually, memring, nobody, runtime, serve_command, text};
 
 /// The start of the line that explains why the API server was not queried.
 const UNREACHABLE: &str = "the API server request failed, assuming a restart: ";
@@ -54,8 +54,7 @@ fn serve_once(listener: &TcpListener, config: Arc<ServerConfig>, answer: Option<
         }
         String::from_utf8(requests).expect("text")
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(serve)
+    runtime().block_on(serve)
 }
 
 /// The StatefulSet, with this in its `spec`.
@@ -108,10 +107,6 @@ fn prestop_with(
     assert_eq!(text(&stderr), "");
     let requests = server.join().expect("served");
     Ended { code: status.code(), said: text(&stdout).to_owned(), requests }
-}
-
-fn text(bytes: &[u8]) -> &str {
-    std::str::from_utf8(bytes).expect("text")
 }
 
 #[test]
@@ -277,7 +272,7 @@ fn the_node_s_own_environment_opens_its_admin_port() {
     assert_eq!(memring(&["certs", "create", dir]).output().expect("it runs").status.code(), Some(0));
     std::fs::write(path("token"), "a token that nobody guesses\n".replace(' ', "-")).expect("written");
     let node = |name: &str, join: &str| {
-        let mut serve = memring(&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0", "--replicas", "2"]);
+        let mut serve = serve_command(&["--replicas", "2"]);
         serve.args(["--name", name, "--join", join]);
         serve.envs(own_environment(&path)).env("MEMRING_GOSSIP_KEYS", path("gossip.keys"));
         Node::run(&mut serve)

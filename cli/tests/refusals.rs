@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::certificates::{Authority, ended as long_ago, for_days};
 use crate::guarded::forgery::{self, Forged};
 use crate::guarded::{CLUSTER, TlsCluster, TlsNode, names, serve, serve_plain, sign, write_key};
-use crate::real::{capture, eventually};
+use crate::real::{capture, eventually, runtime};
 
 /// So often is each refused, at least.
 const REFUSALS: u64 = 3;
@@ -146,8 +146,7 @@ fn dial(cluster: &TlsCluster, certificate: &str, name: &str) {
     let config = client_config(&files).expect("a certificate");
     let mut hello = BytesMut::new();
     encode_preamble(&Preamble::new(CLUSTER, NodeName::new(name).expect("legal"), 1), &mut hello);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async {
+    runtime().block_on(async {
         for node in cluster.nodes.iter().cycle().take(cluster.nodes.len() * (REFUSALS as usize + 1)) {
             let stream = tokio::net::TcpStream::connect(node.peers).await.expect("it listens");
             let session = Session::client(config.clone(), server_name("localhost").expect("legal")).expect("a session");

@@ -1,11 +1,10 @@
 //! SIGHUP applies a changed configuration file to a real node, and logs what it did.
 
 use std::cell::RefCell;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
 
 use crate::real::{Node, eventually, signal};
+use crate::text_client::Connection;
 
 const RATE_EXCEEDED: &str = "SERVER_ERROR rate limit exceeded";
 
@@ -49,23 +48,20 @@ impl Configured {
     }
 
     fn connect(&self) -> Client {
-        Client(RefCell::new(BufReader::new(TcpStream::connect(&self.node.address).expect("it listens"))))
+        Client(RefCell::new(Connection::open(&self.node.address)))
     }
 }
 
-struct Client(RefCell<BufReader<TcpStream>>);
+struct Client(RefCell<Connection>);
 
 impl Client {
     fn line(&self) -> String {
-        let mut line = String::new();
-        assert_ne!(self.0.borrow_mut().read_line(&mut line).expect("an answer"), 0, "the connection stays open");
-        line.trim_end().to_owned()
+        self.0.borrow_mut().line()
     }
 
     /// The first line of the answer.
     fn request(&self, request: &str) -> String {
-        self.0.borrow_mut().get_mut().write_all(format!("{request}\r\n").as_bytes()).expect("sent");
-        self.line()
+        self.0.borrow_mut().send(format!("{request}\r\n")).line()
     }
 
     fn stat(&self, group: &str, name: &str) -> String {
@@ -133,9 +129,7 @@ fn a_memory_limit_that_would_do_harm_is_refused() {
 fn levels_decide_the_next_request() {
     let mut node = Configured::start("", &["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &node.node.peers]);
-    eventually("both hold their share", || {
-        (second.get("/startupz").starts_with("HTTP/1.0 200") && node.node.members() == 2).then_some(())
-    });
+    eventually("both hold their share", || (second.is_synced() && node.node.members() == 2).then_some(()));
     drop(second);
     let client = node.connect();
     let set = |key: &str| client.request(&format!("set {key} 0 0 1\r\nx"));

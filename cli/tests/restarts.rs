@@ -2,7 +2,7 @@
 //!
 //! `RESTART_MEMORY_MB` and `RESTART_VALUE_BYTES` change the size of the measurement.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::real::{Node, capture, eventually, signal, unused_port};
+use crate::text_client::send_and_quit;
 
 /// Requests that are sent before their answers are read.
 const BATCH: usize = 16;
@@ -104,13 +105,11 @@ impl Cluster {
 }
 
 fn until_synced(node: &Node) {
-    eventually("it holds its share", || node.get("/startupz").starts_with("HTTP/1.0 200").then_some(()));
+    eventually("it holds its share", || node.is_synced().then_some(()));
 }
 
 fn stat(node: &Node, name: &str) -> u64 {
-    let (mut stream, mut stats) = (TcpStream::connect(&node.address).expect("it listens"), String::new());
-    stream.write_all(b"stats\r\nquit\r\n").expect("sent");
-    stream.read_to_string(&mut stats).expect("an answer");
+    let stats = send_and_quit(node, "stats\r\n");
     let value = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
     value.expect("it has this statistic").parse().expect("a number")
 }

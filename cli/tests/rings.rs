@@ -1,17 +1,11 @@
 //! Real nodes that must find their own ring and no other: reused addresses, a `--join` that names only the node, split rings
 //! and published ports. The merge takes a minute, so the simulator tests it (`tests/src/sim/splits.rs`).
 
-use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
-use serde_json::Value;
-
+use crate::operator::cluster as view;
 use crate::real::{Node, capture, eventually, memring, nobody, unused_port};
-
-fn view(node: &Node) -> Value {
-    let answer = node.get("/api/cluster");
-    serde_json::from_str(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")
-}
+use crate::text_client::Connection;
 
 fn metric(node: &Node, name: &str) -> u64 {
     let text = node.get("/metrics");
@@ -20,11 +14,7 @@ fn metric(node: &Node, name: &str) -> u64 {
 
 /// The first line of the answer.
 fn request(node: &Node, request: &str) -> String {
-    let (mut client, mut line) =
-        (BufReader::new(TcpStream::connect(&node.address).expect("a connection")), String::new());
-    client.get_mut().write_all(request.as_bytes()).expect("sent");
-    client.read_line(&mut line).expect("an answer");
-    line.trim_end().to_owned()
+    Connection::open(&node.address).send(request).line()
 }
 
 fn store(node: &Node, key: &str) {

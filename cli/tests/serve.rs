@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use crate::certificates::{Authority, for_days};
 use crate::guarded::write_key;
-use crate::real::{Node, capture, memring, unused_port};
+use crate::real::{Node, capture, memring, scratch_path, unused_port};
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -135,7 +135,7 @@ fn a_check_names_the_lines_of_a_repeated_user() {
 
 #[test]
 fn a_check_writes_nothing() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("unwritten-{}", std::process::id()));
+    let folder = scratch_path("unwritten");
     std::fs::create_dir_all(&folder).expect("a folder");
     let at = |name: &str| folder.join(name).to_string_lossy().into_owned();
     let (code, _, error) =
@@ -177,7 +177,7 @@ fn a_variable_that_means_nothing_is_named() {
 
 #[test]
 fn blanks_at_the_ends_of_variables_are_no_part_of_them() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("blanks-{}", std::process::id()));
+    let folder = scratch_path("blanks");
     let data = folder.join("data").to_string_lossy().into_owned();
     for (name, value) in [
         ("MEMORY_LIMIT", "512m"),

@@ -1,17 +1,7 @@
 //! Statistics of real nodes that have disks and shares of the memory.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use crate::real::{Node, capture, eventually, memring};
-
-fn request(node: &Node, command: &str) -> String {
-    let mut stream = TcpStream::connect(&node.address).expect("a connection");
-    stream.write_all(format!("{command}\r\nquit\r\n").as_bytes()).expect("sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    answer
-}
+use crate::text_client::send_and_quit;
 
 #[test]
 fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
@@ -26,10 +16,10 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
     };
     let first = start("n1", &[]);
     let _second = start("n2", &["--join", &first.peers]);
-    let set = format!("set {}key 0 0 1\r\nx", prefix(255));
+    let set = format!("set {}key 0 0 1\r\nx\r\n", prefix(255));
     eventually("both nodes are in the sum", || {
-        request(&first, &set);
-        let sum = request(&first, "stats cluster");
+        send_and_quit(&first, &set);
+        let sum = send_and_quit(&first, "stats cluster\r\n");
         (sum.contains("STAT nodes_answered 2\r\n") && sum.contains("STAT curr_items 2\r\n")).then_some(())
     });
     eventually("the last namespace has the items of both", || {
@@ -44,7 +34,7 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
 fn ext_item_size_is_the_smallest_value_for_disks() {
     for (arguments, bytes) in [(&[][..], 512), (&["--disk-min-value", "2k"], 2048)] {
         let node = Node::start(&[&["--replicas", "1"], arguments].concat());
-        let settings = request(&node, "stats settings");
+        let settings = send_and_quit(&node, "stats settings\r\n");
         assert!(settings.contains(&format!("STAT ext_item_size {bytes}\r\n")), "{settings}");
     }
 }

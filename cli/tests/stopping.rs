@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::real::{Node, capture, memring, signal};
+use crate::text_client::send_and_quit;
 
 /// What a new client of a node meets.
 #[derive(PartialEq, Eq, Debug)]
@@ -69,10 +70,7 @@ fn memcached_s_graceful_stop_keeps_the_items() {
 
 /// Sends requests, and counts the lines of the answers that begin so.
 fn count(node: &Node, requests: &str, begin: &str) -> usize {
-    let (mut client, mut answers) = (TcpStream::connect(&node.address).expect("it listens"), String::new());
-    client.write_all(format!("{requests}quit\r\n").as_bytes()).expect("sent");
-    client.read_to_string(&mut answers).expect("answered");
-    answers.lines().filter(|line| line.starts_with(begin)).count()
+    send_and_quit(node, requests).lines().filter(|line| line.starts_with(begin)).count()
 }
 
 #[test]

@@ -1,45 +1,92 @@
 //! A connection that speaks the text protocol to a real node, and a ring of real nodes to use it on.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::real::{Node, eventually, unused_port};
 
-pub(crate) struct TextClient(BufReader<TcpStream>);
+/// A buffered connection to a client port. It has no timeout unless one is set.
+pub(crate) struct Connection(pub(crate) BufReader<TcpStream>);
+
+impl Connection {
+    pub(crate) fn open(address: impl ToSocketAddrs) -> Self {
+        Self(BufReader::new(TcpStream::connect(address).expect("it listens")))
+    }
+
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        self.0.get_ref().set_read_timeout(Some(timeout)).expect("a socket");
+        self
+    }
+
+    pub(crate) fn with_nodelay(self) -> Self {
+        self.0.get_ref().set_nodelay(true).expect("a socket");
+        self
+    }
+
+    pub(crate) fn send(&mut self, requests: impl AsRef<[u8]>) -> &mut Self {
+        self.0.get_mut().write_all(requests.as_ref()).expect("sent");
+        self
+    }
+
+    /// Reads a line with its terminator.
+    pub(crate) fn raw_line(&mut self) -> String {
+        let mut line = String::new();
+        assert!(self.0.read_line(&mut line).expect("answered") > 0, "the node has closed the connection");
+        line
+    }
+
+    /// Reads a line without its terminator.
+    pub(crate) fn line(&mut self) -> String {
+        self.raw_line().trim_end().to_owned()
+    }
+
+    /// Reads lines until they end with `end`.
+    pub(crate) fn read_through(&mut self, end: &str) -> Vec<u8> {
+        let mut replies = Vec::new();
+        while !replies.ends_with(end.as_bytes()) {
+            assert!(
+                self.0.read_until(b'\n', &mut replies).expect("answered") > 0,
+                "closed after {}",
+                replies.escape_ascii()
+            );
+        }
+        replies
+    }
+}
+
+/// Sends requests and `quit` on a new connection, and returns all replies.
+pub(crate) fn send_and_quit(node: &Node, requests: &str) -> String {
+    std::io::read_to_string(&mut Connection::open(&node.address).send(format!("{requests}quit\r\n")).0)
+        .expect("answered")
+}
+
+pub(crate) struct TextClient(Connection);
 
 impl TextClient {
     pub(crate) fn connect(address: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
-        Self(BufReader::new(stream))
+        Self(Connection::open(address).with_timeout(Duration::from_secs(60)))
     }
 
     pub(crate) fn log_in(address: &str, user: &str, password: &str) -> Self {
         let (mut client, login) = (Self::connect(address), format!("{user} {password}"));
-        write!(client.0.get_mut(), "set login 0 0 {}\r\n{login}\r\n", login.len()).expect("sent");
-        assert_eq!(client.line(), "STORED\r\n");
+        client.0.send(format!("set login 0 0 {}\r\n{login}\r\n", login.len()));
+        assert_eq!(client.0.raw_line(), "STORED\r\n");
         client
     }
 
     /// Sends requests whose replies fit the socket's buffers, and returns all replies.
     pub(crate) fn request(&mut self, requests: &str) -> String {
-        self.0.get_mut().write_all(format!("{requests}mn\r\n").as_bytes()).expect("sent");
-        std::iter::repeat_with(|| self.line()).take_while(|line| line != "MN\r\n").collect()
+        self.0.send(format!("{requests}mn\r\n"));
+        std::iter::repeat_with(|| self.0.raw_line()).take_while(|line| line != "MN\r\n").collect()
     }
 
     /// Stores a value. Right after a ring is founded, a write can miss its level.
     pub(crate) fn set(&mut self, key: &str, exptime: i32, value: &str) {
         let request = format!("set {key} 0 {exptime} {}\r\n{value}\r\n", value.len());
         assert!((0..20).any(|_| self.request(&request) == "STORED\r\n"), "{key} is stored");
-    }
-
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        assert!(self.0.read_line(&mut line).expect("answered") > 0, "the node has closed the connection");
-        line
     }
 }
 
@@ -59,10 +106,8 @@ pub(crate) fn ring(size: usize, arguments: &[&str]) -> Vec<Node> {
     };
     let nodes: Vec<Node> = (1..=size).map(start).collect();
     eventually("all nodes see a settled ring", || {
-        let is_settled = |node: &Node| {
-            node.get("/startupz").starts_with("HTTP/1.0 200")
-                && node.get("/api/cluster").matches(r#""state":"alive""#).count() == size
-        };
+        let is_settled =
+            |node: &Node| node.is_synced() && node.get("/api/cluster").matches(r#""state":"alive""#).count() == size;
         nodes.iter().all(is_settled).then_some(())
     });
     nodes

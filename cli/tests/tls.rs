@@ -8,7 +8,7 @@ use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::AsyncReadExt;
 
 use crate::certificates::{self, Authority, ended as long_ago};
-use crate::real::{Node, capture, memring};
+use crate::real::{Node, capture, memring, runtime};
 
 /// Passes on to `target` what comes by TLS: where. Its thread ends with the test's process.
 fn before(target: &str, config: &Arc<ServerConfig>) -> String {
@@ -38,7 +38,7 @@ fn before_until(target: &str, config: &Arc<ServerConfig>, bytes_max: u64) -> Str
             });
         }
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime = runtime();
     std::thread::Builder::new().spawn(move || runtime.block_on(serve)).expect("a thread");
     address
 }

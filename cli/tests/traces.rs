@@ -198,7 +198,7 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     let first = Node::start(&[&options[..], &["--name", "n1"]].concat());
     let joins = |name| Node::start(&[&options[..], &["--name", name, "--join", &first.peers]].concat());
     let others = [joins("n2"), joins("n3")];
-    let has_copies = |node: &Node| node.get("/startupz").starts_with("HTTP/1.0 200") && node.members() == 3;
+    let has_copies = |node: &Node| node.is_synced() && node.members() == 3;
     eventually("all have copies", || others.iter().all(has_copies).then_some(()));
     // Nodes know from their first words what others understand.
     for key in 0..100 {

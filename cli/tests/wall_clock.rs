@@ -2,13 +2,12 @@
 //! library that the process loads first changes what the clocks show.
 #![cfg(target_os = "linux")]
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::real::{Node, eventually, memring, signal};
+use crate::real::{Node, eventually, scratch_path, serve_command, signal};
+use crate::text_client::Connection;
 
 const HOUR_S: i64 = 3600;
 
@@ -32,7 +31,7 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 /// Starts a node that gets the path of a clock's file in this variable.
 fn node_with(variable: &str) -> (Node, PathBuf) {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{variable}-{}", std::process::id()));
+    let folder = scratch_path(variable);
     std::fs::create_dir_all(&folder).expect("a folder");
     let (source, library, file) = (folder.join("clocks.c"), folder.join("clocks.so"), folder.join("clock"));
     std::fs::write(&source, CLOCKS).expect("written");
@@ -42,26 +41,24 @@ fn node_with(variable: &str) -> (Node, PathBuf) {
     if variable == "WALL_AHEAD" {
         std::fs::write(&file, "").expect("written");
     }
-    let mut serve = memring(&["serve", "--replicas", "1", "--port", "0", "--peer-port", "0", "--admin-port", "0"]);
+    let mut serve = serve_command(&["--replicas", "1"]);
     serve.arg("--data-dir").arg(folder.join("data"));
     (Node::run(serve.env("LD_PRELOAD", &library).env(variable, &file)), file)
 }
 
-struct Client(BufReader<TcpStream>);
+struct Client(Connection);
 
 impl Client {
     fn of(node: &Node) -> Self {
-        Self(BufReader::new(TcpStream::connect(&node.address).expect("it listens")))
+        Self(Connection::open(&node.address))
     }
 
     /// The reply's lines up to one that begins so.
     fn request(&mut self, request: &str, last: &str) -> Vec<String> {
-        self.0.get_mut().write_all(request.as_bytes()).expect("sent");
+        self.0.send(request);
         let mut lines = Vec::new();
         while lines.last().is_none_or(|line: &String| !line.starts_with(last)) {
-            let mut line = String::new();
-            assert!(self.0.read_line(&mut line).expect("answered") > 0, "it hung up");
-            lines.push(line);
+            lines.push(self.0.raw_line());
         }
         lines
     }

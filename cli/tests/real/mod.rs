@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpListener;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStderr, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -23,11 +24,50 @@ pub(crate) fn memring(arguments: &[&str]) -> Command {
     command
 }
 
+/// Returns a command for a node on free ports, with these further arguments.
+pub(crate) fn serve_command(arguments: &[&str]) -> Command {
+    memring(&[&["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"], arguments].concat())
+}
+
+/// Gives a wrapper the environment of the command that it runs.
+pub(crate) fn copy_environment(command: &Command, wrapper: &mut Command) {
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => wrapper.env(name, value),
+            None => wrapper.env_remove(name),
+        };
+    }
+}
+
 /// Runs a command and returns its exit code, standard output and standard error.
 pub(crate) fn capture(command: &mut Command) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = command.output().expect("it runs");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (status.code(), text(stdout), text(stderr))
+    (status.code(), text(&stdout).to_owned(), text(&stderr).to_owned())
+}
+
+pub(crate) fn text(bytes: &[u8]) -> &str {
+    std::str::from_utf8(bytes).expect("text")
+}
+
+pub(crate) fn object(json: &str) -> serde_json::Value {
+    serde_json::from_str(json).unwrap_or_else(|error| panic!("{error}: {json}"))
+}
+
+/// Returns a path in the target directory that no other test process uses.
+pub(crate) fn scratch_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()))
+}
+
+/// Creates an empty folder at such a path.
+pub(crate) fn empty_folder(name: &str) -> PathBuf {
+    let folder = scratch_path(name);
+    let _ = std::fs::remove_dir_all(&folder);
+    std::fs::create_dir_all(&folder).expect("a folder");
+    folder
+}
+
+pub(crate) fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
 /// Where `unused_port` looks.
@@ -72,12 +112,7 @@ pub(crate) fn with_few_files(command: &Command, files: u32) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("ulimit -Sn {files}; exec \"$0\" \"$@\"")]).arg(command.get_program());
     shell.args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => shell.env(name, value),
-            None => shell.env_remove(name),
-        };
-    }
+    copy_environment(command, &mut shell);
     shell
 }
 
@@ -137,15 +172,18 @@ impl Node {
     pub(crate) fn pair(names: [&str; 2]) -> [Self; 2] {
         let first = Self::start(&["--replicas", "2", "--name", names[0]]);
         let second = Self::start(&["--replicas", "2", "--name", names[1], "--join", &first.peers]);
-        eventually("both hold their share", || {
-            (second.get("/startupz").starts_with("HTTP/1.0 200") && first.members() == 2).then_some(())
-        });
+        eventually("both hold their share", || (second.is_synced() && first.members() == 2).then_some(()));
         [first, second]
     }
 
     /// What its admin port says.
     pub(crate) fn get(&self, path: &str) -> String {
         http_get(self.admin.parse().expect("an address"), path, TIMEOUT).expect("the admin port answers")
+    }
+
+    /// Whether the startup probe passes: the node holds its share of the data.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.get("/startupz").starts_with("HTTP/1.0 200")
     }
 
     pub(crate) fn members(&self) -> usize {

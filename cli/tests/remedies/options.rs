@@ -1,6 +1,6 @@
 //! Remedies that restart a node with other options.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use memring_server::doctor::Remedy;
@@ -9,6 +9,7 @@ use super::{Prescribed, prescribed};
 use crate::networks::{are_there_namespaces, beside, within};
 use crate::operator::{are_healthy, doctor, findings, node, run, serve, stores};
 use crate::real::{Node, eventually, memring};
+use crate::text_client::Connection;
 
 /// A ring of one node.
 fn alone(options: &[&str]) -> Node {
@@ -19,13 +20,9 @@ fn alone(options: &[&str]) -> Node {
 
 /// Sets 24 MB in values of 100 KB. Returns how many were refused.
 pub(super) fn fill(node: &Node) -> usize {
-    let mut client = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
+    let mut client = Connection::open(&node.address);
     let is_refused = |number: &usize| {
-        let request = format!("set k{number} 0 0 100000\r\n{}\r\n", "x".repeat(100_000));
-        client.get_mut().write_all(request.as_bytes()).expect("sent");
-        let mut reply = String::new();
-        client.read_line(&mut reply).expect("answered");
-        reply != "STORED\r\n"
+        client.send(format!("set k{number} 0 0 100000\r\n{}\r\n", "x".repeat(100_000))).raw_line() != "STORED\r\n"
     };
     (0..240).filter(is_refused).count()
 }

@@ -11,7 +11,7 @@ use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use vt100::{Color, Parser, Screen};
 
-use crate::real::{Process, eventually};
+use crate::real::{Process, copy_environment, eventually};
 
 /// A pseudo-terminal that runs a program, which is killed on drop.
 pub(crate) struct Terminal {
@@ -38,12 +38,7 @@ impl Terminal {
         let mut session = Command::new("setsid");
         session.arg("--ctty").arg(command.get_program()).args(command.get_args());
         session.env("TERM", "xterm-256color").env_remove("LINES").env_remove("COLUMNS");
-        for (name, value) in command.get_envs() {
-            match value {
-                Some(value) => session.env(name, value),
-                None => session.env_remove(name),
-            };
-        }
+        copy_environment(command, &mut session);
         // Before the start: a program that draws once would find no size.
         tcsetwinsize(&end, Winsize { ws_row: lines, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("a terminal");
         Self {
