@@ -23,12 +23,6 @@ fn fill(client: &mut Client<TcpStream>) {
     }
 }
 
-fn stat(client: &mut Client<TcpStream>, name: &str) -> u64 {
-    let lines = client.stats("stats\r\n");
-    let number = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    number.unwrap_or_else(|| panic!("no {name} in {lines:?}")).parse().expect("a number")
-}
-
 #[test]
 fn values_on_disk_are_read_and_changed_like_those_in_memory() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -40,7 +34,7 @@ fn values_on_disk_are_read_and_changed_like_those_in_memory() {
     });
     let (mut client, mut other) = (node.connect(), node.connect());
     fill(&mut client);
-    assert!(stat(&mut client, "extstore_objects_used") as usize > VALUES / 3);
+    assert!(client.stat("extstore_objects_used") as usize > VALUES / 3);
     for number in 0..VALUES {
         let value = value(number);
         let hit = format!("VALUE key-{number} 7 {}\r\n{value}\r\n", value.len());
@@ -64,7 +58,7 @@ fn values_on_disk_are_read_and_changed_like_those_in_memory() {
         "add key-7 0 0 1\r\n!\r\ntouch key-7 100\r\nflush_all\r\nget key-8\r\n",
         "NOT_STORED\r\nTOUCHED\r\nOK\r\nEND\r\n",
     );
-    assert_eq!((stat(&mut client, "evictions"), stat(&mut client, "miss_from_extstore")), (0, 0));
+    assert_eq!((client.stat("evictions"), client.stat("miss_from_extstore")), (0, 0));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! `lru_crawler metadump` and `mgdump`: lists of what a node holds, in memcached 1.6.45's form.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read};
 use std::time::Duration;
 
 use memring_server::config::Config;
@@ -11,7 +11,7 @@ use crate::node::{OneNode, config_with, pause};
 /// Sends this and returns all lines up to the one that is `end`.
 fn dump(node: &OneNode, request: &str, end: &str) -> Vec<String> {
     let mut client = node.connect();
-    client.0.write_all(request.as_bytes()).expect("sent");
+    client.send(request.as_bytes());
     let mut lines = BufReader::new(client.0);
     let mut found = Vec::new();
     loop {
@@ -109,7 +109,7 @@ fn ten_thousand_items_are_dumped_to_a_slow_reader_in_nobodys_way() {
     // Connections are dealt to the two workers in turn: the slow one comes to the client's.
     let _between = node.connect();
     let mut slow = node.connect();
-    slow.0.write_all(b"lru_crawler mgdump all\r\n").expect("sent");
+    slow.send(b"lru_crawler mgdump all\r\n");
     let (mut text, mut piece) = (Vec::new(), vec![0; 64 * 1024]);
     while !text.ends_with(b"\r\nEN\r\n") {
         // Two megabytes in all: more than the server may hold for a client that does not read.

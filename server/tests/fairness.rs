@@ -59,7 +59,7 @@ fn a_deep_pipeline_does_not_starve_others() {
                 answered.fetch_add(count, Ordering::Relaxed);
             }
         });
-        scope.spawn(|| sender.0.write_all(GET.repeat(GREEDY_GETS).as_bytes()).expect("sent"));
+        scope.spawn(|| sender.send(GET.repeat(GREEDY_GETS).as_bytes()));
         while answered.load(Ordering::Relaxed) == 0 {
             std::thread::yield_now();
         }

@@ -30,24 +30,18 @@ fn value(seed: usize, len: usize) -> Vec<u8> {
     (0..len).map(|at| (at.wrapping_mul(31) ^ (at >> 9).wrapping_add(seed)) as u8).collect()
 }
 
-fn joined(parts: &[&[u8]]) -> Vec<u8> {
-    parts.concat()
-}
-
 /// A `VALUE` block and the end.
 fn hit(key: &str, value: &[u8]) -> Vec<u8> {
-    joined(&[format!("VALUE {key} 0 {}\r\n", value.len()).as_bytes(), value, b"\r\nEND\r\n"])
+    [format!("VALUE {key} 0 {}\r\n", value.len()).as_bytes(), value, b"\r\nEND\r\n"].concat()
 }
 
 fn set(line: &str, value: &[u8]) -> Vec<u8> {
-    joined(&[line.as_bytes(), b"\r\n", value, b"\r\n"])
+    [line.as_bytes(), b"\r\n", value, b"\r\n"].concat()
 }
 
 /// Returns the statistic of this name.
 fn statistic(node: &OneNode, name: &str) -> u64 {
-    let lines = node.connect().stats("stats\r\n");
-    let line = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    line.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no statistic {name}"))
+    node.connect().stat(name)
 }
 
 /// A client whose system takes little before the client reads.
@@ -68,20 +62,20 @@ fn every_command_takes_large_values() {
     client.check(set(&format!("set k 0 0 {}", one.len()), &one), "STORED\r\n");
     client.check("get k\r\n", hit("k", &one));
     client.check(set(&format!("append k 0 0 {}", two.len()), &two), "STORED\r\n");
-    client.check("get k\r\n", hit("k", &joined(&[&one, &two])));
+    client.check("get k\r\n", hit("k", &[&one[..], &two].concat()));
     client.check(set("prepend k 0 0 5", small), "STORED\r\n");
-    client.check("gat 100 k\r\n", hit("k", &joined(&[small, &one, &two])));
+    client.check("gat 100 k\r\n", hit("k", &[&small[..], &one, &two].concat()));
     client.check("touch k 50\r\n", "TOUCHED\r\n");
     client.check(set(&format!("cas k 0 0 {} 1", one.len()), &one), "EXISTS\r\n");
     client.check(set(&format!("add k 0 0 {} noreply", one.len()), &one), "");
     client.check(set(&format!("ms k {} C0 O7 k", one.len()), &one), "EX O7 kk\r\n");
     client.check(set(&format!("ms k {} O8 s q", one.len()), &one), "");
-    client.check("mg k v s O9\r\n", joined(&[format!("VA {0} s{0} O9\r\n", one.len()).as_bytes(), &one, b"\r\n"]));
+    client.check("mg k v s O9\r\n", [format!("VA {0} s{0} O9\r\n", one.len()).as_bytes(), &one, b"\r\n"].concat());
     client.check(set(&format!("replace k 0 0 {} noreply", two.len()), &two), "");
     client.check("incr k 1\r\n", "CLIENT_ERROR cannot increment or decrement non-numeric value\r\n");
     client.check("get k missing k\r\n", {
         let block = hit("k", &two);
-        joined(&[&block[..block.len() - 5], &block])
+        [&block[..block.len() - 5], &block].concat()
     });
     client.check("delete k\r\nget k\r\n", "DELETED\r\nEND\r\n");
     client.check(set("set k 0 0 70000", &value(3, 70_001)), BAD_CHUNK);
@@ -95,8 +89,8 @@ fn a_value_that_does_not_come_whole_is_never_seen() {
     client.check("set k 0 0 3\r\nold\r\n", "STORED\r\n");
     for ends in [Shutdown::Write, Shutdown::Both] {
         let mut other = node.connect();
-        other.0.write_all(format!("set k 0 0 {MIB}\r\n").as_bytes()).expect("sent");
-        other.0.write_all(&value(1, MIB / 2)).expect("sent");
+        other.send(format!("set k 0 0 {MIB}\r\n").as_bytes());
+        other.send(&value(1, MIB / 2));
         until(|| statistic(&node, "large_bytes_in") == MIB as u64);
         client.check("get k\r\n", hit("k", b"old"));
         other.0.shutdown(ends).expect("ended");
@@ -111,7 +105,7 @@ fn values_beyond_the_budget_wait_in_order() {
     let node = node(MIB, 7 * MIB);
     let mut sender = node.connect();
     let large = value(1, 600_000);
-    sender.0.write_all(&set("set k 0 0 600000", &large)[..300_000]).expect("sent");
+    sender.send(&set("set k 0 0 600000", &large)[..300_000]);
     until(|| statistic(&node, "large_bytes_in") == 600_000);
     let waits = ["one", "two", "three"].map(|key| {
         let mut client = node.connect();
@@ -128,7 +122,7 @@ fn values_beyond_the_budget_wait_in_order() {
         }
         // Who waits and goes stands in nobody's way.
         let mut gone = node.connect();
-        gone.0.write_all(b"set gone 0 0 600000\r\n").expect("sent");
+        gone.send(b"set gone 0 0 600000\r\n");
         drop(gone);
         let mut other = node.connect();
         other.check("get one\r\n", hit("one", b"old"));
@@ -143,7 +137,7 @@ fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
     let node = node(MIB, 7 * MIB);
     let (mut slow, mut client) = (node.connect(), node.connect());
     let large = value(1, 600_000);
-    slow.0.write_all(b"set k 0 0 600000\r\n").expect("sent");
+    slow.send(b"set k 0 0 600000\r\n");
     until(|| statistic(&node, "large_bytes_in") == 600_000);
     thread::scope(|threads| {
         threads.spawn(move || until(|| slow.0.write_all(b"a few bytes").is_err()));
@@ -159,7 +153,7 @@ fn a_reader_ends_with_the_bytes_that_it_began_with() {
     let (mut client, mut slow) = (node.connect(), slow_client(&node));
     let old = value(1, 8 * MIB);
     client.check(set(&format!("set k 0 0 {}", old.len()), &old), "STORED\r\n");
-    slow.0.write_all(b"get k\r\nget k\r\n").expect("sent");
+    slow.send(b"get k\r\nget k\r\n");
     until(|| statistic(&node, "large_bytes_out") > 0);
     client.check("set k 0 0 3\r\nnew\r\n", "STORED\r\n");
     client.check("get k\r\n", hit("k", b"new"));
@@ -178,11 +172,11 @@ fn clients_that_stand_still_are_closed() {
     let mut slow_reader = slow_client(&node);
     let (gets, owed) = ("get small\r\n".repeat(400), hit("small", &value(3, 9000)).repeat(400));
     client.check(set("set small 0 0 9000", &value(3, 9000)), "STORED\r\n");
-    slow_reader.0.write_all(gets.as_bytes()).expect("sent");
+    slow_reader.send(gets.as_bytes());
     let mut reader = slow_client(&node);
-    reader.0.write_all(b"get k\r\n").expect("sent");
+    reader.send(b"get k\r\n");
     let mut sender = slow_client(&node);
-    sender.0.write_all(&set("version\r\nset k 0 0 100000", &value(2, 100_000))[..90_000]).expect("sent");
+    sender.send(&set("version\r\nset k 0 0 100000", &value(2, 100_000))[..90_000]);
     until(|| statistic(&node, "large_bytes_in") == 100_000);
     let mut answer = String::new();
     sender.0.read_to_string(&mut answer).expect("the end");

@@ -6,7 +6,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use memring_server::config::{Accounts, AuthFile, Config, LimitScope, RateLimit};
+use memring_server::config::{Config, LimitScope, RateLimit};
 use socket2::{Domain, Socket, Type};
 
 use crate::node::{Client, OneNode, config_with, pause, until};
@@ -23,25 +23,10 @@ fn limit(prefix: &str, operations: Option<u64>, bytes: Option<u64>) -> RateLimit
     }
 }
 
-fn with_users(users: &str, config: Config) -> OneNode {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("users").to_string_lossy().into_owned();
-    std::fs::write(&path, users).expect("written");
-    let accounts = Accounts::read(&path).expect("legal");
-    OneNode::start(Config { auth_file: Some(AuthFile { path, accounts }), ..config })
-}
-
 /// Sends this and an `mn` in one piece; returns the lines of the answers.
 fn exchange(client: &mut Client<TcpStream>, requests: &str) -> Vec<String> {
     client.send(format!("{requests}mn\r\n").as_bytes());
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"MN\r\n") {
-        let mut piece = [0; 65536];
-        let count = client.0.read(&mut piece).expect("more");
-        assert!(count > 0, "the server has closed");
-        answer.extend_from_slice(&piece[..count]);
-    }
-    String::from_utf8(answer).expect("text").lines().map(str::to_owned).collect()
+    String::from_utf8(client.read_through("MN\r\n")).expect("text").lines().map(str::to_owned).collect()
 }
 
 fn count(lines: &[String], wanted: &str) -> usize {
@@ -98,7 +83,7 @@ fn a_request_that_never_ends_is_given_up_and_an_idle_client_is_not() {
 
 #[test]
 fn whoever_guesses_passwords_is_slowed_down_and_nobody_is_locked_out() {
-    let node = with_users("user:secret\n", Config::default());
+    let node = OneNode::with_users("user:secret\n", Config::default());
     let mut guesser = node.connect();
     for _ in 0..12 {
         guesser.check("set a 0 0 9\r\nuser pass\r\n", "CLIENT_ERROR authentication failure\r\n");
@@ -164,7 +149,7 @@ fn users_and_addresses_have_limits_of_their_own() {
         RateLimit { users: LimitScope::Only("b".to_owned()), ..limit("", Some(1), None) },
         RateLimit { addresses: LimitScope::Each, ..limit("only:", Some(2), None) },
     ];
-    let node = with_users("a:x\nb:x\nc:x\nd:x\ne:x\n", Config { limits, ..Config::default() });
+    let node = OneNode::with_users("a:x\nb:x\nc:x\nd:x\ne:x\n", Config { limits, ..Config::default() });
     let enter = |mut client: Client<TcpStream>, user: &str| {
         client.check(format!("set a 0 0 3\r\n{user} x\r\n"), "STORED\r\n");
         client

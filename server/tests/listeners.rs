@@ -103,7 +103,7 @@ fn every_address_of_both_kinds_can_be_listened_on() {
 fn connections_are_listed() {
     let node = OneNode::start(Config::default());
     let mut half = node.connect();
-    half.0.write_all(b"set a 0 0 9\r\nx").expect("sent");
+    half.send(b"set a 0 0 9\r\nx");
     let mut idle = node.connect();
     idle.check("bogus\r\n", "ERROR\r\n");
     let mut observer = node.connect();
@@ -159,7 +159,7 @@ fn an_idle_client_is_closed_without_a_word() {
     let mut active = node.connect();
     let mut idle = node.connect();
     let mut stalled = node.connect();
-    stalled.0.write_all(b"get a").expect("sent");
+    stalled.send(b"get a");
     for client in [&mut idle, &mut stalled] {
         client.0.set_nonblocking(true).expect("set");
     }
@@ -234,7 +234,7 @@ fn nothing_is_answered_before_a_login() {
                 // What the server has closed takes no more.
                 let _ = request.as_bytes().chunks(1).try_for_each(|byte| client.0.write_all(byte));
             } else {
-                client.0.write_all(request.as_bytes()).expect("sent");
+                client.send(request.as_bytes());
             }
             client.check("", answers.concat());
             if stays {
@@ -255,7 +255,7 @@ fn the_accounts_are_read_again_at_a_hangup() {
     let node = guarded(&path);
     let may_enter = |login: &str| {
         let mut client = node.connect();
-        client.0.write_all(format!("set a 0 0 {}\r\n{login}\r\n", login.len()).as_bytes()).expect("sent");
+        client.send(format!("set a 0 0 {}\r\n{login}\r\n", login.len()).as_bytes());
         let mut answer = [0; 8];
         client.0.read_exact(&mut answer).expect("an answer");
         answer == *b"STORED\r\n"

@@ -191,7 +191,7 @@ fn what_clients_send_makes_no_series() {
     };
     let mut round = |number: usize| {
         client.send(everything(number).as_bytes());
-        client.until_line("MN");
+        client.read_through("\r\nMN\r\n");
         Scrape::text(&node)
     };
     let (first, second) = (round(1), round(2));

@@ -19,7 +19,7 @@ fn commands_are_answered_in_order_however_they_arrive() {
         "STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\nVALUE b 5 2\r\nyz\r\nVALUE a 0 1\r\nx\r\nEND\r\nERROR\r\nVALUE a 0 1\r\nx\r\nEND\r\n",
     );
     for byte in b"set c 0 0 1\r\nz\r\nget " {
-        client.0.write_all(&[*byte]).expect("sent");
+        client.send(&[*byte]);
     }
     client.check("c\r\n", "STORED\r\nVALUE c 0 1\r\nz\r\nEND\r\n");
 }

@@ -19,11 +19,7 @@ fn clients_that_do_not_read_are_bounded_together_and_closed() {
     let node = OneNode::start(config_with(|engine| engine.store.memory_limit_bytes = 64 << 20));
     let mut client = node.connect();
     client.check(format!("set k 0 0 10000\r\n{}\r\n", "v".repeat(10_000)), "STORED\r\n");
-    let statistic = |name: &str| {
-        let lines = node.connect().stats("stats\r\n");
-        let found = lines.iter().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
-        found.unwrap_or_else(|| panic!("no {name}"))
-    };
+    let statistic = |name: &str| node.connect().stat(name);
     let mut most = 0;
     let slow: Vec<_> = (0..SLOW_CLIENTS)
         .map(|_| {

@@ -1,6 +1,6 @@
 //! A node that is alone keeps its items in `--data-dir` while its process does not run, and takes them back once.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
@@ -42,14 +42,7 @@ fn fill(client: &mut Client<TcpStream>) {
 
 /// What a get or gets of one key is answered: the words of its first line, and the value; `None` is a miss.
 fn exchange(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String>, String)> {
-    client.0.write_all(format!("{request}\r\n").as_bytes()).expect("sent");
-    let mut answer = Vec::new();
-    while !answer.ends_with(b"END\r\n") {
-        let mut byte = [0];
-        client.0.read_exact(&mut byte).expect("more");
-        answer.extend(byte);
-    }
-    let text = String::from_utf8(answer).expect("text");
+    let text = client.until_end(&format!("{request}\r\n"));
     let mut lines = text.lines();
     let words = lines.next().filter(|line| line.starts_with("VALUE "))?.split(' ').map(str::to_owned).collect();
     Some((words, lines.next().expect("a value").to_owned()))
@@ -106,9 +99,7 @@ fn what_was_flushed_is_not_kept() {
 }
 
 fn items(client: &mut Client<TcpStream>) -> usize {
-    let stats = client.stats("stats\r\n");
-    let count = stats.iter().find_map(|line| line.strip_prefix("curr_items ")).expect("it has this statistic");
-    count.parse().expect("a number")
+    client.stat("curr_items") as usize
 }
 
 /// Starts on a folder with this snapshot in it, and says how many items are there.

@@ -4,7 +4,7 @@
 
 use std::net::TcpStream;
 
-use memring_server::config::{Accounts, AuthFile, Config};
+use memring_server::config::Config;
 
 use crate::node::{Client, OneNode, config_with};
 
@@ -13,14 +13,6 @@ const USERS: &str = "old:pass:word\nreader:r:role=read-only\nwriter:w:role=read-
 
 const COMMAND: &str = "CLIENT_ERROR command not allowed for this user\r\n";
 const KEY: &str = "CLIENT_ERROR key not allowed for this user\r\n";
-
-fn node(config: Config) -> OneNode {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("users").to_string_lossy().into_owned();
-    std::fs::write(&path, USERS).expect("written");
-    let accounts = Accounts::read(&path).expect("legal");
-    OneNode::start(Config { auth_file: Some(AuthFile { path, accounts }), ..config })
-}
 
 /// A client that has logged in.
 fn enter(node: &OneNode, user: &str, password: &str) -> Client<TcpStream> {
@@ -43,7 +35,7 @@ fn check(client: &mut Client<TcpStream>, commands: &[(&str, &str)]) {
 
 #[test]
 fn a_user_without_a_role_may_do_everything() {
-    let node = node(Config::default());
+    let node = OneNode::with_users(USERS, Config::default());
     for (user, password) in [("old", "pass:word"), ("admin", "a")] {
         check(
             &mut enter(&node, user, password),
@@ -63,7 +55,7 @@ fn a_user_without_a_role_may_do_everything() {
 
 #[test]
 fn no_key_is_hidden_in_a_long_line() {
-    let node = node(Config::default());
+    let node = OneNode::with_users(USERS, Config::default());
     let (own, answer) = (" t:missing".repeat(20_000), "END\r\n".to_owned());
     let mut tenant = enter(&node, "tenant", "t");
     tenant.check(format!("get{own}\r\n"), &answer);
@@ -74,7 +66,7 @@ fn no_key_is_hidden_in_a_long_line() {
 
 #[test]
 fn a_reader_changes_nothing_by_any_command() {
-    let node = node(Config::default());
+    let node = OneNode::with_users(USERS, Config::default());
     enter(&node, "writer", "w").check("set a 0 0 1\r\nx\r\nset n 0 0 1\r\n5\r\n", "STORED\r\nSTORED\r\n");
     let too_large = format!("set a 0 0 20000\r\n{}\r\n", "x".repeat(20_000));
     let mut reader = enter(&node, "reader", "r");
@@ -115,7 +107,7 @@ fn a_reader_changes_nothing_by_any_command() {
 
 #[test]
 fn what_concerns_the_whole_node_is_for_admins() {
-    let node = node(config_with(|engine| engine.shutdown_enabled = true));
+    let node = OneNode::with_users(USERS, config_with(|engine| engine.shutdown_enabled = true));
     let commands = [
         "flush_prefix t:a\r\n",
         "flush_prefix a\r\n",
@@ -154,7 +146,7 @@ fn what_concerns_the_whole_node_is_for_admins() {
 
 #[test]
 fn the_flush_all_of_a_user_with_a_prefix_removes_only_its_keys() {
-    let node = node(Config::default());
+    let node = OneNode::with_users(USERS, Config::default());
     let mut owner = enter(&node, "old", "pass:word");
     for (user, password, command, reply, left) in [
         ("tenant", "t", "flush_all", "OK\r\n", &["a"][..]),
@@ -177,7 +169,7 @@ fn the_flush_all_of_a_user_with_a_prefix_removes_only_its_keys() {
 
 #[test]
 fn a_user_with_a_prefix_has_no_other_keys() {
-    let node = node(config_with(|engine| engine.store.item_bytes_max = 1 << 20));
+    let node = OneNode::with_users(USERS, config_with(|engine| engine.store.item_bytes_max = 1 << 20));
     let mut owner = enter(&node, "old", "pass:word");
     owner.check("set a 0 0 1\r\nx\r\nset t:a 0 0 1\r\ny\r\n", "STORED\r\nSTORED\r\n");
     let many = |last: &str| format!("get{} {last}\r\n", " t:none".repeat(3000));
@@ -224,7 +216,7 @@ fn a_user_with_a_prefix_has_no_other_keys() {
 
 #[test]
 fn a_reader_takes_no_lease_from_those_who_can_refill() {
-    let node = node(Config::default());
+    let node = OneNode::with_users(USERS, Config::default());
     let (mut writer, mut reader) = (enter(&node, "writer", "w"), enter(&node, "reader", "r"));
     writer.check("set a 0 0 1\r\nx\r\nmd a I T30\r\n", "STORED\r\nHD\r\n");
     // Stale, and nobody fetches it yet: X. The first who may gets W; from then on others hear Z too.

@@ -438,7 +438,7 @@ fn a_watcher_only_watches_and_frees_its_slot_when_it_closes() {
     watchers.pop();
     until(|| {
         let mut client = node.connect();
-        client.0.write_all(b"watch\r\n").expect("sent");
+        client.send(b"watch\r\n");
         let mut answer = [0; 2];
         client.0.read_exact(&mut answer).expect("an answer");
         answer == *b"OK"

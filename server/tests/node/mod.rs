@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use memring_engine::state::Settings;
-use memring_server::config::{Config, IoBackend};
+use memring_server::config::{Accounts, AuthFile, Config, IoBackend};
 
 /// Longer than any answer takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +53,15 @@ impl OneNode {
         node
     }
 
+    /// Starts a node whose auth file has these lines.
+    pub(crate) fn with_users(users: &str, config: Config) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("users").to_string_lossy().into_owned();
+        std::fs::write(&path, users).expect("written");
+        let accounts = Accounts::read(&path).expect("legal");
+        Self::start(Config { auth_file: Some(AuthFile { path, accounts }), ..config })
+    }
+
     /// One whose admin port answers, whatever it says.
     pub(crate) fn start_unready(config: Config) -> Self {
         let config = Config {
@@ -84,13 +93,9 @@ impl OneNode {
 
     /// With more lines in its head.
     pub(crate) fn http_with(&self, method: &str, path: &str, more: &str) -> String {
-        let mut stream = TcpStream::connect(self.admin()).expect("a connection");
+        let stream = TcpStream::connect(self.admin()).expect("a connection");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        let request = format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n");
-        stream.write_all(request.as_bytes()).expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer");
-        answer
+        Client(stream).until_closed(format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n"))
     }
 
     /// Waits for the node's end.
@@ -118,7 +123,7 @@ impl Client<TcpStream> {
 impl<S: Read + Write> Client<S> {
     /// Sends this and expects exactly that.
     pub(crate) fn check(&mut self, request: impl AsRef<[u8]>, expected: impl AsRef<[u8]>) {
-        self.0.write_all(request.as_ref()).expect("sent");
+        self.send(request.as_ref());
         let mut answer = vec![0; expected.as_ref().len()];
         self.0.read_exact(&mut answer).expect("an answer as long as expected");
         let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
@@ -130,36 +135,45 @@ impl<S: Read + Write> Client<S> {
         self.0.write_all(request).expect("sent");
     }
 
-    /// Reads up to this line.
-    pub(crate) fn until_line(&mut self, line: &str) {
-        let end = format!("\r\n{line}\r\n");
+    /// Reads until the replies end with `end`, which must be the last bytes that the server sends.
+    pub(crate) fn read_through(&mut self, end: &str) -> Vec<u8> {
         let (mut answer, mut piece) = (Vec::new(), [0; 65536]);
         while !answer.ends_with(end.as_bytes()) {
             let count = self.0.read(&mut piece).expect("more");
             assert!(count > 0, "the server has closed");
             answer.extend_from_slice(&piece[..count]);
         }
+        answer
     }
 
-    /// Sends this and returns what comes until the server closes.
-    pub(crate) fn until_closed(mut self, request: impl AsRef<[u8]>) -> String {
-        self.0.write_all(request.as_ref()).expect("sent");
-        let mut answer = Vec::new();
-        self.0.read_to_end(&mut answer).expect("the end");
-        String::from_utf8(answer).expect("text")
-    }
-
-    /// Returns the lines of a `stats` reply, without `STAT`.
-    pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
-        self.0.write_all(request.as_bytes()).expect("sent");
+    /// Sends a request and returns its reply through `END`, without reading further.
+    pub(crate) fn until_end(&mut self, request: &str) -> String {
+        self.send(request.as_bytes());
         let mut answer = Vec::new();
         while !answer.ends_with(b"END\r\n") {
             let mut byte = [0];
             self.0.read_exact(&mut byte).expect("more");
             answer.extend(byte);
         }
-        let text = String::from_utf8(answer).expect("text");
-        text.lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
+        String::from_utf8(answer).expect("text")
+    }
+
+    /// Sends this and returns what comes until the server closes.
+    pub(crate) fn until_closed(mut self, request: impl AsRef<[u8]>) -> String {
+        self.send(request.as_ref());
+        io::read_to_string(self.0).expect("text until the end")
+    }
+
+    /// Returns the lines of a `stats` reply, without `STAT`.
+    pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
+        self.until_end(request).lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
+    }
+
+    /// Returns a number from `stats`.
+    pub(crate) fn stat(&mut self, name: &str) -> u64 {
+        let lines = self.stats("stats\r\n");
+        let number = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        number.unwrap_or_else(|| panic!("no {name} in {lines:?}")).parse().expect("a number")
     }
 
     /// Whether nothing has come although there was time for it.
