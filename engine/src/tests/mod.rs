@@ -46,9 +46,7 @@ impl SingleNode {
 
     /// Runs one command line: its answer, and the events it gave.
     fn request(&mut self, line: &str) -> (Response, Vec<Event>) {
-        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
-            panic!("not a command: {line:?}")
-        };
+        let command = command_of(line);
         self.submit(|node, now, ticket, effects| node.on_request(now, ticket, &command, effects))
     }
 
@@ -83,6 +81,11 @@ fn found_on(shared: Arc<Shared>, cluster: UnixMillis) -> (Arc<Shared>, Control, 
         now.mono = now.mono.after(Duration::from_millis(10));
     }
     (shared, control, now)
+}
+
+fn command_of(line: &str) -> memring_protocol::text::Command<'_> {
+    let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command: {line:?}") };
+    command
 }
 
 fn settings() -> Settings {

@@ -8,10 +8,9 @@ use memring_protocol::entry::{Body, Entry, EntryRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef};
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingMember, Share};
-use memring_protocol::text::{ParseStep, parse};
 use memring_protocol::version::{Slot, Stamp, Version};
 
-use super::{Duration, Effect, LIMITS, START, Shared, SingleNode};
+use super::{Duration, Effect, START, Shared, SingleNode, command_of};
 use crate::replica::accept_replicate;
 use crate::state::topology::{Layout, TopologyPeer};
 
@@ -51,7 +50,7 @@ fn moving(config: &RingConfig) -> String {
 fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has_it() {
     let (SingleNode { shared, mut node, mut now, .. }, config) = with_joiner();
     let line = format!("set {} 0 0 1\r\nx\r\n", moving(&config));
-    let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };
+    let command = command_of(&line);
     let mut effects = Vec::new();
     node.on_request_after(now, || adopt(&shared, config), &command, &mut effects);
     assert_eq!(effects, [], "one replica by the old view, and that is not enough");
@@ -66,7 +65,7 @@ fn a_set_that_is_ordered_by_an_old_view_is_answered_when_the_replica_to_come_has
 fn a_set_by_an_old_view_is_not_answered_alone() {
     let (SingleNode { shared, mut node, now, .. }, config) = with_joiner();
     let line = format!("set {} 0 0 1\r\nx\r\n", moving(&config));
-    let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("not a command") };
+    let command = command_of(&line);
     let (mut out, old) = (BytesMut::new(), Arc::clone(&shared.topology()));
     assert_eq!(
         node.answer_batch(now, std::slice::from_ref(&command), None, 1 << 20, &mut out, |_, _| {}),

@@ -16,20 +16,13 @@ fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
         ..Namespace::default()
     };
     let namespaces = prefixes.iter().map(namespace).collect();
-    let (shared, _, now) = found(Settings { namespaces, ..settings() }, START);
-    SingleNode { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 }
+    SingleNode::founded_with(Settings { namespaces, ..settings() })
 }
 
 impl SingleNode {
     /// Answers these commands as a batch. Returns how many were answered, and what was reported about them.
     fn together(&mut self, lines: &[&str]) -> (usize, Vec<FastAnswer>) {
-        let command = |line: &&'static str| match parse(line.as_bytes(), &LIMITS) {
-            ParseStep::Command { command, .. } => command,
-            _ => panic!("not a command: {line:?}"),
-        };
-        // Leaked, for commands borrow their lines.
-        let lines: Vec<&'static str> = lines.iter().map(|line| &*(*line).to_owned().leak()).collect();
-        let commands: Vec<_> = lines.iter().map(command).collect();
+        let commands: Vec<_> = lines.iter().map(|line| command_of(line)).collect();
         let mut reported = Vec::new();
         let mut out = BytesMut::new();
         let answered =
@@ -153,9 +146,7 @@ fn a_command_has_the_level_that_its_answer_waits_for() {
         ("version\r\n", None),
         ("stats\r\n", None),
     ] {
-        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
-            panic!("not a command: {line:?}")
-        };
+        let command = command_of(line);
         assert_eq!(alone.node.level_of(&command), expected, "{line:?}");
     }
 }

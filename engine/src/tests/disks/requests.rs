@@ -3,13 +3,13 @@
 use memring_protocol::message::{
     FetchRange, FetchRequest, Message, ReadMode, ReadRequest, ReadResult, Reply, Request, RequestId,
 };
-use memring_protocol::text::{ParseStep, Response, parse};
+use memring_protocol::text::Response;
 
 use super::{Run, key_of};
 use crate::disk;
 use crate::effect::{Effect, LinkId, Ticket};
 use crate::store::LoadOutcome;
-use crate::tests::LIMITS;
+use crate::tests::command_of;
 
 fn filled() -> Run {
     let mut run = Run::new();
@@ -21,7 +21,7 @@ fn filled() -> Run {
 fn after_one_read(run: &mut Run, lines: &[&str], loaded: Option<LoadOutcome>) -> Vec<Response> {
     let mut effects = Vec::new();
     for (sequence, line) in (0..).zip(lines) {
-        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else { panic!("{line}") };
+        let command = command_of(line);
         run.alone.node.on_request(run.alone.now, Ticket { connection: 1, sequence }, &command, &mut effects);
     }
     let [Effect::ReadDisk(read)] = std::mem::take(&mut effects)[..] else { panic!("not one read") };
