@@ -1,38 +1,23 @@
 //! Nodes whose clocks are wrong: they go by the cluster's time, which never runs backwards.
 
-use std::time::Duration;
-
 use memring_protocol::entry::Expiry;
 use memring_protocol::text::Response;
 use memring_protocol::version::Stamp;
+use memring_tests::sim::measurements::share_of;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const HOUR_MS: i64 = 3_600_000;
 
 /// How far apart nodes' times may be while nothing changes: what is followed, and what delays make of it.
 const TOGETHER_MS: u64 = 150;
 
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-/// A normal run uses a fifth of the seeds, and all if `SIM_SEEDS` is set to any number.
-fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(5) }
-}
-
-fn make_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(&ALL)), "not whole");
-}
-
 /// Three nodes of which one's clock is off.
 fn with_one_off(seed: u64, off_ms: i64) -> Cluster {
     let mut cluster = Cluster::new(ClusterOptions::default(), seed);
     cluster.skew_ms[(seed % 3) as usize] = off_ms;
-    ALL.iter().for_each(|node| cluster.start(*node));
-    make_whole(&mut cluster);
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(90));
     cluster
 }
 
@@ -66,12 +51,12 @@ fn is_held(cluster: &mut Cluster, node: usize, key: &str) -> bool {
 
 #[test]
 fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = with_one_off(seed, hour_either_way(seed));
         assert_together(&cluster, TOGETHER_MS);
         // What it stamps is of the cluster's time from the first write on.
         for node in ALL {
-            assert_eq!(cluster.call(node, &format!("set key-{node} 0 0 1\r\nv")), Some(Response::Stored));
+            cluster.set(node, &format!("key-{node}"), "v");
             let Some(Response::Values { values, .. }) = cluster.call(node, &format!("gets key-{node}")) else {
                 panic!("no values")
             };
@@ -87,10 +72,10 @@ fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::new(ClusterOptions { nodes: 4, ..ClusterOptions::default() }, seed);
-        ALL.iter().for_each(|node| cluster.start(*node));
-        make_whole(&mut cluster);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         let late = (seed % 3) as usize;
         cluster.crash(late);
         cluster.skew_ms[late] = hour_either_way(seed);
@@ -104,7 +89,7 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
         cluster.run_for(seconds(6));
         cluster.network.heal();
         let four = [0, 1, 2, 3];
-        assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(&four)), "not whole");
+        cluster.await_healthy(&four, seconds(90));
         assert_together(&cluster, TOGETHER_MS);
     }
 }
@@ -133,17 +118,17 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
         ("set KEY 0 0 1\r\n1", "ma KEY v T5"),
         ("set KEY 0 0 1\r\nv", "md KEY I T5"),
     ];
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         for (number, (makes, gives)) in commands.iter().enumerate() {
             for prefix in ["", "fast:", "all:"] {
                 let (key, node) = (format!("{prefix}{number}"), (number + seed as usize) % 3);
                 if !makes.is_empty() {
                     assert_eq!(cluster.call(node, &makes.replace("KEY", &key)), Some(Response::Stored));
-                    cluster.run_for(Duration::from_millis(200));
+                    cluster.run_for(millis(200));
                 }
                 let (answer, before, after) = timed_request(&mut cluster, node, &gives.replace("KEY", &key));
-                cluster.run_for(Duration::from_millis(200));
+                cluster.run_for(millis(200));
                 for copy in ALL {
                     let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis);
                     let ends = ends.unwrap_or_else(|| panic!("{gives}: {answer:?}, and no end on node {copy}"));
@@ -158,44 +143,42 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
 
 #[test]
 fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_later_at_most() {
-    for seed in seeds(15) {
+    for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
         let old = (seed % 3) as usize;
         cluster.is_old_release[old] = true;
         cluster.is_old_release[(old + 1) % 3] = seed % 2 == 1;
-        ALL.iter().for_each(|node| cluster.start(*node));
-        make_whole(&mut cluster);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         for (number, node) in (0..12).zip(ALL.into_iter().cycle()) {
             let key = format!("key-{number}");
             let (answer, before, after) = timed_request(&mut cluster, node, &format!("set {key} 0 5 1\r\nv"));
             assert_eq!(answer, Response::Stored);
-            cluster.run_for(Duration::from_millis(317));
+            cluster.run_for(millis(317));
             for copy in ALL {
                 let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis).expect("every node is a replica");
                 let (first, last) = (before + 5000 - TOGETHER_MS, after + 6000 + TOGETHER_MS);
                 assert!((first..=last).contains(&ends), "through {node}, on {copy}: {} ms", ends - before);
             }
-            assert!(
-                matches!(cluster.call(old, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
-            );
+            assert!(cluster.get(old, &key).is_some());
         }
     }
 }
 
 #[test]
 fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_else_does() {
-    for seed in seeds(15) {
+    for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
         let off = hour_either_way(seed);
         cluster.skew_ms = vec![off; 3];
-        ALL.iter().for_each(|node| cluster.start(*node));
-        make_whole(&mut cluster);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert_eq!(cluster.call(0, "set counted 0 60 1\r\nv"), Some(Response::Stored));
         let (counted_until, mut shown) = (cluster.true_time().0 + 60_000, [0; 3]);
         for corrected in ALL {
             cluster.skew_ms[(corrected + seed as usize) % 3] = 0;
             for _ in 0..50 {
-                cluster.run_for(Duration::from_millis(100));
+                cluster.run_for(millis(100));
                 let times = ALL.map(|node| cluster.cluster_time(node).0);
                 assert!(ALL.iter().all(|node| times[*node] >= shown[*node]), "cluster time ran back");
                 shown = times;
@@ -215,14 +198,14 @@ fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_e
                     assert!(!held || early >= -500, "{key} is there on node {node} {} ms too long", -early);
                 }
             }
-            cluster.run_for(Duration::from_millis(300));
+            cluster.run_for(millis(300));
         }
     }
 }
 
 #[test]
 fn one_wrong_wall_clock_changes_no_date() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let wrong = (seed % 3) as usize;
         cluster.skew_ms[wrong] = hour_either_way(seed);
@@ -239,7 +222,7 @@ fn one_wrong_wall_clock_changes_no_date() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = with_one_off(seed, hour_either_way(seed));
         let victim = (seed as usize / 2) % 3;
         let deadlines: Vec<(String, u64)> = (0..12_u64)
@@ -260,7 +243,7 @@ fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
         cluster.run_for(seconds(1));
         cluster.skew_ms[victim] = -hour_either_way(seed);
         cluster.start(victim);
-        make_whole(&mut cluster);
+        cluster.await_healthy(&ALL, seconds(90));
         assert!(cluster.true_time().0 < deadlines[0].1 - 1000, "whole again before the first of them ends");
         while cluster.true_time().0 < deadlines[11].1 + 2000 {
             for (key, deadline) in &deadlines {
@@ -272,16 +255,16 @@ fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
                     assert!(!held || early >= -300, "{key} is there on node {node} {} ms too long", -early);
                 }
             }
-            cluster.run_for(Duration::from_millis(100));
+            cluster.run_for(millis(100));
         }
     }
 }
 
 #[test]
 fn a_delayed_flush_comes_at_its_moment_though_a_node_starts_with_a_clock_an_hour_ahead() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        assert_eq!(cluster.call(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
+        cluster.set(0, "key", "v");
         assert_eq!(cluster.call(0, "flush_all 60"), Some(Response::Ok));
         let due = cluster.true_time().0 + 60_000;
         let victim = (seed % 3) as usize;
@@ -289,7 +272,7 @@ fn a_delayed_flush_comes_at_its_moment_though_a_node_starts_with_a_clock_an_hour
         cluster.run_for(seconds(1));
         cluster.skew_ms[victim] = HOUR_MS;
         cluster.start(victim);
-        make_whole(&mut cluster);
+        cluster.await_healthy(&ALL, seconds(90));
         while cluster.true_time().0 < due + 2000 {
             for node in ALL {
                 let early = due as i64 - cluster.true_time().0 as i64;
@@ -299,15 +282,15 @@ fn a_delayed_flush_comes_at_its_moment_though_a_node_starts_with_a_clock_an_hour
                     "{held} on node {node}, {early} ms to go"
                 );
             }
-            cluster.run_for(Duration::from_millis(500));
+            cluster.run_for(millis(500));
         }
     }
 }
 
 #[test]
 fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
-    for seed in seeds(10) {
-        let options = ClusterOptions { nodes: 2, replicas: 2, expect: Some(2), ..ClusterOptions::default() };
+    for seed in 0..share_of(10, 5) {
+        let options = ClusterOptions { replicas: 2, ..ClusterOptions::ring_of(2) };
         let mut cluster = Cluster::new(options, seed);
         let off = (seed % 2) as usize;
         cluster.skew_ms[off] = hour_either_way(seed);
@@ -326,26 +309,26 @@ fn two_nodes_with_clocks_an_hour_apart_found_no_ring_until_one_is_set() {
         cluster.run_for(seconds(1));
         cluster.skew_ms[off] = 500;
         cluster.start(off);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&[0, 1])), "no ring with good clocks");
-        assert_eq!(cluster.call(off, "set key 0 0 1\r\nv"), Some(Response::Stored));
+        cluster.await_healthy(&[0, 1], seconds(60));
+        cluster.set(off, "key", "v");
     }
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drift() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
         for node in ALL {
             cluster.skew_ms[node] = [0, 900, -900][(seed as usize + node) % 3];
             // Ten times what a bad oscillator does.
             cluster.drift_ppm[node] = [0, 1000, -1000][(seed as usize / 3 + node) % 3];
         }
-        ALL.iter().for_each(|node| cluster.start(*node));
-        make_whole(&mut cluster);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         let mut shown = [0; 3];
         for step in 0..6000 {
-            cluster.run_for(Duration::from_millis(100));
+            cluster.run_for(millis(100));
             let times = ALL.map(|node| cluster.cluster_time(node).0);
             for node in ALL {
                 assert!(times[node] >= shown[node], "node {node} showed {} and then {}", shown[node], times[node]);
@@ -359,16 +342,16 @@ fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drif
 
 #[test]
 fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_time() {
-    for seed in seeds(15) {
+    for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        assert_eq!(cluster.call(0, "set count 0 0 1\r\n0"), Some(Response::Stored));
+        cluster.set(0, "count", "0");
         for round in 1..=6 {
             let victim = (seed as usize + round) % 3;
             cluster.crash(victim);
             cluster.run_for(seconds(8));
             cluster.skew_ms[victim] = if (seed as usize + round).is_multiple_of(2) { HOUR_MS } else { -HOUR_MS };
             cluster.start(victim);
-            make_whole(&mut cluster);
+            cluster.await_healthy(&ALL, seconds(90));
             assert_together(&cluster, TOGETHER_MS);
             let answer = cluster.call(victim, "incr count 1");
             assert_eq!(answer, Some(Response::Number(round as u64)), "through the one that came back");

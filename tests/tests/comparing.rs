@@ -1,10 +1,9 @@
 //! Gets of several keys at quorum, on simulated clusters: one short message confirms all of them where copies agree, and
 //! where they do not, or nobody answers, the answer is what single gets would have found.
 
-use std::time::Duration;
-
 use memring_protocol::text::Response;
 use memring_tests::sim::network::NetConditions;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -20,17 +19,12 @@ fn get(cluster: &mut Cluster, node: usize, verb: &str, keys: &[&str]) -> Vec<(St
     }
 }
 
-fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
-    let line = format!("set {key} 0 0 {}\r\n{value}", value.len());
-    assert_eq!(cluster.call(node, &line), Some(Response::Stored), "{key} through node {node}");
-}
-
 fn filled(seed: u64) -> Cluster {
     let mut cluster = Cluster::started(ClusterOptions::default(), seed);
     for key in KEYS {
-        set(&mut cluster, 0, key, &format!("{key}1"));
+        cluster.set(0, key, &format!("{key}1"));
     }
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     cluster
 }
 
@@ -42,7 +36,7 @@ fn of_first(keys: &[&str]) -> Vec<(String, String)> {
 fn one_message_confirms_all_keys_where_the_copies_agree() {
     let mut cluster = filled(1);
     assert_eq!(cluster.call(1, "delete c"), Some(Response::Deleted));
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
     for node in 0..3 {
         for verb in ["get", "gets"] {
@@ -62,12 +56,12 @@ fn a_replica_that_missed_a_write_answers_with_it_all_the_same() {
     for seed in 0..20 {
         let mut cluster = filled(seed);
         cluster.network.split(&[2], &[0, 1]);
-        cluster.run_for(Duration::from_millis(200));
-        set(&mut cluster, 0, "b", "b2");
+        cluster.run_for(millis(200));
+        cluster.set(0, "b", "b2");
         assert_eq!(cluster.call(1, "delete d"), Some(Response::Deleted));
         cluster.network.heal();
         // It has heard from the others, but has not yet learned what it missed.
-        cluster.run_for(Duration::from_millis(150));
+        cluster.run_for(millis(150));
         let found = get(&mut cluster, 2, "get", &KEYS);
         let expected = [("a", "a1"), ("b", "b2"), ("c", "c1"), ("e", "e1")];
         assert_eq!(found, expected.map(|(key, value)| (key.to_owned(), value.to_owned())), "seed {seed}");
@@ -88,13 +82,13 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
             assert_eq!(get(&mut cluster, 0, "get", &KEYS), of_first(&KEYS), "seed {seed}, without node {lost}");
             cluster.start(lost);
             let all = [0, 1, 2];
-            assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)), "seed {seed}");
+            cluster.await_healthy(&all, seconds(60));
         }
         for paused in [1, 2] {
             cluster.pause(paused);
             assert_eq!(get(&mut cluster, 0, "get", &KEYS), of_first(&KEYS), "seed {seed}, node {paused} paused");
             cluster.resume(paused);
-            cluster.run_for(Duration::from_secs(1));
+            cluster.run_for(seconds(1));
         }
         cluster.network.conditions = NetConditions::degraded();
         for node in 0..3 {
@@ -107,7 +101,7 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
             }
         }
         cluster.network.conditions = NetConditions::good();
-        cluster.run_for(Duration::from_secs(6));
+        cluster.run_for(seconds(6));
         let left: usize = (0..3).map(|node| cluster.operations(node)).sum();
         assert_eq!(left, 0, "seed {seed}: nothing is forgotten");
     }
@@ -115,15 +109,14 @@ fn a_replica_that_dies_or_is_slow_delays_an_answer_and_changes_nothing() {
 
 #[test]
 fn values_that_no_reply_can_carry_at_once_come_in_several() {
-    let options =
-        ClusterOptions { nodes: 5, expect: Some(5), memory_limit_bytes: 32 << 20, ..ClusterOptions::default() };
+    let options = ClusterOptions { memory_limit_bytes: 32 << 20, ..ClusterOptions::ring_of(5) };
     let mut cluster = Cluster::started(options, 4);
     // Three times what one reply may carry of values.
     let (value, keys) = ("v".repeat(9_000), (0..700).map(|number| format!("key-{number}")).collect::<Vec<_>>());
     for key in &keys {
-        set(&mut cluster, 0, key, &value);
+        cluster.set(0, key, &value);
     }
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     for node in 0..5 {
         let before = cluster.read_messages();
@@ -140,11 +133,11 @@ fn values_that_no_reply_can_carry_at_once_come_in_several() {
 
 #[test]
 fn keys_of_other_replicas_take_the_long_way() {
-    let mut cluster = Cluster::started(ClusterOptions { nodes: 5, expect: Some(5), ..ClusterOptions::default() }, 3);
+    let mut cluster = Cluster::started(ClusterOptions::ring_of(5), 3);
     for key in KEYS {
-        set(&mut cluster, 0, key, &format!("{key}1"));
+        cluster.set(0, key, &format!("{key}1"));
     }
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     for node in 0..5 {
         assert_eq!(get(&mut cluster, node, "get", &KEYS), of_first(&KEYS), "through node {node}");
     }

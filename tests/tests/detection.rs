@@ -6,26 +6,17 @@ use std::time::Duration;
 
 use memring_tests::sim::measurements::{for_seeds, percentiles, seeds};
 use memring_tests::sim::network::NetConditions;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
 fn options(nodes: usize) -> ClusterOptions {
-    ClusterOptions { nodes, expect: Some(nodes), workers: 1, ..ClusterOptions::default() }
-}
-
-fn state_of(cluster: &Cluster, viewer: usize, member: usize) -> &'static str {
-    let view = cluster.view(viewer).expect("the viewer runs");
-    let name = format!("n{}", member + 1);
-    view.members.iter().find(|row| row.name == name).map_or("unknown", |row| row.state)
+    ClusterOptions { workers: 1, ..ClusterOptions::ring_of(nodes) }
 }
 
 /// How many of these nodes count one of the others among them as failed.
 fn verdicts_among(cluster: &Cluster, nodes: &[usize]) -> usize {
     let pairs = nodes.iter().flat_map(|viewer| nodes.iter().map(move |member| (*viewer, *member)));
-    pairs.filter(|(viewer, member)| viewer != member && state_of(cluster, *viewer, *member) == "failed").count()
+    pairs.filter(|(viewer, member)| viewer != member && cluster.state_of(*viewer, *member) == "failed").count()
 }
 
 #[test]
@@ -34,12 +25,12 @@ fn a_killed_node_is_known_to_all_within_three_seconds() {
     let times = for_seeds(200, |seed| {
         let nodes = 5 + seed as usize % 2;
         let mut cluster = Cluster::started(options(nodes), seed);
-        cluster.run_for(Duration::from_millis(1000 + seed * 37 % 2000));
+        cluster.run_for(millis(1000 + seed * 37 % 2000));
         let victim = seed as usize % nodes;
         cluster.crash(victim);
         let began_us = cluster.now_us();
-        let others: Vec<usize> = (0..nodes).filter(|node| *node != victim).collect();
-        let known = |cluster: &Cluster| others.iter().all(|node| state_of(cluster, *node, victim) == "failed");
+        let others = cluster.others(victim);
+        let known = |cluster: &Cluster| others.iter().all(|node| cluster.state_of(*node, victim) == "failed");
         assert!(cluster.run_until(seconds(4), known), "not known to all after 4 s");
         let took = Duration::from_micros(cluster.now_us() - began_us);
         cluster.run_for(seconds(2));
@@ -61,7 +52,7 @@ fn a_network_that_loses_a_twentieth_of_all_packets_makes_no_false_verdict() {
             cluster.network.conditions = NetConditions { packet_loss: 0.05, ..NetConditions::good() };
             let all: Vec<usize> = (0..nodes).collect();
             let looks = (0..minutes * 60 * 4).map(|_| {
-                cluster.run_for(Duration::from_millis(250));
+                cluster.run_for(millis(250));
                 verdicts_among(&cluster, &all)
             });
             looks.filter(|verdicts| *verdicts > 0).count()
@@ -81,20 +72,20 @@ fn a_node_that_was_stopped_for_half_a_minute_judges_nobody_and_is_back_at_once()
     let times = for_seeds(30, |seed| {
         let nodes = 5;
         let mut cluster = Cluster::started(options(nodes), seed);
-        cluster.run_for(Duration::from_millis(1000 + seed * 53));
+        cluster.run_for(millis(1000 + seed * 53));
         let sleeper = seed as usize % nodes;
-        let others: Vec<usize> = (0..nodes).filter(|node| *node != sleeper).collect();
+        let others = cluster.others(sleeper);
         cluster.pause(sleeper);
         cluster.run_for(seconds(30));
-        assert!(others.iter().all(|node| state_of(&cluster, *node, sleeper) == "failed"), "that it stopped is known");
+        assert!(others.iter().all(|node| cluster.state_of(*node, sleeper) == "failed"), "that it stopped is known");
         assert_eq!(verdicts_among(&cluster, &others), 0, "meanwhile");
         cluster.resume(sleeper);
         let (began_us, mut back) = (cluster.now_us(), None);
         let all: Vec<usize> = (0..nodes).collect();
         for _ in 0..400 {
-            cluster.run_for(Duration::from_millis(50));
+            cluster.run_for(millis(50));
             for other in &others {
-                assert_ne!(state_of(&cluster, sleeper, *other), "failed", "it judges those it slept past");
+                assert_ne!(cluster.state_of(sleeper, *other), "failed", "it judges those it slept past");
             }
             assert_eq!(verdicts_among(&cluster, &others), 0, "after it went on");
             if verdicts_among(&cluster, &all) == 0 {

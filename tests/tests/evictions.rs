@@ -1,15 +1,11 @@
 //! Replicas evict on their own: a key that one of them lacks may still be on the others.
 
-use std::time::Duration;
-
-use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::pressure::neighbour;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Commands that depend on the item, with KEY for its key.
 const DEPENDENT: [&str; 12] = [
@@ -33,48 +29,42 @@ fn ring(seed: u64) -> Cluster {
 
 /// Stores a value, and waits until all replicas that can be reached have it.
 fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) {
-    assert_eq!(cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len())), Some(Response::Stored));
-    cluster.run_for(Duration::from_millis(20));
+    cluster.set(node, key, value);
+    cluster.run_for(millis(20));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> Option<String> {
-    let answer = cluster.call(node, &format!("mg {key} v L{level}")).expect("an answer");
-    let value = MetaReply::parse(&answer).expect("no error").value?;
+    let value = cluster.meta(node, &format!("mg {key} v L{level}")).expect("an answer and no error").value?;
     Some(String::from_utf8_lossy(&value).into_owned())
-}
-
-fn evict(cluster: &Cluster, node: usize, key: &str) {
-    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-    cluster.shared(node).expect("it runs").evict(cluster.cluster_time(node), &key);
 }
 
 /// Has a node evict a new item of a key's partition, so that it cannot rule out having evicted a newer version of the key.
 fn evict_a_neighbour(cluster: &mut Cluster, node: usize, key: &str) {
     set(cluster, node, neighbour(key), "x");
-    evict(cluster, node, neighbour(key));
+    cluster.evict(node, neighbour(key));
 }
 
 /// A ring in which only one replica of "key" holds it, in an old version: its hint was dropped, and the others have evicted the
 /// new one. Returns the leader, the other replica that has evicted, and the outdated one.
 fn ring_with_an_outdated_copy(seed: u64) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, seed);
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
     set(&mut cluster, 0, "key", "old");
     let [leader, next, last] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     // With an even seed the outdated replica is the one that would take over.
     let (second, outdated) = if seed.is_multiple_of(2) { (last, next) } else { (next, last) };
     cluster.freeze(outdated);
     set(&mut cluster, leader, "key", "new");
-    evict(&cluster, leader, "key");
-    evict(&cluster, second, "key");
+    cluster.evict(leader, "key");
+    cluster.evict(second, "key");
     cluster.thaw(outdated);
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     (cluster, [leader, second, outdated])
 }
 
 fn restart(cluster: &mut Cluster, node: usize) {
     cluster.crash(node);
     cluster.start(node);
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&ALL)));
+    cluster.await_healthy(&ALL, seconds(60));
 }
 
 /// Stores twice the memory of a node in values that nobody reads.
@@ -99,17 +89,12 @@ fn ring_with_a_hot_set() -> Cluster {
     for key in (0..HOT_KEYS).cycle().take(3 * HOT_KEYS) {
         assert!(get(&mut cluster, 0, &format!("hot-{key}"), "one").is_some());
     }
-    cluster.run_for(Duration::from_millis(200));
+    cluster.run_for(millis(200));
     cluster
 }
 
 fn hot_items(cluster: &Cluster, node: usize) -> usize {
-    (0..HOT_KEYS).filter(|key| holds(cluster, node, &format!("hot-{key}"))).count()
-}
-
-fn holds(cluster: &Cluster, node: usize, key: &str) -> bool {
-    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-    cluster.shared(node).expect("it runs").held(cluster.cluster_time(node), &key).is_some_and(|(_, is_item)| is_item)
+    (0..HOT_KEYS).filter(|key| cluster.holds(node, &format!("hot-{key}"))).count()
 }
 
 fn says_absent(response: &Response) -> bool {
@@ -131,13 +116,13 @@ fn a_write_finds_what_a_majority_holds_and_what_it_does_not_find_stays_gone() {
             for (_, node) in
                 cluster.replicas_of(0, &key).into_iter().enumerate().filter(|(bit, _)| evicting >> bit & 1 == 1)
             {
-                evict(&cluster, node, &key);
+                cluster.evict(node, &key);
                 evict_a_neighbour(&mut cluster, node, &key);
             }
             let answer = cluster.call(number % 3, &command.replace("KEY", &key)).expect("an answer");
             if says_absent(&answer) {
                 assert!(evicting.count_ones() > 1, "{key}: a majority holds it, and {command} says {answer:?}");
-                cluster.run_for(Duration::from_millis(20));
+                cluster.run_for(millis(20));
                 assert_eq!(
                     ALL.map(|node| get(&mut cluster, node, &key, "one")),
                     [None, None, None],
@@ -155,11 +140,11 @@ fn a_quorum_read_finds_what_a_majority_holds_whichever_node_leads_and_coordinate
         let key = format!("key-{evicting}-{coordinator}");
         set(&mut cluster, 0, &key, "value");
         let evicting = cluster.replicas_of(0, &key)[evicting];
-        evict(&cluster, evicting, &key);
+        cluster.evict(evicting, &key);
         evict_a_neighbour(&mut cluster, evicting, &key);
         assert_eq!(get(&mut cluster, coordinator, &key, "quorum").as_deref(), Some("value"), "{key}");
-        cluster.run_for(Duration::from_millis(20));
-        assert!(coordinator != evicting || holds(&cluster, evicting, &key), "{key}: the read restores the copy");
+        cluster.run_for(millis(20));
+        assert!(coordinator != evicting || cluster.holds(evicting, &key), "{key}: the read restores the copy");
     }
 }
 
@@ -169,7 +154,7 @@ fn a_quorum_read_finds_the_last_copy_on_the_leader_through_every_node() {
     (0..30).for_each(|number| set(&mut cluster, 0, &format!("key-{number}"), "value"));
     for (number, coordinator) in (0..30).zip(ALL.into_iter().cycle()) {
         let key = format!("key-{number}");
-        cluster.replicas_of(0, &key)[1..].iter().for_each(|node| evict(&cluster, *node, &key));
+        cluster.replicas_of(0, &key)[1..].iter().for_each(|node| cluster.evict(*node, &key));
         let command = if number % 2 == 0 { format!("get {key}") } else { format!("get other {key}") };
         assert!(
             !says_absent(&cluster.call(coordinator, &command).expect("an answer")),
@@ -185,10 +170,10 @@ fn a_read_of_an_export_restores_no_evicted_copy() {
         let key = format!("key-{position}");
         set(&mut cluster, 0, &key, "value");
         let evicting = cluster.replicas_of(0, &key)[position];
-        evict(&cluster, evicting, &key);
+        cluster.evict(evicting, &key);
         assert_eq!(get(&mut cluster, evicting, &key, "quorum u").as_deref(), Some("value"), "{key}");
-        cluster.run_for(Duration::from_millis(20));
-        assert!(!holds(&cluster, evicting, &key), "{key}");
+        cluster.run_for(millis(20));
+        assert!(!cluster.holds(evicting, &key), "{key}");
     }
 }
 
@@ -220,12 +205,12 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
     let mut cluster = ring(1);
     set(&mut cluster, 0, "key", "old");
     let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
-    evict(&cluster, leader, "key");
-    evict(&cluster, second, "key");
+    cluster.evict(leader, "key");
+    cluster.evict(second, "key");
     cluster.freeze(away);
     assert_eq!(cluster.call(leader, "touch key -1"), Some(Response::NotFound));
     cluster.thaw(away);
-    cluster.run_for(Duration::from_secs(10));
+    cluster.run_for(seconds(10));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "one")), [None, None, None]);
 }
 
@@ -234,8 +219,8 @@ fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
         let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
         assert!(says_absent(&cluster.call(leader, command).expect("an answer")), "{command}");
-        cluster.run_for(Duration::from_secs(5));
-        assert!(!holds(&cluster, outdated, "key"), "{command}");
+        cluster.run_for(seconds(5));
+        assert!(!cluster.holds(outdated, "key"), "{command}");
     }
 }
 
@@ -243,8 +228,8 @@ fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
 fn a_quorum_read_removes_a_copy_that_can_never_be_proven() {
     let (mut cluster, [.., outdated]) = ring_with_an_outdated_copy(1);
     assert_eq!(get(&mut cluster, outdated, "key", "quorum"), None);
-    cluster.run_for(Duration::from_millis(20));
-    assert!(!holds(&cluster, outdated, "key"));
+    cluster.run_for(millis(20));
+    assert!(!cluster.holds(outdated, "key"));
 }
 
 #[test]
@@ -252,7 +237,7 @@ fn a_new_leader_does_not_use_an_outdated_copy() {
     for_seeds(40, |seed| {
         let (mut cluster, [leader, second, outdated]) = ring_with_an_outdated_copy(seed);
         cluster.crash(leader);
-        cluster.run_for(Duration::from_secs(5));
+        cluster.run_for(seconds(5));
         let coordinator = [second, outdated][seed as usize / 2 % 2];
         assert_eq!(get(&mut cluster, coordinator, "key", "quorum"), None);
         assert_eq!(cluster.call(coordinator, "append key 0 0 1\r\n!"), Some(Response::NotStored));
@@ -261,17 +246,17 @@ fn a_new_leader_does_not_use_an_outdated_copy() {
 
 #[test]
 fn a_new_leader_that_missed_a_key_does_not_take_it_for_never_stored() {
-    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
     let [leader, next, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     cluster.freeze(next);
     set(&mut cluster, leader, "key", "old");
-    evict(&cluster, third, "key");
+    cluster.evict(third, "key");
     cluster.freeze(leader);
     cluster.thaw(next);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     assert_eq!(cluster.call(next, "touch key -1"), Some(Response::NotFound));
     cluster.thaw(leader);
-    cluster.run_for(Duration::from_secs(10));
+    cluster.run_for(seconds(10));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "one")), [None, None, None]);
 }
 
@@ -279,7 +264,7 @@ fn a_new_leader_that_missed_a_key_does_not_take_it_for_never_stored() {
 fn recovery_does_not_make_a_second_copy_of_an_outdated_one() {
     let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
     restart(&mut cluster, leader);
-    assert!(holds(&cluster, outdated, "key") && !holds(&cluster, leader, "key"));
+    assert!(cluster.holds(outdated, "key") && !cluster.holds(leader, "key"));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
 }
 
@@ -288,10 +273,10 @@ fn recovery_keeps_what_both_sources_hold_though_they_have_evicted() {
     let mut cluster = ring(1);
     set(&mut cluster, 0, "key", "value");
     set(&mut cluster, 0, neighbour("key"), "x");
-    ALL.into_iter().for_each(|node| evict(&cluster, node, neighbour("key")));
+    ALL.into_iter().for_each(|node| cluster.evict(node, neighbour("key")));
     for node in ALL {
         restart(&mut cluster, node);
-        assert!(holds(&cluster, node, "key"), "node {node}");
+        assert!(cluster.holds(node, "key"), "node {node}");
     }
 }
 
@@ -301,30 +286,30 @@ fn a_late_write_does_not_replace_a_newer_one_that_was_evicted() {
     let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     set(&mut cluster, leader, "key", "first");
     cluster.network.slow_link(leader, second, 50_000);
-    assert_eq!(cluster.call(leader, "set key 0 0 3\r\nold"), Some(Response::Stored));
+    cluster.set(leader, "key", "old");
     cluster.network.heal();
     cluster.network.cut(leader, third);
-    assert_eq!(cluster.call(leader, "set key 0 0 3\r\nnew"), Some(Response::Stored));
-    evict(&cluster, second, "key");
-    cluster.run_for(Duration::from_millis(100));
-    assert!(!holds(&cluster, second, "key"));
+    cluster.set(leader, "key", "new");
+    cluster.evict(second, "key");
+    cluster.run_for(millis(100));
+    assert!(!cluster.holds(second, "key"));
 }
 
 #[test]
 fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
-    let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, 1);
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
     set(&mut cluster, 0, "key", "old");
     let [leader, second, away] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
     cluster.freeze(away);
     assert_eq!(cluster.call(leader, "delete key"), Some(Response::Deleted));
     for number in 0..600 {
-        assert_eq!(cluster.call(leader, &format!("set {number:0240} 0 0 1\r\nx")), Some(Response::Stored));
+        cluster.set(leader, &format!("{number:0240}"), "x");
         assert_eq!(cluster.call(leader, &format!("delete {number:0240}")), Some(Response::Deleted));
     }
     assert!([leader, second].into_iter().all(|node| cluster.stat(node, "tombstones_dropped") > Some(0)));
     cluster.thaw(away);
     cluster.crash(leader);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     assert_eq!([second, away].map(|node| get(&mut cluster, node, "key", "quorum")), [None, None]);
 }
 
@@ -332,17 +317,17 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
 fn a_delete_that_finds_nothing_reaches_a_replica_that_is_joining() {
     let mut cluster = Cluster::new(ClusterOptions { nodes: 2, expect: Some(1), ..ClusterOptions::default() }, 1);
     cluster.start(0);
-    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0])));
+    cluster.await_healthy(&[0], seconds(20));
     set(&mut cluster, 0, "key", "value");
     cluster.start(1);
     let deadline = cluster.now_us() + 20_000_000;
-    while !holds(&cluster, 1, "key") {
+    while !cluster.holds(1, "key") {
         assert!(cluster.step(deadline), "the key is not copied");
     }
     assert_eq!(cluster.replicas_of(0, "key"), [0], "the move is over");
-    evict(&cluster, 0, "key");
+    cluster.evict(0, "key");
     assert_eq!(cluster.call(0, "delete key"), Some(Response::NotFound));
-    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0, 1])));
+    cluster.await_healthy(&[0, 1], seconds(20));
     assert_eq!(get(&mut cluster, 1, "key", "quorum"), None);
 }
 
@@ -353,9 +338,9 @@ fn a_delete_at_level_one_finds_the_last_copy() {
         let key = format!("fast:{holder}-{coordinator}");
         set(&mut cluster, 0, &key, "value");
         let holder = cluster.replicas_of(0, &key)[holder];
-        ALL.into_iter().filter(|node| *node != holder).for_each(|node| evict(&cluster, node, &key));
+        ALL.into_iter().filter(|node| *node != holder).for_each(|node| cluster.evict(node, &key));
         assert_eq!(cluster.call(coordinator, &format!("delete {key}")), Some(Response::Deleted), "{key}");
-        assert!(!holds(&cluster, holder, &key), "{key}");
+        assert!(!cluster.holds(holder, &key), "{key}");
     }
 }
 
@@ -381,7 +366,7 @@ fn a_hot_set_that_is_read_through_one_node_survives_that_node() {
     }
     assert!(cluster.stat(1, "evictions") > Some(900));
     cluster.crash(0);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     let found = hits(&mut cluster, 1);
     println!("hot set: {found} of {HOT_KEYS} are hits on the next node");
     assert!(found * 100 >= HOT_KEYS * 95);
@@ -399,15 +384,15 @@ fn a_recovered_item_arrives_with_its_popularity() {
 fn a_replayed_item_arrives_with_its_popularity() {
     let mut cluster = ring(1);
     cluster.freeze(2);
-    cluster.run_for(Duration::from_secs(3));
+    cluster.run_for(seconds(3));
     set(&mut cluster, 0, "missed", "value");
     (0..20).for_each(|key| set(&mut cluster, 0, &format!("later-{key}"), &"y".repeat(8100)));
     (0..3).for_each(|_| assert!(get(&mut cluster, 0, "missed", "one").is_some()));
-    cluster.run_for(Duration::from_millis(200));
+    cluster.run_for(millis(200));
     cluster.thaw(2);
-    assert!(cluster.run_until(Duration::from_secs(10), |cluster| holds(cluster, 2, "missed")));
+    assert!(cluster.run_until(seconds(10), |cluster| cluster.holds(2, "missed")));
     stream_cold_values(&mut cluster, 2);
-    assert!(holds(&cluster, 2, "missed"));
+    assert!(cluster.holds(2, "missed"));
 }
 
 #[test]
@@ -419,9 +404,9 @@ fn an_append_does_not_undo_a_set_that_the_leader_evicts_while_it_is_in_flight() 
             set(&mut cluster, 0, &key, "old");
             let leader = cluster.replicas_of(0, &key)[0];
             assert!(cluster.request_line(leader, 2 * round, &format!("set {key} 0 0 3\r\nnew")));
-            evict(&cluster, leader, &key);
+            cluster.evict(leader, &key);
             assert!(cluster.request_line(leader, 2 * round + 1, &format!("append {key} 0 0 1\r\n!")));
-            cluster.run_for(Duration::from_millis(50));
+            cluster.run_for(millis(50));
             assert_eq!(cluster.take_answers_to(2 * round..2 * round + 2).len(), 2);
             let value = get(&mut cluster, leader, &key, "quorum");
             assert!(value.as_ref().is_none_or(|value| value.starts_with("new")), "{key}: {value:?}");

@@ -1,22 +1,11 @@
 //! What is flushed stays flushed: on nodes that were dead, cut off, paused or not there yet when it happened.
 
-use std::time::Duration;
-
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::share_of;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-const ALL: [usize; 3] = [0, 1, 2];
-
 const KEYS: usize = 40;
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-/// A normal run uses a fifth of the seeds, and all if `SIM_SEEDS` is set to any number.
-fn seeds(count: u64) -> std::ops::Range<u64> {
-    0..if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(5) }
-}
 
 fn others(node: usize) -> [usize; 2] {
     [(node + 1) % 3, (node + 2) % 3]
@@ -24,18 +13,13 @@ fn others(node: usize) -> [usize; 2] {
 
 fn write_keys(cluster: &mut Cluster, nodes: &[usize], prefix: &str) {
     for key in 0..KEYS {
-        let line = format!("set {prefix}-{key} 0 0 1\r\nv");
-        assert_eq!(cluster.call(nodes[key % nodes.len()], &line), Some(Response::Stored), "{prefix}-{key}");
+        cluster.set(nodes[key % nodes.len()], &format!("{prefix}-{key}"), "v");
     }
 }
 
 /// How many of the keys a node answers with a value; what it cannot answer is none.
 fn found(cluster: &mut Cluster, node: usize, prefix: &str) -> usize {
-    let is_found = |cluster: &mut Cluster, key: usize| {
-        let answer = cluster.call(node, &format!("get {prefix}-{key}"));
-        matches!(answer, Some(Response::Values { values, .. }) if !values.is_empty())
-    };
-    (0..KEYS).filter(|key| is_found(cluster, *key)).count()
+    (0..KEYS).filter(|key| cluster.finds(node, &format!("{prefix}-{key}"))).count()
 }
 
 /// Checks that flushed items are absent through every node, however often they are read, and that later ones are
@@ -45,17 +29,13 @@ fn assert_flushed(cluster: &mut Cluster, nodes: &[usize], after: &str) {
         for node in nodes {
             assert_eq!(found(cluster, *node, "old"), 0, "round {round}: flushed items are back through node {node}");
         }
-        cluster.run_for(Duration::from_millis(400));
+        cluster.run_for(millis(400));
     }
     if !after.is_empty() {
         for node in nodes {
             assert_eq!(found(cluster, *node, after), KEYS, "what was written after the flush, through node {node}");
         }
     }
-}
-
-fn make_whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(nodes)), "not whole again");
 }
 
 /// When the node has heard of a flush up to the same stamp as another.
@@ -66,26 +46,21 @@ fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
     }
 }
 
-fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    let Some(Response::Stats(lines)) = cluster.call(node, "stats") else { panic!("no stats") };
-    lines.iter().find(|(known, _)| known == name).and_then(|(_, value)| value.parse().ok()).expect("a count")
-}
-
 #[test]
 fn a_flush_reaches_a_dead_node_when_it_returns() {
-    for seed in seeds(20) {
+    for seed in 0..share_of(20, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         let victim = (seed % 3) as usize;
         let alive = others(victim);
         cluster.crash(victim);
-        cluster.run_for(Duration::from_millis(seed * 613 % 9000));
+        cluster.run_for(millis(seed * 613 % 9000));
         assert_eq!(cluster.call(alive[0], "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &alive, "new");
         cluster.start(victim);
         // While it recovers, too.
         assert_flushed(&mut cluster, &alive, "");
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert!(agree(&cluster, victim, alive[0]));
         assert_flushed(&mut cluster, &ALL, "new");
         // The nodes that got the flush from the client go down. The others learn of it only from each other.
@@ -97,16 +72,16 @@ fn a_flush_reaches_a_dead_node_when_it_returns() {
 
 #[test]
 fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         let lonely = (seed % 3) as usize;
         let alive = others(lonely);
         cluster.network.split(&[lonely], &alive);
-        cluster.run_for(Duration::from_millis(600 + seed * 977 % 9000));
+        cluster.run_for(millis(600 + seed * 977 % 9000));
         assert_eq!(cluster.call(alive[1], "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &alive, "new");
-        cluster.run_for(Duration::from_millis(seed * 331 % 2000));
+        cluster.run_for(millis(seed * 331 % 2000));
         cluster.network.heal();
         // At once, before any peer has had time to notify it.
         for step in 0..60 {
@@ -117,7 +92,7 @@ fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
                 answer => panic!("{answer:?}"),
             }
         }
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert!(agree(&cluster, lonely, alive[0]));
         assert_flushed(&mut cluster, &ALL, "new");
     }
@@ -125,12 +100,12 @@ fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
 
 #[test]
 fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
         // Led by the node that will not hear of the flush, for it writes first.
         for key in 0..KEYS {
-            assert_eq!(cluster.call(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
+            cluster.set(lonely, &format!("count-{key}"), "5");
         }
         cluster.network.split(&[lonely], &others(lonely));
         cluster.run_for(seconds(1));
@@ -147,18 +122,18 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
 
 #[test]
 fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset() {
-    for seed in seeds(30) {
+    for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
         let sender = others(lonely)[0];
         for key in 0..KEYS {
-            assert_eq!(cluster.call(lonely, &format!("set count-{key} 0 0 1\r\n5")), Some(Response::Stored));
+            cluster.set(lonely, &format!("count-{key}"), "5");
         }
         // What the sender sends it is refused, not only lost, but its flush state is in sync with the third node.
         cluster.network.split(&[sender], &[lonely]);
         assert!(cluster.request_line(sender, 0, "flush_all"));
         let answers = loop {
-            cluster.run_for(Duration::from_millis(2));
+            cluster.run_for(millis(2));
             cluster.reset_links(sender, lonely);
             match cluster.take_answers() {
                 answers if answers.is_empty() => {}
@@ -177,7 +152,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
 
 #[test]
 fn a_flush_spreads_from_node_to_node_without_any_client() {
-    for seed in seeds(15) {
+    for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         let (sender, missed) = ((seed % 3) as usize, (seed as usize + 1) % 3);
@@ -195,22 +170,22 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
 
 #[test]
 fn a_flush_reaches_a_node_that_joins_later() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let options = ClusterOptions { nodes: 4, ..ClusterOptions::default() };
         let mut cluster = Cluster::new(options, seed);
-        ALL.iter().for_each(|node| cluster.start(*node));
-        make_whole(&mut cluster, &ALL);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         write_keys(&mut cluster, &ALL, "old");
         if seed.is_multiple_of(2) {
             cluster.start(3);
-            cluster.run_for(Duration::from_millis(seed * 211 % 1500));
+            cluster.run_for(millis(seed * 211 % 1500));
         }
         assert_eq!(cluster.call(0, "flush_all"), Some(Response::Ok));
         write_keys(&mut cluster, &ALL, "new");
         if seed % 2 == 1 {
             cluster.start(3);
         }
-        make_whole(&mut cluster, &[0, 1, 2, 3]);
+        cluster.await_healthy(&[0, 1, 2, 3], seconds(90));
         assert!(agree(&cluster, 3, 0));
         assert_flushed(&mut cluster, &[0, 1, 2, 3], "new");
     }
@@ -218,7 +193,7 @@ fn a_flush_reaches_a_node_that_joins_later() {
 
 #[test]
 fn hints_from_before_a_flush_bring_nothing_back() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
         cluster.network.split(&[lonely], &others(lonely));
@@ -228,7 +203,7 @@ fn hints_from_before_a_flush_bring_nothing_back() {
         cluster.run_for(seconds(8));
         assert_eq!(cluster.call(others(lonely)[0], "flush_all"), Some(Response::Ok));
         cluster.network.heal();
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         cluster.run_for(seconds(10));
         assert_flushed(&mut cluster, &ALL, "");
     }
@@ -236,7 +211,7 @@ fn hints_from_before_a_flush_bring_nothing_back() {
 
 #[test]
 fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when_it_was_due() {
-    for seed in seeds(24) {
+    for seed in 0..share_of(24, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let away = (seed % 3) as usize;
         let (cut, down_when_requested) = (seed.is_multiple_of(2), (seed / 2).is_multiple_of(2));
@@ -256,7 +231,7 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when
         assert_eq!(cluster.call(others(away)[0], "flush_all 20"), Some(Response::Ok));
         if down_when_requested {
             come_back(&mut cluster);
-            make_whole(&mut cluster, &ALL);
+            cluster.await_healthy(&ALL, seconds(90));
             assert_eq!(found(&mut cluster, others(away)[1], "old"), KEYS, "flushed before its time");
         } else {
             leave(&mut cluster);
@@ -267,14 +242,14 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when
             come_back(&mut cluster);
         }
         assert_flushed(&mut cluster, &others(away), "");
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert_flushed(&mut cluster, &ALL, "new");
     }
 }
 
 #[test]
 fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let away = (seed % 3) as usize;
         assert_eq!(cluster.call(0, "flush_all 30"), Some(Response::Ok));
@@ -286,7 +261,7 @@ fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
         cluster.run_for(seconds(6));
         write_keys(&mut cluster, &others(away), "new");
         cluster.network.heal();
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         cluster.run_for(seconds(40));
         for node in ALL {
             assert_eq!(found(&mut cluster, node, "new"), KEYS, "the flush that was replaced has happened");
@@ -296,12 +271,11 @@ fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
 
 #[test]
 fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_later() {
-    for seed in seeds(10) {
-        let mut cluster =
-            Cluster::started(ClusterOptions { nodes: 5, expect: Some(5), ..ClusterOptions::default() }, seed);
+    for seed in 0..share_of(10, 5) {
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);
         write_keys(&mut cluster, &[0, 1, 2, 3, 4], "old");
         cluster.network.split(&[0, 1], &[2, 3, 4]);
-        cluster.run_for(Duration::from_millis(600 + seed * 1999 % 8000));
+        cluster.run_for(millis(600 + seed * 1999 % 8000));
         let refused = |answer: Option<Response>, start: &str| match answer {
             Some(Response::ServerError(text) | Response::Unmet(text)) => assert!(text.starts_with(start), "{text}"),
             answer => panic!("{answer:?}"),
@@ -311,7 +285,7 @@ fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_late
         assert!(flushed_nothing > 0, "a minority has flushed");
         refused(cluster.call(3, "flush_all"), "flushed on 3 of 5 nodes");
         cluster.network.heal();
-        make_whole(&mut cluster, &[0, 1, 2, 3, 4]);
+        cluster.await_healthy(&[0, 1, 2, 3, 4], seconds(90));
         cluster.run_for(seconds(1));
         assert_flushed(&mut cluster, &[0, 1, 2, 3, 4], "");
         assert_eq!(cluster.call(1, "flush_all"), Some(Response::Ok));
@@ -320,7 +294,7 @@ fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_late
 
 #[test]
 fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         assert_eq!(cluster.call((seed % 3) as usize, "flush_over 120"), Some(Response::Ok));
@@ -329,32 +303,27 @@ fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
         assert_eq!(cluster.call((seed as usize + 1) % 3, "flush_over 10"), Some(refusal));
         let (mut left, began) = (KEYS, cluster.now_us());
         for victim in ALL {
-            cluster.crash(victim);
-            cluster.run_for(seconds(8));
-            cluster.start(victim);
-            make_whole(&mut cluster, &ALL);
+            cluster.restart_after(victim, seconds(8));
+            cluster.await_healthy(&ALL, seconds(90));
             cluster.run_for(seconds(5));
             for node in ALL {
                 let now = found(&mut cluster, node, "old");
                 assert!(now <= left, "flushed items are back: {left}, then {now} through node {node}");
                 left = now;
-                let done = stat(&mut cluster, node, "flush_over_partitions");
+                let done = cluster.count(node, "flush_over_partitions");
                 let due = 16_384 * (cluster.now_us() - began) / 120_000_000;
                 assert!(
                     done.abs_diff(due) < 200,
                     "{done} partitions of {due} after {} s",
                     (cluster.now_us() - began) / 1_000_000
                 );
-                assert_eq!(stat(&mut cluster, node, "flush_over_left"), 16_384 - done);
+                assert_eq!(cluster.count(node, "flush_over_left"), 16_384 - done);
             }
             assert!(left > 0 && left < KEYS, "{left} are left");
         }
         cluster.run_for(seconds(120));
         assert_flushed(&mut cluster, &ALL, "new");
-        assert_eq!(
-            (stat(&mut cluster, 0, "flush_over_partitions"), stat(&mut cluster, 0, "flush_over_left")),
-            (16_384, 0)
-        );
+        assert_eq!((cluster.count(0, "flush_over_partitions"), cluster.count(0, "flush_over_left")), (16_384, 0));
         assert_eq!(cluster.call(1, "flush_over 10"), Some(Response::Ok), "the next one may begin");
     }
 }
@@ -362,7 +331,7 @@ fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn flush_all_replaces_a_paced_flush() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         assert_eq!(cluster.call(0, "flush_over 600"), Some(Response::Ok));
@@ -371,10 +340,10 @@ fn flush_all_replaces_a_paced_flush() {
         cluster.network.split(&[away], &others(away));
         cluster.run_for(seconds(1));
         assert_eq!(cluster.call(others(away)[0], "flush_all"), Some(Response::Ok));
-        assert_eq!(stat(&mut cluster, others(away)[0], "flush_over_left"), 0);
+        assert_eq!(cluster.count(others(away)[0], "flush_over_left"), 0);
         write_keys(&mut cluster, &others(away), "new");
         cluster.network.heal();
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert_flushed(&mut cluster, &ALL, "new");
         cluster.run_for(seconds(600));
         assert_flushed(&mut cluster, &ALL, "new");
@@ -383,12 +352,12 @@ fn flush_all_replaces_a_paced_flush() {
 
 #[test]
 fn a_paced_flush_needs_a_majority_and_goes_on_where_it_was_not_heard_of() {
-    for seed in seeds(10) {
+    for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, &ALL, "old");
         let lonely = (seed % 3) as usize;
         cluster.network.split(&[lonely], &others(lonely));
-        cluster.run_for(Duration::from_millis(600 + seed * 977 % 9000));
+        cluster.run_for(millis(600 + seed * 977 % 9000));
         let refusal = Response::Unmet("quorum not reached (1 of 2)".to_owned());
         assert_eq!(cluster.call(lonely, "flush_over 10"), Some(refusal));
         assert_eq!(cluster.call(others(lonely)[0], "flush_over 20"), Some(Response::Ok));
@@ -397,7 +366,7 @@ fn a_paced_flush_needs_a_majority_and_goes_on_where_it_was_not_heard_of() {
         assert!(before > 0 && before < KEYS, "{before} are left");
         cluster.network.heal();
         assert!(found(&mut cluster, lonely, "old") <= before, "the node that was cut off knows more than the others");
-        make_whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         cluster.run_for(seconds(20));
         assert_flushed(&mut cluster, &ALL, "");
     }

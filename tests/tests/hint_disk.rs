@@ -1,20 +1,13 @@
 //! Hints that survive a restart of the node that keeps them.
 
-use std::time::Duration;
-
 use memring_protocol::text::Response;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: usize = 60;
 
-const ALL: [usize; 3] = [0, 1, 2];
-
 /// Memory for a dozen hints.
 const FEW_BYTES: usize = 2_000;
-
-fn seconds(seconds: u64) -> Duration {
-    Duration::from_secs(seconds)
-}
 
 /// Three nodes with disks. No comparing helps: what a replica has missed, hints bring it, or nobody does in time.
 fn with_disks(hint_memory_bytes: usize, seed: u64) -> Cluster {
@@ -24,24 +17,18 @@ fn with_disks(hint_memory_bytes: usize, seed: u64) -> Cluster {
 
 /// Writes all keys while `away` is cut off: the two others owe it everything.
 fn write_without(cluster: &mut Cluster, away: usize) {
-    let others: Vec<usize> = ALL.into_iter().filter(|node| *node != away).collect();
-    cluster.network.split(&[away], &others);
+    let others = cluster.isolate(away);
     cluster.run_for(seconds(1));
     for key in 0..KEYS {
-        let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-        assert_eq!(cluster.call(others[key % 2], &line), Some(Response::Stored), "key {key}");
+        cluster.set(others[key % 2], &format!("key-{key}"), &format!("{key:03}"));
     }
     cluster.run_for(seconds(2));
-}
-
-fn sum(cluster: &mut Cluster, nodes: &[usize], name: &str) -> u64 {
-    nodes.iter().map(|node| cluster.stat(*node, name).expect("it answers")).sum()
 }
 
 /// As an operator restarts a node.
 fn stop(cluster: &mut Cluster, node: usize) {
     cluster.stop(node);
-    cluster.run_for(Duration::from_millis(50));
+    cluster.run_for(millis(50));
     cluster.shut_down(node);
 }
 
@@ -54,20 +41,16 @@ fn what_memory_has_no_space_for_is_replayed_from_disk() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
         let away = (seed % 3) as usize;
-        let others: Vec<usize> = ALL.into_iter().filter(|node| *node != away).collect();
+        let others = cluster.others(away);
         write_without(&mut cluster, away);
-        assert!(sum(&mut cluster, &others, "hints_on_disk") >= KEYS as u64 / 2);
-        assert_eq!(sum(&mut cluster, &others, "hints_dropped"), 0);
+        assert!(cluster.sum(&others, "hints_on_disk") >= KEYS as u64 / 2);
+        assert_eq!(cluster.sum(&others, "hints_dropped"), 0);
         cluster.network.heal();
         cluster.run_for(seconds(15));
-        let items = ALL.map(|node| cluster.stat(node, "curr_items").expect("it answers"));
+        let items = ALL.map(|node| cluster.count(node, "curr_items"));
         assert_eq!(items, [KEYS as u64; 3]);
-        assert_eq!(
-            (sum(&mut cluster, &ALL, "hints_replayed"), sum(&mut cluster, &ALL, "repairs_sent")),
-            (KEYS as u64, 0)
-        );
-        let left =
-            ["hints", "hint_bytes", "hints_on_disk", "hint_disk_bytes"].map(|name| sum(&mut cluster, &ALL, name));
+        assert_eq!((cluster.sum(&ALL, "hints_replayed"), cluster.sum(&ALL, "repairs_sent")), (KEYS as u64, 0));
+        let left = ["hints", "hint_bytes", "hints_on_disk", "hint_disk_bytes"].map(|name| cluster.sum(&ALL, name));
         assert_eq!(left, [0; 4]);
         assert!(cluster.disks.iter().flatten().all(|disk| disk.bytes() == 0));
     });
@@ -86,13 +69,13 @@ fn restart_of_a_holder(seed: u64, end: impl Fn(&mut Cluster, usize)) -> (u64, u6
     cluster.start(holder);
     cluster.run_for(seconds(3));
     cluster.network.heal();
-    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+    cluster.await_healthy(&ALL, seconds(60));
     cluster.run_for(seconds(5));
     assert_eq!(cluster.differing(&ALL), 0, "seed {seed}: copies differ");
-    let items = ALL.map(|node| cluster.stat(node, "curr_items").expect("it answers"));
+    let items = ALL.map(|node| cluster.count(node, "curr_items"));
     assert_eq!(items, [KEYS as u64; 3]);
-    assert_eq!(sum(&mut cluster, &ALL, "hints_on_disk"), 0);
-    (owed, cluster.stat(holder, "hints_replayed").expect("it answers"))
+    assert_eq!(cluster.sum(&ALL, "hints_on_disk"), 0);
+    (owed, cluster.count(holder, "hints_replayed"))
 }
 
 #[test]
@@ -141,7 +124,7 @@ fn a_disk_that_fails_costs_hints_and_no_write() {
         let away = (seed % 3) as usize;
         cluster.disks.iter_mut().flatten().for_each(|disk| disk.fails = true);
         write_without(&mut cluster, away);
-        assert!(sum(&mut cluster, &ALL, "hints_dropped") > 0);
+        assert!(cluster.sum(&ALL, "hints_dropped") > 0);
         cluster.network.heal();
         cluster.run_for(seconds(15));
         assert_eq!(cluster.differing(&ALL), 0, "seed {seed}: copies differ");
@@ -155,7 +138,7 @@ fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
         let [first, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
-        assert_eq!(cluster.call(first, "set key 0 0 3\r\nold"), Some(Response::Stored));
+        cluster.set(first, "key", "old");
         cluster.run_for(seconds(1));
         cluster.network.split(&[first], &[second, third]);
         let lost = cluster.call(first, "set key 0 0 3\r\nnew");
@@ -164,13 +147,11 @@ fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
         stop(&mut cluster, first);
         cluster.network.heal();
         cluster.start(first);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+        cluster.await_healthy(&ALL, seconds(60));
         cluster.run_for(seconds(5));
-        assert_eq!(sum(&mut cluster, &ALL, "hints_on_disk"), 0, "seed {seed}: not delivered");
+        assert_eq!(cluster.sum(&ALL, "hints_on_disk"), 0, "seed {seed}: not delivered");
         for node in ALL {
-            let Some(Response::Values { values, .. }) = cluster.call(node, "get key") else { panic!("no answer") };
-            let held: Vec<&[u8]> = values.iter().map(|(_, item)| &item.value[..]).collect();
-            assert_eq!(held, [b"old"], "seed {seed}: node {node}");
+            assert_eq!(cluster.get(node, "key").as_deref(), Some("old"), "seed {seed}: node {node}");
         }
     });
 }

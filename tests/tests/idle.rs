@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
 fn options(nodes: usize) -> ClusterOptions {
-    ClusterOptions { nodes, expect: Some(nodes), workers: 1, ..ClusterOptions::default() }
+    ClusterOptions { workers: 1, ..ClusterOptions::ring_of(nodes) }
 }
 
 /// Frames and packets that nodes have sent to each other so far.
@@ -41,17 +38,15 @@ fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
         let nodes = 3 + seed as usize % 4;
         let mut cluster = Cluster::started(options(nodes), seed);
         for key in 0..nodes {
-            assert_eq!(cluster.call(key, &format!("set k{key} 0 0 1\r\n1")), Some(Response::Stored));
+            cluster.set(key, &format!("k{key}"), "1");
         }
         for round in 0..3 {
-            cluster.run_for(Duration::from_millis(7_000 + seed * 131));
+            cluster.run_for(millis(7_000 + seed * 131));
             let (key, coordinator) = (seed as usize % nodes, (seed as usize + round) % nodes);
-            let began_us = cluster.now_us();
-            let answer = cluster.call(coordinator, &format!("incr k{key} 1"));
-            let took_us = cluster.now_us() - began_us;
+            let (answer, took) = cluster.timed(coordinator, &format!("incr k{key} 1"));
             assert!(matches!(answer, Some(Response::Number(_))), "{answer:?}");
             // There and back to the leader, from it to the replicas for what they know of flushes, and with the write.
-            assert!(took_us <= 6 * 800, "seed {seed}, round {round}: {took_us} us");
+            assert!(took.as_micros() <= 6 * 800, "seed {seed}, round {round}: {took:?}");
         }
     });
 }
@@ -61,13 +56,13 @@ fn an_idle_node_that_falls_silent_is_avoided_as_soon_as_it_is_queried() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(options(5), seed);
         let replicas = cluster.replicas_of(0, "k");
-        assert_eq!(cluster.call(replicas[0], "set k 0 0 1\r\n1"), Some(Response::Stored));
-        cluster.run_for(Duration::from_millis(9_000 + seed * 77));
+        cluster.set(replicas[0], "k", "1");
+        cluster.run_for(millis(9_000 + seed * 77));
         cluster.pause(replicas[0]);
         let began_us = cluster.now_us();
-        assert_eq!(cluster.call(replicas[1], "set k 0 0 1\r\n2"), Some(Response::Stored));
+        cluster.set(replicas[1], "k", "2");
         let took = Duration::from_micros(cluster.now_us() - began_us);
-        assert!(took <= Duration::from_millis(600), "seed {seed}: {took:?}");
+        assert!(took <= millis(600), "seed {seed}: {took:?}");
     });
 }
 
@@ -77,7 +72,7 @@ fn a_hundred_nodes_agree_and_all_know_of_a_killed_one_within_three_seconds() {
     let times = for_seeds(50, |seed| {
         let mut cluster = Cluster::started(options(100), seed);
         let agreed = Duration::from_micros(cluster.now_us());
-        cluster.run_for(Duration::from_millis(5_000 + seed * 37));
+        cluster.run_for(millis(5_000 + seed * 37));
         let victim = seed as usize % 100;
         cluster.crash(victim);
         let began_us = cluster.now_us();
@@ -86,7 +81,7 @@ fn a_hundred_nodes_agree_and_all_know_of_a_killed_one_within_three_seconds() {
             let view = cluster.view(node).expect("it runs");
             view.members.iter().all(|member| (member.state == "failed") == (member.name == name))
         };
-        let others: Vec<usize> = (0..100).filter(|node| *node != victim).collect();
+        let others = cluster.others(victim);
         assert!(cluster.run_until(seconds(3), |cluster| others.iter().all(|node| knows(cluster, *node))));
         (agreed, Duration::from_micros(cluster.now_us() - began_us))
     });

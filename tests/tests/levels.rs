@@ -1,13 +1,10 @@
 //! Levels as clients meet them: which are refused, which are unmet, who counts it, and where they are shown.
 
-use std::time::Duration;
-
 use memring_engine::state::{Namespace, Settings, UnmetPolicy};
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const TOO_HIGH: &str = "CLIENT_ERROR level above the number of replicas";
 
@@ -24,10 +21,6 @@ fn request(cluster: &mut Cluster, node: usize, line: &str) -> String {
     text(cluster.call(node, line))
 }
 
-fn count(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    stat(cluster, node, "stats", name).parse().expect("a number")
-}
-
 fn stat(cluster: &mut Cluster, node: usize, command: &str, name: &str) -> String {
     let Some(Response::Stats(lines)) = cluster.call(node, command) else { panic!("no stats") };
     lines.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()).unwrap_or_else(|| panic!("no {name}"))
@@ -37,7 +30,7 @@ fn stat(cluster: &mut Cluster, node: usize, command: &str, name: &str) -> String
 fn with_one_dead(adjust: fn(&mut Settings), seed: u64) -> Cluster {
     let mut cluster = Cluster::started(ClusterOptions { adjust, ..ClusterOptions::default() }, seed);
     cluster.crash(2);
-    cluster.run_for(Duration::from_secs(8));
+    cluster.run_for(seconds(8));
     cluster
 }
 
@@ -84,7 +77,7 @@ fn a_level_above_the_copies_there_can_be_is_a_client_error_and_does_nothing() {
             }
         }
         for node in ALL {
-            assert_eq!((count(&mut cluster, node, "reads_unmet"), count(&mut cluster, node, "writes_unmet")), (0, 0));
+            assert_eq!((cluster.count(node, "reads_unmet"), cluster.count(node, "writes_unmet")), (0, 0));
         }
     }
 }
@@ -114,7 +107,7 @@ fn a_level_above_the_live_copies_is_a_server_error_for_writes_and_a_miss_or_an_e
         }
         // Alone, a node has no quorum either.
         cluster.crash(1);
-        cluster.run_for(Duration::from_secs(2));
+        cluster.run_for(seconds(2));
         assert_eq!(request(&mut cluster, 0, "get key"), unmet_get);
         assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nw"), "SERVER_ERROR quorum not reached (0 of 2)");
         assert_eq!(request(&mut cluster, 0, "mg key v Lone"), "VA 1|v");
@@ -125,7 +118,7 @@ fn a_level_above_the_live_copies_is_a_server_error_for_writes_and_a_miss_or_an_e
 fn a_ring_with_fewer_nodes_than_copies_cannot_meet_a_number_above_them() {
     let mut cluster = Cluster::new(ClusterOptions { expect: Some(1), ..ClusterOptions::default() }, 3);
     cluster.start(0);
-    assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.is_healthy(&[0])), "no ring of one");
+    cluster.await_healthy(&[0], seconds(20));
     for (line, answer) in [
         ("ms key 1 L2\r\nv", "SERVER_ERROR quorum not reached (0 of 2)"),
         ("mg key v L2", "SERVER_ERROR quorum not reached"),
@@ -172,7 +165,7 @@ fn a_request_comes_before_its_keys_namespace_and_that_before_the_node() {
 fn every_command_whose_level_is_unmet_is_counted_once() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 2);
     cluster.network.split(&[0], &[1, 2]);
-    cluster.run_for(Duration::from_secs(10));
+    cluster.run_for(seconds(10));
     for (line, reads, writes) in [
         ("get key", 1, 0),
         ("get a b c", 3, 0),
@@ -197,11 +190,11 @@ fn every_command_whose_level_is_unmet_is_counted_once() {
         ("get fast:key", 0, 0),
         ("set fast:key 0 0 1\r\nv", 0, 0),
     ] {
-        let before = (count(&mut cluster, 0, "reads_unmet"), count(&mut cluster, 0, "writes_unmet"));
+        let before = (cluster.count(0, "reads_unmet"), cluster.count(0, "writes_unmet"));
         let answer = request(&mut cluster, 0, line);
         let unmet = answer.starts_with("SERVER_ERROR quorum not reached");
         assert_eq!(unmet, reads + writes > 0, "{line:?}: {answer}");
-        let after = (count(&mut cluster, 0, "reads_unmet"), count(&mut cluster, 0, "writes_unmet"));
+        let after = (cluster.count(0, "reads_unmet"), cluster.count(0, "writes_unmet"));
         assert_eq!(after, (before.0 + reads, before.1 + writes), "{line:?}");
     }
 }
@@ -236,20 +229,20 @@ fn hints_count_for_sets_and_deletes_where_that_is_configured() {
     let adjust = |settings: &mut Settings| settings.sloppy = true;
     let mut cluster = Cluster::started(ClusterOptions { adjust, ..ClusterOptions::default() }, 7);
     assert_eq!(request(&mut cluster, 1, "set old 0 0 1\r\no"), "STORED");
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     cluster.network.split(&[0], &[1, 2]);
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
     assert_eq!(request(&mut cluster, 0, "ms all 1 Lall\r\nv"), "HD");
     assert_eq!(request(&mut cluster, 0, "delete old"), "DELETED");
-    assert!(count(&mut cluster, 0, "hints") >= 6, "two for each");
+    assert!(cluster.count(0, "hints") >= 6, "two for each");
     for line in ["incr old 1", "add new 0 0 1\r\nv", "touch key 0"] {
         let answer = request(&mut cluster, 0, line);
         assert!(answer.starts_with("SERVER_ERROR"), "{line:?}: {answer}");
     }
     assert_eq!(request(&mut cluster, 0, "get key"), "SERVER_ERROR quorum not reached", "reads are not sloppy");
     cluster.network.heal();
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     for node in 0..3 {
         assert_eq!(
             request(&mut cluster, node, "get key all old"),
@@ -261,12 +254,12 @@ fn hints_count_for_sets_and_deletes_where_that_is_configured() {
 
 #[test]
 fn with_two_copies_the_default_is_one() {
-    let options = ClusterOptions { nodes: 2, replicas: 2, expect: Some(2), ..ClusterOptions::default() };
+    let options = ClusterOptions { replicas: 2, ..ClusterOptions::ring_of(2) };
     let mut cluster = Cluster::started(options, 4);
     assert_eq!(stat(&mut cluster, 0, "stats settings", "read_level"), "one");
     assert_eq!(stat(&mut cluster, 0, "stats settings", "write_level"), "one");
     cluster.crash(1);
-    cluster.run_for(Duration::from_secs(8));
+    cluster.run_for(seconds(8));
     assert_eq!(request(&mut cluster, 0, "set key 0 0 1\r\nv"), "STORED");
     assert_eq!(request(&mut cluster, 0, "get key"), "VALUE key 0 1|v|END");
 }
@@ -275,9 +268,9 @@ fn with_two_copies_the_default_is_one() {
 fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 6);
     assert_eq!(request(&mut cluster, 0, "set fast:key 0 0 1\r\n1"), "STORED");
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     cluster.network.split(&[0], &[1, 2]);
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     for line in [
         "add fast:new 0 0 1\r\nv",
         "replace fast:key 0 0 1\r\nv",
@@ -356,9 +349,9 @@ fn sets_go_on_while_a_node_dies_and_no_increment_is_done_twice() {
             }
             assert!(cluster.request_line(node, operation, "incr count 1"));
             assert!(cluster.request_line(node, 100 + operation, &format!("set key-{operation} 0 0 1\r\nv")));
-            cluster.run_for(Duration::from_millis(seed % 4));
+            cluster.run_for(millis(seed % 4));
         }
-        cluster.run_for(Duration::from_secs(6));
+        cluster.run_for(seconds(6));
         let (mut counted, mut in_doubt) = (0, 0);
         for answer in cluster.take_answers() {
             match answer.response {
@@ -392,7 +385,7 @@ fn what_is_evicted_is_a_miss_and_never_an_older_value() {
     for number in 0..900 {
         assert_eq!(request(&mut cluster, number % 3, &format!("set big-{number} 0 0 9000\r\n{value}")), "STORED");
     }
-    assert!(ALL.iter().all(|node| count(&mut cluster, *node, "evictions") > 0), "nothing was evicted");
+    assert!(ALL.iter().all(|node| cluster.count(*node, "evictions") > 0), "nothing was evicted");
     let mut missing = 0;
     for number in 0..100 {
         for node in ALL {

@@ -1,16 +1,9 @@
 //! `config get cluster`: the list of nodes that clients follow, and its version.
 
-use std::time::Duration;
-
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
+use memring_tests::sim::steps::{ALL, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
 
 /// Returns the version and the list that a node reports.
 fn node_list(cluster: &mut Cluster, node: usize) -> (u32, String) {
@@ -29,10 +22,6 @@ fn common_node_list(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
         assert_eq!(node_list(cluster, *node), first, "node {node}");
     }
     first
-}
-
-fn whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(nodes)), "no whole ring of {nodes:?}");
 }
 
 #[test]
@@ -54,13 +43,13 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
         // It is back, elsewhere.
         cluster.subnets[3] = 7;
         cluster.start(3);
-        whole(&mut cluster, &all);
+        cluster.await_healthy(&all, seconds(60));
         rises(&mut cluster, &all, 4);
         // Another one returns with another address before any client queries: no member has joined or left.
         cluster.crash(1);
         cluster.subnets[1] = 8;
         cluster.start(1);
-        whole(&mut cluster, &all);
+        cluster.await_healthy(&all, seconds(60));
         rises(&mut cluster, &all, 4);
         // One leaves for good.
         cluster.drain(2);
@@ -83,13 +72,13 @@ fn a_ring_that_is_founded_anew_reports_a_higher_version() {
             cluster.run_for(seconds(8));
             assert!(common_node_list(&mut cluster, &[0, 1]).0 > before.0);
             cluster.start(2);
-            whole(&mut cluster, &ALL);
+            cluster.await_healthy(&ALL, seconds(60));
             before = common_node_list(&mut cluster, &ALL);
         }
         ALL.iter().for_each(|node| cluster.crash(*node));
         cluster.run_for(seconds(1));
-        ALL.iter().for_each(|node| cluster.start(*node));
-        whole(&mut cluster, &ALL);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(60));
         let after = common_node_list(&mut cluster, &ALL);
         assert!(after.0 > before.0 && after.1 == before.1, "{after:?} after {before:?}");
     });

@@ -3,12 +3,12 @@
 //! Must not test what other clients see.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use memring_engine::state::Settings;
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -17,20 +17,16 @@ const NODES: usize = 6;
 const KEYS: u64 = 60;
 const COMMANDS: usize = 600;
 
-fn ms(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
 /// Two copies: level one is the default.
 fn two_copies(seed: u64) -> Cluster {
-    let options = ClusterOptions { nodes: NODES, replicas: 2, expect: Some(NODES), ..ClusterOptions::default() };
+    let options = ClusterOptions { replicas: 2, ..ClusterOptions::ring_of(NODES) };
     Cluster::started(options, seed)
 }
 
 /// Three replicas, read and written at level one by configuration. A command that depends on the old value reaches two.
 fn three_copies(seed: u64) -> Cluster {
     let adjust = |settings: &mut Settings| (settings.read, settings.write) = (Some(Level::One), Some(Level::One));
-    let options = ClusterOptions { nodes: NODES, expect: Some(NODES), adjust, ..ClusterOptions::default() };
+    let options = ClusterOptions { adjust, ..ClusterOptions::ring_of(NODES) };
     Cluster::started(options, seed)
 }
 
@@ -151,7 +147,7 @@ fn a_client_reads_what_it_wrote_while_a_replica_is_slow_or_stands_still() {
             }
             cluster.resume(ill);
             // It gets what it has missed before it is queried again.
-            cluster.run_for(ms(3_000));
+            cluster.run_for(millis(3_000));
         }
     });
 }
@@ -171,13 +167,13 @@ fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
         };
         work(&mut cluster, COMMANDS / 3);
         // What was acknowledged by one copy reaches the other a moment later.
-        cluster.run_for(ms(20));
+        cluster.run_for(millis(20));
         cluster.crash(victim);
         work(&mut cluster, COMMANDS / 3);
         cluster.start(victim);
         work(&mut cluster, COMMANDS / 3);
         let all: Vec<usize> = (0..NODES).collect();
-        assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)), "it is back");
+        cluster.await_healthy(&all, seconds(60));
         work(&mut cluster, COMMANDS / 3);
     });
 }
@@ -190,20 +186,16 @@ fn a_miss_queries_one_more_copy_and_no_third() {
         let replicas = cluster.replicas_of(0, &key);
         for coordinator in 0..NODES {
             let before = cluster.read_messages();
-            assert!(
-                matches!(cluster.call(coordinator, &format!("get {key}")), Some(Response::Values { values, .. }) if values.is_empty())
-            );
+            assert!(cluster.get(coordinator, &key).is_none());
             let expected = if replicas.contains(&coordinator) { 1 } else { 2 };
             assert_eq!(cluster.read_messages() - before, expected, "{key} through node {coordinator}");
         }
         // What only one copy has is found through any node that queries that copy first or second.
         assert_eq!(cluster.call(replicas[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
-        cluster.run_for(ms(10));
+        cluster.run_for(millis(10));
         let before = cluster.read_messages();
         for coordinator in replicas {
-            assert!(
-                matches!(cluster.call(coordinator, &format!("get {key}")), Some(Response::Values { values, .. }) if values.len() == 1)
-            );
+            assert!(cluster.get(coordinator, &key).is_some());
         }
         assert_eq!(cluster.read_messages(), before, "an item that is here needs no message");
     }
@@ -219,10 +211,9 @@ fn a_miss_waits_a_tenth_of_a_second_at_most_for_a_copy_that_is_silent() {
             let key = format!("key-{number}");
             let replicas = cluster.replicas_of((silent + 1) % NODES, &key);
             let coordinator = replicas.iter().copied().find(|replica| *replica != silent).expect("there are two");
-            let begun_us = cluster.now_us();
-            let answer = cluster.call(coordinator, &format!("get {key}"));
+            let (answer, took) = cluster.timed(coordinator, &format!("get {key}"));
             assert!(matches!(&answer, Some(Response::Values { values, .. }) if values.is_empty()), "{answer:?}");
-            assert!(cluster.now_us() - begun_us <= 102_000, "{key}: {} us", cluster.now_us() - begun_us);
+            assert!(took <= millis(102), "{key}: {took:?}");
         }
     });
 }
@@ -234,25 +225,20 @@ fn what_the_first_replica_lacks_is_read_and_deleted_at_the_other() {
         let key = format!("key-{seed}");
         let replicas = cluster.replicas_of(0, &key);
         let others: Vec<usize> = (0..NODES).filter(|node| !replicas.contains(node)).collect();
-        let rest: Vec<usize> = (0..NODES).filter(|node| *node != replicas[0]).collect();
-        cluster.network.split(&[replicas[0]], &rest);
-        cluster.run_for(ms(700));
+        cluster.isolate(replicas[0]);
+        cluster.run_for(millis(700));
         assert_eq!(cluster.call(others[0], &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored), "seed {seed}");
         cluster.network.heal();
         // It is reachable again, but has not yet learned what it missed.
-        cluster.run_for(ms(150));
-        let found = |cluster: &mut Cluster, node: usize| match cluster.call(node, &format!("get {key}")) {
-            Some(Response::Values { values, .. }) => values.len(),
-            answer => panic!("seed {seed}: {answer:?}"),
-        };
+        cluster.run_for(millis(150));
         for node in [others[1], replicas[0]] {
-            assert_eq!(found(&mut cluster, node), 1, "seed {seed}, node {node}");
+            assert!(cluster.get(node, &key).is_some(), "seed {seed}, node {node}");
         }
         assert_eq!(cluster.call(others[1], &format!("delete {key}")), Some(Response::Deleted), "seed {seed}");
-        assert_eq!(found(&mut cluster, others[1]), 0, "seed {seed}");
-        cluster.run_for(ms(2_000));
+        assert!(cluster.get(others[1], &key).is_none(), "seed {seed}");
+        cluster.run_for(millis(2_000));
         for node in 0..NODES {
-            assert_eq!(found(&mut cluster, node), 0, "seed {seed}, node {node}: it stays deleted");
+            assert!(cluster.get(node, &key).is_none(), "seed {seed}, node {node}: it stays deleted");
         }
     });
 }

@@ -1,13 +1,9 @@
 //! What members keep over planned stops, and how much recovery copies.
 
-use std::time::Duration;
-
-use memring_protocol::key::Key;
 use memring_protocol::text::Response;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::value_disk::SimValueFile;
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const KEYS: usize = 200;
 const VALUE_BYTES: usize = 2000;
@@ -25,49 +21,33 @@ fn options(replicas: u8) -> ClusterOptions {
 fn filled(options: ClusterOptions) -> Cluster {
     let mut cluster = Cluster::started(options, 1);
     (0..KEYS).for_each(|key| set(&mut cluster, 0, &format!("k{key}"), "old"));
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     cluster
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
-    let line = format!("set {key} 0 0 {VALUE_BYTES}\r\n{word:VALUE_BYTES$}");
-    assert_eq!(cluster.call(node, &line), Some(Response::Stored));
+    cluster.set(node, key, &format!("{word:VALUE_BYTES$}"));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
-    let Some(Response::Values { values, .. }) = cluster.call(node, &format!("get {key}")) else { panic!("{key}") };
-    values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
+    cluster.get(node, key).map(|value| value.trim().to_owned())
 }
 
 fn hits(cluster: &mut Cluster, node: usize) -> usize {
     (0..KEYS).filter(|key| get(cluster, node, &format!("k{key}")).is_some()).count()
 }
 
-fn holds(cluster: &Cluster, node: usize, key: &str) -> bool {
-    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-    cluster.shared(node).expect("it runs").held(cluster.cluster_time(node), &key).is_some_and(|(_, is_item)| is_item)
-}
-
-fn evict(cluster: &Cluster, node: usize, key: &str) {
-    let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-    cluster.shared(node).expect("it runs").evict(cluster.cluster_time(node), &key);
-}
-
 fn stop(cluster: &mut Cluster, nodes: &[usize]) {
-    nodes.iter().for_each(|node| cluster.terminate(*node, Duration::from_secs(1)));
-    assert!(cluster.run_until(Duration::from_secs(10), |cluster| nodes.iter().all(|node| !cluster.is_running(*node))));
-    cluster.run_for(Duration::from_millis(500));
+    nodes.iter().for_each(|node| cluster.terminate(*node, seconds(1)));
+    cluster.await_exit(nodes, seconds(10));
+    cluster.run_for(millis(500));
 }
 
 /// Starts nodes, and waits until all that run form a whole ring.
 fn start(cluster: &mut Cluster, nodes: &[usize]) {
     nodes.iter().for_each(|node| cluster.start(*node));
     let running: Vec<usize> = (0..cluster.size()).filter(|node| cluster.is_running(*node)).collect();
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&running)));
-}
-
-fn copied(cluster: &mut Cluster, node: usize) -> u64 {
-    cluster.stat(node, "recovery_bytes").expect("it answers")
+    cluster.await_healthy(&running, seconds(60));
 }
 
 #[test]
@@ -78,20 +58,17 @@ fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock
     set(&mut cluster, 0, "k0", "new");
     assert_eq!(cluster.call(0, "delete k1"), Some(Response::Deleted));
     set(&mut cluster, 0, "k2", "new");
-    [0, 1].into_iter().for_each(|node| evict(&cluster, node, "k2"));
+    [0, 1].into_iter().for_each(|node| cluster.evict(node, "k2"));
     // Without the hints, only recovery can update the member.
     for node in [0, 1] {
         stop(&mut cluster, &[node]);
         cluster.start(node);
-        assert!(cluster.run_until(Duration::from_secs(20), |cluster| cluster.shared(node).unwrap().is_synced()));
+        assert!(cluster.run_until(seconds(20), |cluster| cluster.shared(node).unwrap().is_synced()));
     }
     (cluster.skew_ms[2], cluster.subnets[2]) = (3_600_000, 1);
     start(&mut cluster, &[2]);
-    assert!(copied(&mut cluster, 2) < 2 * VALUE_BYTES as u64);
-    assert_eq!(
-        ["k0", "k1", "k2", "k3", "minutes"].map(|key| holds(&cluster, 2, key)),
-        [true, false, false, true, true]
-    );
+    assert!(cluster.count(2, "recovery_bytes") < 2 * VALUE_BYTES as u64);
+    assert_eq!(["k0", "k1", "k2", "k3", "minutes"].map(|key| cluster.holds(2, key)), [true, false, false, true, true]);
     assert_eq!((get(&mut cluster, 2, "k0").as_deref(), hits(&mut cluster, 2)), (Some("new"), KEYS - 2));
 }
 
@@ -125,10 +102,10 @@ fn a_first_node_without_join_waits_for_the_others_and_keeps_its_items() {
     };
     let mut cluster = filled(ClusterOptions { adjust, ..options(3) });
     let is_settled = |cluster: &Cluster| ALL.iter().all(|node| cluster.shared(*node).unwrap().is_settled());
-    assert!(cluster.run_until(Duration::from_secs(20), is_settled));
+    assert!(cluster.run_until(seconds(20), is_settled));
     stop(&mut cluster, &[0]);
     start(&mut cluster, &[0]);
-    assert_eq!(copied(&mut cluster, 0), 0);
+    assert_eq!(cluster.count(0, "recovery_bytes"), 0);
     stop(&mut cluster, &ALL);
     start(&mut cluster, &ALL);
     assert_eq!(hits(&mut cluster, 0), KEYS);
@@ -151,9 +128,9 @@ fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_on
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
     let replicas = cluster.replicas_of(0, "k0");
     cluster.network.split(&replicas[..1], &replicas[1..]);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     set(&mut cluster, replicas[1], "k0", "earlier");
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     set(&mut cluster, replicas[0], "k0", "later");
     stop(&mut cluster, &ALL);
     cluster.network.heal();
@@ -169,7 +146,7 @@ fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
     assert_eq!(cluster.call(crashes, "delete k0"), Some(Response::Deleted));
     cluster.crash(crashes);
     cluster.start(crashes);
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(crashes).unwrap().is_synced()));
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(crashes).unwrap().is_synced()));
     start(&mut cluster, &[saves]);
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "k0")), [None, None, None]);
 }
@@ -198,17 +175,17 @@ fn a_member_whose_file_of_values_was_replaced_fetches_its_values_again() {
 #[test]
 fn a_crash_a_drain_and_a_join_each_copy_a_share_once() {
     let mut cluster = filled(ClusterOptions { nodes: 4, expect: Some(4), ..options(3) });
-    let share = cluster.stat(3, "curr_items").expect("it answers") * VALUE_BYTES as u64;
+    let share = cluster.count(3, "curr_items") * VALUE_BYTES as u64;
     let assert_once =
         |what: &str, bytes: u64| assert!((share..share + DATA_BYTES / 50).contains(&bytes), "{what}: {bytes}");
     cluster.crash(3);
     start(&mut cluster, &[3]);
-    assert_once("crash", copied(&mut cluster, 3));
+    assert_once("crash", cluster.count(3, "recovery_bytes"));
     cluster.drain(3);
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(3).unwrap().topology().me().is_none()));
-    assert_once("drain", ALL.map(|node| copied(&mut cluster, node)).iter().sum());
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(3).unwrap().topology().me().is_none()));
+    assert_once("drain", ALL.map(|node| cluster.count(node, "recovery_bytes")).iter().sum());
     stop(&mut cluster, &[3]);
     cluster.start(3);
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.shared(3).unwrap().is_settled()));
-    assert_once("join", copied(&mut cluster, 3));
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(3).unwrap().is_settled()));
+    assert_once("join", cluster.count(3, "recovery_bytes"));
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 use memring_protocol::prefix_flush::PREFIXES_MAX;
 use memring_protocol::text::{Command, Response};
 use memring_protocol::version::Stamp;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 const KEYS: usize = 20;
 
-const RETENTION: Duration = Duration::from_secs(5);
+const RETENTION: Duration = seconds(5);
 
 fn options() -> ClusterOptions {
     ClusterOptions { adjust: |settings| settings.prefix_retention = RETENTION, ..ClusterOptions::default() }
@@ -19,13 +18,12 @@ fn options() -> ClusterOptions {
 
 fn write_keys(cluster: &mut Cluster, node: usize, prefix: &str) {
     for key in 0..KEYS {
-        assert_eq!(cluster.call(node, &format!("set {prefix}{key} 0 0 1\r\n5")), Some(Response::Stored));
+        cluster.set(node, &format!("{prefix}{key}"), "5");
     }
 }
 
 fn found(cluster: &mut Cluster, node: usize, prefix: &str) -> usize {
-    let is_hit = |answer| matches!(answer, Some(Response::Values { values, .. }) if !values.is_empty());
-    (0..KEYS).filter(|key| is_hit(cluster.call(node, &format!("get {prefix}{key}")))).count()
+    (0..KEYS).filter(|key| cluster.finds(node, &format!("{prefix}{key}"))).count()
 }
 
 fn flush(cluster: &mut Cluster, node: usize, prefix: &str) -> Result<(), String> {
@@ -37,15 +35,11 @@ fn flush(cluster: &mut Cluster, node: usize, prefix: &str) -> Result<(), String>
 }
 
 fn stats(cluster: &mut Cluster, name: &str) -> [u64; 3] {
-    ALL.map(|node| cluster.stat(node, name).expect("it answers"))
+    ALL.map(|node| cluster.count(node, name))
 }
 
 fn pending(cluster: &Cluster, node: usize) -> usize {
     cluster.shared(node).expect("it runs").pending_prefixes().map_or(0, |table| table.len())
-}
-
-fn make_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&ALL)), "not whole again");
 }
 
 #[test]
@@ -54,7 +48,7 @@ fn a_prefix_flush_frees_the_memory_of_its_keys_on_every_node_and_leaves_the_othe
     ["user:1:", "user:10:", "users"].iter().for_each(|prefix| write_keys(&mut cluster, 0, prefix));
     assert_eq!(flush(&mut cluster, 1, "user:1:"), Ok(()));
     write_keys(&mut cluster, 2, "user:1:new");
-    cluster.run_for(Duration::from_secs(1));
+    cluster.run_for(seconds(1));
     assert_eq!(stats(&mut cluster, "curr_items"), [3 * KEYS as u64; 3], "nobody has read the flushed items");
     assert_eq!((stats(&mut cluster, "flush_prefixes"), cluster.differing(&ALL)), ([1; 3], 0));
     for node in ALL {
@@ -72,7 +66,7 @@ fn a_leader_that_was_cut_off_does_not_count_on_from_a_flushed_number() {
         cluster.network.split(&[0], &[1, 2]);
         assert_eq!(flush(&mut cluster, 1, "count:"), Ok(()));
         cluster.network.heal();
-        cluster.run_for(Duration::from_millis(pause_ms));
+        cluster.run_for(millis(pause_ms));
         for key in 0..KEYS {
             let answer = cluster.call(0, &format!("incr count:{key} 1"));
             assert!(matches!(answer, Some(Response::NotFound | Response::Unmet(_))), "seed {seed}: {answer:?}");
@@ -86,7 +80,7 @@ fn a_node_that_has_missed_a_write_and_its_flush_does_not_serve_the_older_value()
         let mut cluster = Cluster::started(ClusterOptions::default(), 4);
         write_keys(&mut cluster, 0, "key:");
         cluster.network.split(&[0], &[2]);
-        cluster.run_for(Duration::from_secs(3));
+        cluster.run_for(seconds(3));
         let is_stored = |key: &usize| cluster.call(2, &format!("set key:{key} 0 0 1\r\n6")) == Some(Response::Stored);
         let reads: Vec<String> = (0..KEYS).filter(is_stored).map(|key| format!("get key:{key}")).collect();
         assert!(reads.len() > KEYS / 2);
@@ -101,7 +95,7 @@ fn a_node_that_has_missed_a_write_and_its_flush_does_not_serve_the_older_value()
         for (operation, read) in (0..).zip(&reads) {
             assert!(cluster.request_line(0, operation, read));
         }
-        cluster.run_for(Duration::from_secs(5));
+        cluster.run_for(seconds(5));
         let answers = cluster.take_answers_to(0..KEYS as u64);
         assert_eq!(answers.len(), reads.len());
         for answer in answers {
@@ -127,15 +121,15 @@ fn a_prefix_flush_ends_only_after_a_node_that_was_away_has_it() {
     write_keys(&mut cluster, 0, "old:");
     cluster.network.split(&[2], &[0, 1]);
     write_keys(&mut cluster, 0, "old:hinted:");
-    assert_eq!(cluster.call(2, "set fast:0 0 0 1\r\nv"), Some(Response::Stored));
-    cluster.run_for(Duration::from_millis(500));
+    cluster.set(2, "fast:0", "v");
+    cluster.run_for(millis(500));
     assert_eq!((flush(&mut cluster, 0, "old:"), flush(&mut cluster, 1, "fast:")), (Ok(()), Ok(())));
     cluster.run_for(3 * RETENTION);
     assert_eq!(ALL.map(|node| pending(&cluster, node)), [2, 2, 0]);
     cluster.network.heal();
-    make_whole(&mut cluster);
+    cluster.await_healthy(&ALL, seconds(90));
     assert!(cluster.run_until(6 * RETENTION, |cluster| ALL.iter().all(|node| pending(cluster, *node) == 0)));
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     assert_eq!((stats(&mut cluster, "curr_items"), stats(&mut cluster, "flush_prefixes")), ([0; 3], [0; 3]));
     assert_eq!(["old:", "old:hinted:", "fast:"].map(|prefix| found(&mut cluster, 2, prefix)), [0; 3]);
 }
@@ -144,12 +138,12 @@ fn a_prefix_flush_ends_only_after_a_node_that_was_away_has_it() {
 fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
     let mut cluster = Cluster::started(ClusterOptions { value_segments: Some(64), ..options() }, 4);
     ["old:", "kept:"].iter().for_each(|prefix| write_keys(&mut cluster, 0, prefix));
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     ALL.into_iter().for_each(|node| cluster.move_to_disk(node));
     cluster.shut_down(2);
     assert_eq!(flush(&mut cluster, 0, "old:"), Ok(()));
     cluster.start(2);
-    make_whole(&mut cluster);
+    cluster.await_healthy(&ALL, seconds(90));
     assert_eq!((pending(&cluster, 2), cluster.stat(2, "curr_items")), (1, Some(KEYS as u64)));
     assert_eq!((found(&mut cluster, 2, "old:"), found(&mut cluster, 2, "kept:")), (0, KEYS));
 }
@@ -158,12 +152,12 @@ fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
 fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the_node() {
     let mut cluster = Cluster::new(options(), 5);
     cluster.is_old_release[2] = true;
-    ALL.into_iter().for_each(|node| cluster.start(node));
-    make_whole(&mut cluster);
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(90));
     write_keys(&mut cluster, 0, "a:");
     let earlier = Err("cannot flush a prefix: n3 runs an earlier release; upgrade all nodes first".to_owned());
     assert_eq!(flush(&mut cluster, 0, "a:"), earlier);
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     cluster.network.split(&[2], &[0, 1]);
     assert_eq!(flush(&mut cluster, 1, "a:"), earlier, "it would return with the items");
     assert_eq!(found(&mut cluster, 0, "a:"), KEYS);
@@ -172,7 +166,7 @@ fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the
     cluster.crash(2);
     cluster.is_old_release[2] = false;
     cluster.start(2);
-    make_whole(&mut cluster);
+    cluster.await_healthy(&ALL, seconds(90));
     assert_eq!((flush(&mut cluster, 0, "a:"), found(&mut cluster, 2, "a:")), (Ok(()), 0));
 }
 
@@ -182,14 +176,14 @@ fn a_delayed_prefix_flush_happens_on_time_on_a_node_that_is_cut_off_unless_it_wa
     for (operation, prefix) in (0..).zip([b"all:a", b"all:b"]) {
         assert!(cluster.request(0, operation, &Command::FlushPrefix { prefix, exptime: Some(4), quiet: false }));
     }
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     assert!(cluster.take_answers().iter().map(|answer| &answer.response).eq([&Response::Ok; 2]));
     assert_eq!(flush(&mut cluster, 1, "all:b"), Ok(()));
     ["all:a", "all:b"].iter().for_each(|prefix| write_keys(&mut cluster, 1, prefix));
     cluster.network.split(&[2], &[0, 1]);
     // These keys are read from the node's own copy.
     assert_eq!(ALL.map(|node| found(&mut cluster, node, "all:a")), [KEYS; 3]);
-    cluster.run_for(Duration::from_secs(4));
+    cluster.run_for(seconds(4));
     assert_eq!(ALL.map(|node| ["all:a", "all:b"].map(|prefix| found(&mut cluster, node, prefix))), [[0, KEYS]; 3]);
 }
 
@@ -197,13 +191,13 @@ fn a_delayed_prefix_flush_happens_on_time_on_a_node_that_is_cut_off_unless_it_wa
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_member_whose_release_nobody_knows_is_named() {
     let mut cluster = Cluster::started(options(), 10);
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     cluster.crash(2);
     let unknown = "cannot flush a prefix: n3 is down and may run an earlier release; start or remove it";
     for (node, expected) in [(0, Ok(())), (1, Err(unknown.to_owned()))] {
         cluster.crash(node);
         cluster.start(node);
-        cluster.run_for(Duration::from_secs(5));
+        cluster.run_for(seconds(5));
         assert_eq!(flush(&mut cluster, node, "a:"), expected);
     }
 }
@@ -215,7 +209,7 @@ fn a_prefix_flush_needs_a_majority() {
     cluster.network.split(&[0], &[1, 2]);
     assert_eq!(flush(&mut cluster, 0, "a:"), Err("quorum not reached (1 of 2)".to_owned()));
     cluster.network.heal();
-    make_whole(&mut cluster);
+    cluster.await_healthy(&ALL, seconds(90));
     assert_eq!(found(&mut cluster, 0, "a:"), KEYS);
 }
 
@@ -246,6 +240,6 @@ fn an_exported_table_applies_on_the_node_that_imports_it() {
         (first.shared(0).expect("it runs").export_prefix_flushes(), second.shared(0).expect("it runs"));
     assert!(importer.import_prefix_flushes(&bytes[1..]).is_err());
     assert_eq!(importer.import_prefix_flushes(&bytes), Ok(()));
-    second.run_for(Duration::from_secs(1));
+    second.run_for(seconds(1));
     assert_eq!((found(&mut second, 1, "a:"), found(&mut second, 1, "b:")), (0, KEYS));
 }

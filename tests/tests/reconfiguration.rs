@@ -6,29 +6,19 @@ use memring_engine::state::Settings;
 use memring_protocol::text::Response;
 use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
+use memring_tests::sim::steps::seconds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-const STOP_WAIT: Duration = Duration::from_secs(60);
+const STOP_WAIT: Duration = seconds(60);
 
 const KEYS: usize = 50;
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
 
 fn removes_late(settings: &mut Settings) {
     settings.remove_after = Some(seconds(900));
 }
 
 fn options(nodes: usize, replicas: u8) -> ClusterOptions {
-    ClusterOptions {
-        nodes,
-        replicas,
-        expect: Some(nodes),
-        workers: 1,
-        adjust: removes_late,
-        ..ClusterOptions::default()
-    }
+    ClusterOptions { replicas, workers: 1, adjust: removes_late, ..ClusterOptions::ring_of(nodes) }
 }
 
 fn set_all(cluster: &mut Cluster, node: usize, value: char) {
@@ -53,7 +43,7 @@ fn members(cluster: &Cluster, node: usize) -> String {
 #[track_caller]
 fn stop(cluster: &mut Cluster, node: usize, within: Duration) {
     cluster.terminate(node, STOP_WAIT);
-    assert!(cluster.run_until(within, |cluster| !cluster.is_running(node)), "node {node} still runs");
+    cluster.await_exit(&[node], within);
 }
 
 #[test]
@@ -86,7 +76,7 @@ fn a_stop_waits_for_a_member_that_is_down_and_goes_on_when_it_is_back() {
     cluster.run_for(seconds(20));
     set_all(&mut cluster, 0, 'b');
     cluster.start(2);
-    assert!(cluster.run_until(seconds(10), |cluster| !cluster.is_running(0)));
+    cluster.await_exit(&[0], seconds(10));
     assert_eq!((count(&mut cluster, 1, 'b'), members(&cluster, 1).as_str()), (KEYS, "n1 n2 n3"));
 }
 
@@ -149,7 +139,7 @@ fn a_restart_under_the_same_name_changes_no_ring_config() {
     cluster.run_for(seconds(2));
     assert!(cluster.is_running(1));
     cluster.start(0);
-    assert!(cluster.run_until(seconds(10), |cluster| !cluster.is_running(1)));
+    cluster.await_exit(&[1], seconds(10));
     cluster.run_for(seconds(40));
     assert_eq!(cluster.view(2).expect("it runs").epoch, 1);
 }
@@ -189,7 +179,7 @@ fn a_ring_of_two_takes_writes_while_one_node_restarts() {
         }
         set_all(&mut cluster, 1 - node, value);
         cluster.start(node);
-        assert!(cluster.run_until(seconds(10), |cluster| cluster.is_healthy(&[0, 1])));
+        cluster.await_healthy(&[0, 1], seconds(10));
         assert_eq!(count(&mut cluster, node, value), KEYS);
     }
 }
@@ -200,7 +190,7 @@ fn restarted_with(from: u8, to: u8, last: Option<u8>, nodes: usize) -> Cluster {
     cluster.given_replicas.fill(Some(to));
     (cluster.given_replicas[0], cluster.given_replicas[nodes - 1]) = (Some(from), last);
     (0..nodes).for_each(|node| cluster.start(node));
-    assert!(cluster.run_until(seconds(20), |cluster| cluster.is_healthy(&Vec::from_iter(0..nodes))));
+    cluster.await_healthy(&Vec::from_iter(0..nodes), seconds(20));
     set_all(&mut cluster, 1, 'a');
     stop(&mut cluster, 0, seconds(10));
     cluster.given_replicas[0] = Some(to);

@@ -1,18 +1,17 @@
 //! `memring remove` and cancelled drains in simulated clusters. `SIM_SEEDS` and `SIM_SEED` work as in `sim`.
 
-use std::time::Duration;
-
 use memring_engine::control::RemovalError;
 use memring_protocol::text::Response;
 use memring_tests::sim::removals::{COVERAGE, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: usize = 30;
 
 /// A whole ring that holds some items.
 fn filled(nodes: usize, replicas: u8) -> Cluster {
-    let options = ClusterOptions { nodes, replicas, expect: Some(nodes), ..ClusterOptions::default() };
+    let options = ClusterOptions { replicas, ..ClusterOptions::ring_of(nodes) };
     let mut cluster = Cluster::started(options, 1);
     (0..KEYS).for_each(|key| assert!(stores(&mut cluster, 0, &format!("k{key}"))));
     cluster
@@ -22,16 +21,12 @@ fn stores(cluster: &mut Cluster, node: usize, key: &str) -> bool {
     cluster.call(node, &format!("set {key} 0 0 1\r\nx")) == Some(Response::Stored)
 }
 
-fn finds(cluster: &mut Cluster, node: usize, key: &str) -> bool {
-    matches!(cluster.call(node, &format!("get {key}")), Some(Response::Values { values, .. }) if !values.is_empty())
-}
-
 fn hits(cluster: &mut Cluster, node: usize) -> usize {
-    (0..KEYS).filter(|key| finds(cluster, node, &format!("k{key}"))).count()
+    (0..KEYS).filter(|key| cluster.finds(node, &format!("k{key}"))).count()
 }
 
 fn wait(cluster: &mut Cluster, is_done: impl FnMut(&Cluster) -> bool) {
-    assert!(cluster.run_until(Duration::from_secs(60), is_done), "{:#?}", cluster.view(0));
+    assert!(cluster.run_until(seconds(60), is_done), "{:#?}", cluster.view(0));
 }
 
 fn epoch(cluster: &Cluster) -> u64 {
@@ -43,7 +38,7 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
     let (before, all) = (epoch(&cluster), (0..cluster.size()).collect::<Vec<_>>());
     cluster.drain(0);
     while !is_seen(&cluster, 0, 0, "leaving") {
-        cluster.run_for(Duration::from_millis(1));
+        cluster.run_for(millis(1));
     }
     cancel_drain(&mut cluster, 0);
     wait(&mut cluster, |cluster| are_the_ring(cluster, &all));
@@ -76,7 +71,7 @@ fn a_leave_is_taken_back_only_where_no_reader_relies_on_its_end() {
 fn a_forced_ring_takes_nothing_from_members_that_were_only_cut_off() {
     let mut cluster = filled(3, 3);
     cluster.network.split(&[0], &[1, 2]);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     assert!(is_seen(&cluster, 0, 1, "suspect"), "nobody confirms the failure");
     assert!(remove(&mut cluster, 0, &[1], true).expect("it starts").quorum, "n3 may only be slow");
     remove(&mut cluster, 0, &[1, 2], true).expect("it is forced");
@@ -85,11 +80,11 @@ fn a_forced_ring_takes_nothing_from_members_that_were_only_cut_off() {
     assert!(stores(&mut cluster, 0, "new"));
     cluster.network.heal();
     for _ in 0..10 {
-        cluster.run_for(Duration::from_secs(1));
+        cluster.run_for(seconds(1));
         assert!(stores(&mut cluster, 1, "old"));
     }
     assert_eq!(cluster.view(0).map(|view| view.ring_id), ring);
-    assert!(finds(&mut cluster, 0, "new") && !finds(&mut cluster, 0, "old"));
+    assert!(cluster.finds(0, "new") && !cluster.finds(0, "old"));
     assert_eq!(hits(&mut cluster, 0), KEYS);
 }
 
@@ -99,7 +94,7 @@ fn survivors_of_a_forced_removal_keep_their_items_and_share_them() {
     let has_survivor = |key: &usize| cluster.replicas_of(0, &format!("k{key}")).iter().any(|node| *node < 2);
     let kept = (0..KEYS).filter(has_survivor).count();
     (2..5).for_each(|node| cluster.crash(node));
-    cluster.run_for(Duration::from_secs(35));
+    cluster.run_for(seconds(35));
     // Two operators at once make one ring.
     (0..2).for_each(|through| assert!(!remove(&mut cluster, through, &[4], true).expect("it is forced").quorum));
     wait(&mut cluster, |cluster| are_the_ring(cluster, &[0, 1]));
@@ -116,7 +111,7 @@ fn force_helps_where_a_majority_is_up_but_cannot_vote() {
     wait(&mut cluster, |cluster| is_seen(cluster, 0, 2, "failed") && is_seen(cluster, 1, 0, "alive"));
     assert!(matches!(remove(&mut cluster, 0, &[1], true), Err(RemovalError::Up(_))));
     assert!(remove(&mut cluster, 0, &[2], false).expect("two of three are up").quorum);
-    cluster.run_for(Duration::from_secs(15));
+    cluster.run_for(seconds(15));
     assert!(matches!(remove(&mut cluster, 0, &[2], false), Err(RemovalError::NoQuorum(_))));
     remove(&mut cluster, 0, &[2], true).expect("it is forced");
     wait(&mut cluster, |cluster| are_the_ring(cluster, &[0, 1]));

@@ -4,32 +4,15 @@ use std::time::Duration;
 
 use memring_engine::state::DrainState;
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::for_seeds;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Keys of a scenario.
 const KEYS: usize = 300;
 
 /// `--stop-wait`.
-const STOP_WAIT: Duration = Duration::from_secs(60);
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-fn millis(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-/// A normal run uses one seed for each scenario, and some more if `SIM_SEEDS` is set to any number.
-fn for_seeds(scenario: impl Fn(u64)) {
-    let count = if std::env::var_os("SIM_SEEDS").is_some() { 6 } else { 1 };
-    for seed in 0..count {
-        println!("seed {seed}");
-        scenario(seed);
-    }
-}
+const STOP_WAIT: Duration = seconds(60);
 
 fn with_copies(replicas: u8) -> ClusterOptions {
     ClusterOptions { replicas, ..ClusterOptions::default() }
@@ -46,11 +29,6 @@ fn whole(cluster: &mut Cluster, nodes: &[usize]) {
         "nodes {nodes:?} are not whole: {:#?}",
         nodes.iter().map(|node| cluster.view(*node)).collect::<Vec<_>>()
     );
-}
-
-fn set(cluster: &mut Cluster, node: usize, key: &str, value: usize) -> Option<Response> {
-    let value = value.to_string();
-    cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<usize> {
@@ -70,18 +48,13 @@ fn name_of(key: usize) -> String {
 
 fn fill(cluster: &mut Cluster) {
     for key in 0..KEYS {
-        assert_eq!(set(cluster, key % 3, &name_of(key), key), Some(Response::Stored), "key {key}");
+        cluster.set(key % 3, &name_of(key), &key.to_string());
     }
 }
 
 /// Counts the keys that have their values when read through a node.
 fn held(cluster: &mut Cluster, node: usize) -> usize {
     (0..KEYS).filter(|key| get(cluster, node, &name_of(*key)) == Some(*key)).count()
-}
-
-fn until_ended(cluster: &mut Cluster, node: usize, within: Duration) {
-    let ended = cluster.run_until(within, |cluster| !cluster.is_running(node));
-    assert!(ended, "node {node} has not ended: {:?}", cluster.shared(node).map(|shared| shared.drain_view()));
 }
 
 /// Reads and writes through the nodes that stay while a node goes and comes: how many of either were not answered as they
@@ -109,7 +82,7 @@ impl Load {
             let name = name_of(key);
             if self.next.is_multiple_of(3) {
                 let value = KEYS + self.next;
-                match set(cluster, node, &name, value) {
+                match cluster.try_set(node, &name, &value.to_string()) {
                     Some(Response::Stored) => self.values[key] = value,
                     answer => {
                         println!("set of {name} through {node}: {answer:?} at {} ms", cluster.now_us() / 1000);
@@ -142,12 +115,12 @@ impl Load {
 }
 
 fn rolling_restart_keeps_all(replicas: u8) {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = Cluster::started(with_copies(replicas), seed);
         fill(&mut cluster);
         let mut load = Load::new();
         for node in ALL {
-            let others: Vec<usize> = ALL.into_iter().filter(|other| *other != node).collect();
+            let others = cluster.others(node);
             cluster.terminate(node, STOP_WAIT);
             load.run(&mut cluster, &others, |cluster| !cluster.is_running(node), STOP_WAIT / 2);
             let back = cluster.now_us() + 500_000;
@@ -181,7 +154,7 @@ fn a_rolling_restart_keeps_every_item_where_there_are_three_copies() {
 #[test]
 fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
     for replicas in [1, 2, 3] {
-        for_seeds(|seed| {
+        for_seeds(6, |seed| {
             let mut cluster = Cluster::started(with_copies(replicas), seed);
             fill(&mut cluster);
             let (node, rest) = ((seed % 3) as usize, [(seed as usize + 1) % 3, (seed as usize + 2) % 3]);
@@ -196,7 +169,7 @@ fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
             assert_eq!((load.reads_missed, load.writes_failed), (0, 0), "N={replicas}");
             load.check(&mut cluster, &ALL);
             cluster.terminate(node, STOP_WAIT);
-            until_ended(&mut cluster, node, seconds(1));
+            cluster.await_exit(&[node], seconds(1));
             load.check(&mut cluster, &rest);
             cluster.start(node);
             whole(&mut cluster, &ALL);
@@ -225,54 +198,54 @@ fn with_one_behind(seed: u64) -> Cluster {
 
 #[test]
 fn a_stop_waits_until_a_quorum_of_other_replicas_holds_each_partition() {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = with_one_behind(seed);
         cluster.terminate(0, STOP_WAIT);
         cluster.run_for(millis(300));
         assert!(cluster.is_running(0), "node 2 has not its copies yet");
         cluster.network.heal();
-        until_ended(&mut cluster, 0, seconds(40));
-        assert!(cluster.shared(2).is_some_and(|shared| shared.is_synced()));
+        cluster.await_exit(&[0], seconds(40));
+        assert!(cluster.is_synced(2));
         assert_eq!(held(&mut cluster, 1), KEYS);
     });
 }
 
 #[test]
 fn a_stop_waits_no_longer_than_its_timeout() {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = with_one_behind(seed);
         cluster.terminate(0, millis(400));
         cluster.run_for(millis(350));
         assert!(cluster.is_running(0));
-        until_ended(&mut cluster, 0, millis(300));
+        cluster.await_exit(&[0], millis(300));
     });
 }
 
 #[test]
 fn nodes_that_all_stop_do_not_wait_for_each_other() {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = with_one_behind(seed);
         cluster.network.heal();
         cluster.terminate(2, STOP_WAIT);
-        until_ended(&mut cluster, 2, seconds(3));
+        cluster.await_exit(&[2], seconds(3));
         cluster.terminate(0, STOP_WAIT);
         cluster.run_for(seconds(3));
         assert!(cluster.is_running(0), "node 1 would have no quorum");
         cluster.terminate(1, STOP_WAIT);
-        [0, 1].into_iter().for_each(|node| until_ended(&mut cluster, node, seconds(3)));
+        [0, 1].into_iter().for_each(|node| cluster.await_exit(&[node], seconds(3)));
         let mut cluster = with_one_behind(seed + 100);
         ALL.into_iter().for_each(|node| cluster.terminate(node, STOP_WAIT));
-        ALL.into_iter().for_each(|node| until_ended(&mut cluster, node, seconds(5)));
+        ALL.into_iter().for_each(|node| cluster.await_exit(&[node], seconds(5)));
     });
 }
 
 #[test]
 fn where_all_stop_nobody_lends() {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = Cluster::started(with_copies(1), seed);
         fill(&mut cluster);
         ALL.into_iter().for_each(|node| cluster.terminate(node, STOP_WAIT));
-        ALL.into_iter().for_each(|node| until_ended(&mut cluster, node, seconds(5)));
+        ALL.into_iter().for_each(|node| cluster.await_exit(&[node], seconds(5)));
     });
 }
 
@@ -281,21 +254,21 @@ fn the_only_node_of_a_ring_just_stops() {
     let options = ClusterOptions { nodes: 1, expect: Some(1), ..with_copies(1) };
     let mut cluster = Cluster::started(options, 0);
     cluster.terminate(0, STOP_WAIT);
-    until_ended(&mut cluster, 0, millis(300));
+    cluster.await_exit(&[0], millis(300));
 }
 
 #[test]
 fn what_could_not_be_lent_in_time_costs_no_more_than_that() {
-    for_seeds(|seed| {
+    for_seeds(6, |seed| {
         let mut cluster = Cluster::started(with_copies(1), seed);
         fill(&mut cluster);
         cluster.terminate(0, millis(60));
-        until_ended(&mut cluster, 0, millis(300));
+        cluster.await_exit(&[0], millis(300));
         cluster.start(0);
         whole(&mut cluster, &ALL);
         let kept = held(&mut cluster, 1);
         assert!(kept >= KEYS / 2, "{kept} of {KEYS}");
-        assert_eq!(set(&mut cluster, 0, "key-0", 0), Some(Response::Stored));
+        cluster.set(0, "key-0", "0");
         assert_eq!(get(&mut cluster, 2, "key-0"), Some(0));
     });
 }

@@ -10,10 +10,10 @@ use memring_engine::cluster::health::RELAPSE_WINDOW;
 use memring_engine::state::Settings;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Response;
+use memring_tests::sim::measurements::share_of;
 use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
 
 /// Keys of a scenario.
 const KEYS: usize = 12;
@@ -23,36 +23,12 @@ const MANY_KEYS: usize = 1000;
 
 /// A normal run uses a few seeds for each scenario, and all if `SIM_SEEDS` is set to any number.
 fn often(count: usize) -> usize {
-    if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(4) }
-}
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-fn minutes(count: u64) -> Duration {
-    seconds(60 * count)
-}
-
-fn millis(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-fn without_hints() -> ClusterOptions {
-    ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }
-}
-
-fn whole(cluster: &mut Cluster, nodes: &[usize]) {
-    assert!(cluster.run_until(seconds(90), |cluster| cluster.is_healthy(nodes)), "nodes {nodes:?} are not whole");
+    share_of(count as u64, 4) as usize
 }
 
 /// Waits until a node would query these peers again, after not hearing from them for a while.
 fn in_touch(cluster: &mut Cluster) {
     cluster.run_for(millis(1500));
-}
-
-fn set(cluster: &mut Cluster, node: usize, key: &str, value: &str) -> Option<Response> {
-    cluster.call(node, &format!("set {key} 0 0 {}\r\n{value}", value.len()))
 }
 
 /// What a read shows.
@@ -91,7 +67,7 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
             let replicas = cluster.replicas_of(0, &key).try_into().expect("three replicas");
             scenario(&mut cluster, &key, replicas);
             cluster.network.heal();
-            whole(&mut cluster, &(0..options.nodes).collect::<Vec<_>>());
+            cluster.await_healthy(&(0..options.nodes).collect::<Vec<_>>(), seconds(90));
             // Peers that fall silent again and again are let back ever later: each scenario begins with a clean slate.
             cluster.run_for(RELAPSE_WINDOW + seconds(1));
         }
@@ -100,10 +76,10 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
 
 #[test]
 fn a_new_leader_sees_what_one_other_replica_holds() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         cluster.network.split(&[second], &[first, third]);
         cluster.run_for(seconds(1));
-        assert_eq!(set(cluster, third, key, "a"), Some(Response::Stored));
+        cluster.set(third, key, "a");
         cluster.network.heal();
         in_touch(cluster);
         cluster.crash(first);
@@ -117,11 +93,11 @@ fn a_new_leader_sees_what_one_other_replica_holds() {
 
 #[test]
 fn a_deposed_leader_denies_nothing_that_is_there() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
-        assert_eq!(set(cluster, second, key, "a"), Some(Response::Stored));
+        cluster.set(second, key, "a");
         cluster.network.heal();
         in_touch(cluster);
         // It does not know yet that its term is over.
@@ -139,17 +115,17 @@ fn neighbour_of(key: &str) -> String {
 
 #[test]
 fn a_deposed_leader_that_has_to_look_queries_its_successor() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         // The copies of the partition differ, so who takes it over has to look at each key.
         cluster.network.split(&[third], &[first, second]);
         let alone = format!("ms {} 1 Lone\r\nn", neighbour_of(key));
-        assert!(cluster.call(third, &alone).and_then(|answer| MetaReply::parse(&answer)).is_some());
+        assert!(cluster.meta(third, &alone).is_some());
         cluster.network.heal();
         in_touch(cluster);
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
-        assert_eq!(set(cluster, second, key, "a"), Some(Response::Stored));
+        cluster.set(second, key, "a");
         cluster.network.heal();
         in_touch(cluster);
         let begun_us = cluster.now_us();
@@ -161,7 +137,7 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
 
 #[test]
 fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         // The first replica orders an add that is still on its way to the third when the second replica takes over. The
         // third hears of that only by being looked at, and answers before it has got the add; the answer takes longer
@@ -187,11 +163,11 @@ fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
 
 #[test]
 fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
-    let options = ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() };
+    let options = ClusterOptions::ring_of(4);
     for_keys(&options, |cluster, key, replicas| {
         let [first, _, third] = replicas;
         let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is not a replica");
-        assert_eq!(set(cluster, client, key, "0"), Some(Response::Stored));
+        cluster.set(client, key, "0");
         cluster.take_answers();
         // The first attempt is on its way for long; the second reaches the same replica, and is acknowledged.
         cluster.network.slow_link(client, first, 2_500_000);
@@ -203,7 +179,7 @@ fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
         cluster.network.split(&[client], &replicas[1..]);
         cluster.run_for(millis(700));
         let acknowledged = cluster.take_answers().iter().any(|answer| answer.response == Response::Stored);
-        if acknowledged && set(cluster, client, key, "2") == Some(Response::Stored) {
+        if acknowledged && cluster.try_set(client, key, "2") == Some(Response::Stored) {
             cluster.run_for(seconds(3));
             assert_eq!(get(cluster, third, key), holds("2"), "an overwritten set is back");
         }
@@ -222,19 +198,21 @@ fn forget_a_term(cluster: &mut Cluster, key: &str, [first, second, third]: [usiz
 fn leave_to_the_third(cluster: &mut Cluster, key: &str, [first, second, third]: [usize; 3]) {
     cluster.network.split(&[first], &[second, third]);
     cluster.run_for(seconds(1));
-    assert_eq!(set(cluster, third, key, "a"), Some(Response::Stored));
+    cluster.set(third, key, "a");
     cluster.crash(second);
     cluster.network.heal();
     cluster.network.split(&[third], &[first, second]);
     cluster.start(second);
-    let knows_the_ring = |cluster: &Cluster| cluster.view(second).is_some_and(|view| view.epoch > 0);
-    assert!(cluster.run_until(seconds(10), knows_the_ring), "the second replica has not heard of the ring");
+    assert!(
+        cluster.run_until(seconds(10), |cluster| cluster.epoch(second) > 0),
+        "the second replica has not heard of the ring"
+    );
     in_touch(cluster);
 }
 
 #[test]
 fn a_recovering_replica_does_not_answer_reads() {
-    for_keys(&without_hints(), |cluster, key, replicas| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, replicas| {
         leave_to_the_third(cluster, key, replicas);
         for node in &replicas[..2] {
             assert_eq!(get(cluster, *node, key), Seen::Unread, "an empty replica counts in a read through node {node}");
@@ -244,7 +222,7 @@ fn a_recovering_replica_does_not_answer_reads() {
 
 #[test]
 fn a_recovering_replica_acknowledges_nothing() {
-    for_keys(&without_hints(), |cluster, key, replicas| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, replicas| {
         forget_a_term(cluster, key, replicas);
         for line in [format!("touch {key} 0"), format!("set {key} 0 0 1\r\nb")] {
             let answer = cluster.call(replicas[0], &line);
@@ -255,13 +233,13 @@ fn a_recovering_replica_acknowledges_nothing() {
 
 #[test]
 fn a_recovering_replica_promises_nothing() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         leave_to_the_third(cluster, key, [first, second, third]);
         // Neither the first replica nor the empty one has the key: together they would agree that nobody has.
         let answer = cluster.call(first, &format!("touch {key} 0"));
         assert!(is_in_doubt(&answer), "{answer:?}");
         cluster.network.heal();
-        whole(cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert_eq!(cluster.call(first, &format!("add {key} 0 0 1\r\nb")), Some(Response::NotStored));
         assert_eq!(get(cluster, second, key), holds("a"));
     });
@@ -269,12 +247,12 @@ fn a_recovering_replica_promises_nothing() {
 
 #[test]
 fn a_recovering_replica_orders_nothing() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         let key = format!("fast:{key}");
         let Ok([first, second, third]) = <[usize; 3]>::try_from(cluster.replicas_of(first, &key)) else {
             panic!("{first}, {second} and {third} are all there are")
         };
-        assert_eq!(set(cluster, second, &key, "a"), Some(Response::Stored));
+        cluster.set(second, &key, "a");
         // In a term, as whatever depends on the old value.
         assert_eq!(cluster.call(second, &format!("append {key} 0 0 1\r\na")), Some(Response::Stored));
         cluster.crash(first);
@@ -282,11 +260,13 @@ fn a_recovering_replica_orders_nothing() {
         // It has one source of the two that it needs, and has forgotten the term.
         cluster.network.split(&[first], &[third]);
         cluster.start(first);
-        let knows_the_ring = |cluster: &Cluster| cluster.view(first).is_some_and(|view| view.epoch > 0);
-        assert!(cluster.run_until(seconds(10), knows_the_ring), "the first replica has not heard of the ring");
-        let stored = set(cluster, first, &key, "b") == Some(Response::Stored);
+        assert!(
+            cluster.run_until(seconds(10), |cluster| cluster.epoch(first) > 0),
+            "the first replica has not heard of the ring"
+        );
+        let stored = cluster.try_set(first, &key, "b") == Some(Response::Stored);
         cluster.network.heal();
-        whole(cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         if stored {
             assert_eq!(get(cluster, second, &key), holds("b"), "what was stored is lost, and nobody has failed since");
         }
@@ -295,21 +275,21 @@ fn a_recovering_replica_orders_nothing() {
 
 #[test]
 fn recovery_brings_back_what_was_promised() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
-        assert_eq!(set(cluster, third, key, "a"), Some(Response::Stored));
+        cluster.set(third, key, "a");
         cluster.crash(second);
         cluster.network.heal();
         cluster.start(second);
-        whole(cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         // The first replica still believes in its term, and the second promised a later one before it restarted.
         cluster.network.split(&[third], &[first, second]);
         in_touch(cluster);
-        let stored = set(cluster, first, key, "b") == Some(Response::Stored);
+        let stored = cluster.try_set(first, key, "b") == Some(Response::Stored);
         cluster.network.heal();
-        whole(cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         in_touch(cluster);
         if stored {
             assert_eq!(get(cluster, third, key), holds("b"), "an acknowledged write lost to an older one");
@@ -319,11 +299,11 @@ fn recovery_brings_back_what_was_promised() {
 
 #[test]
 fn a_value_that_was_read_is_a_majoritys_before_the_answer() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        cluster.set(first, key, "a");
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(millis(200));
-        let answer = set(cluster, first, key, "b");
+        let answer = cluster.try_set(first, key, "b");
         assert!(is_in_doubt(&answer), "{answer:?}");
         cluster.network.heal();
         in_touch(cluster);
@@ -339,16 +319,16 @@ fn a_value_that_was_read_is_a_majoritys_before_the_answer() {
 #[test]
 fn a_minority_never_changes_the_ring() {
     for seed in 0..often(4) as u64 {
-        let mut cluster = Cluster::started(ClusterOptions { nodes: 5, expect: Some(5), ..Default::default() }, seed);
-        let epoch = |cluster: &Cluster, node: usize| cluster.view(node).map_or(0, |view| view.epoch);
-        let before = epoch(&cluster, 0);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);
+
+        let before = cluster.epoch(0);
         cluster.network.split(&[0, 1], &[2, 3, 4]);
         cluster.run_for(seconds(1));
         cluster.drain(1);
         cluster.run_for(seconds(20));
-        assert_eq!([0, 1].map(|node| epoch(&cluster, node)), [before; 2], "two of five have changed the ring");
+        assert_eq!([0, 1].map(|node| cluster.epoch(node)), [before; 2], "two of five have changed the ring");
         cluster.network.heal();
-        whole(&mut cluster, &[0, 2, 3, 4]);
+        cluster.await_healthy(&[0, 2, 3, 4], seconds(90));
     }
 }
 
@@ -356,26 +336,21 @@ fn a_minority_never_changes_the_ring() {
 fn a_write_during_a_join_is_held_by_old_replicas_and_new() {
     for seed in 0..often(3) as u64 {
         let options = ClusterOptions { nodes: 4, hint_memory_bytes: 0, ..ClusterOptions::default() };
-        let mut cluster = Cluster::new(options, seed);
-        for node in ALL {
-            cluster.start(node);
-        }
-        whole(&mut cluster, &ALL);
+        let mut cluster = three_of_four_with(options, seed);
         cluster.start(3);
         let joins =
             |cluster: &Cluster| ALL.iter().all(|node| cluster.view(*node).is_some_and(|view| view.members.len() == 4));
         assert!(cluster.run_until(seconds(20), joins), "the fourth has not begun to join");
         let behind = (seed % 3) as usize;
-        let others: Vec<usize> = (0..4).filter(|node| *node != behind).collect();
-        cluster.network.split(&[behind], &others);
+        let others = cluster.isolate(behind);
         cluster.run_for(seconds(2));
         let stored: Vec<String> = (0..60)
             .map(|number| format!("key-{number}"))
-            .filter(|key| set(&mut cluster, others[0], key, "a") == Some(Response::Stored))
+            .filter(|key| cluster.try_set(others[0], key, "a") == Some(Response::Stored))
             .collect();
         assert!(!stored.is_empty(), "no write was possible during the join");
         cluster.network.heal();
-        whole(&mut cluster, &[0, 1, 2, 3]);
+        cluster.await_healthy(&[0, 1, 2, 3], seconds(90));
         for key in stored {
             for node in 0..4 {
                 assert_eq!(get(&mut cluster, node, &key), holds("a"), "{key} through node {node}");
@@ -393,15 +368,12 @@ fn all_replicas_are_those_of_the_new_set_too() {
         let mut cluster = three_of_four_with(options.clone(), seed);
         let keys: Vec<String> = (0..KEYS).map(|number| format!("key-{number}")).collect();
         let set_all = |cluster: &mut Cluster, key: &str, value: &str| {
-            cluster
-                .call(0, &format!("ms {key} 1 Lall\r\n{value}"))
-                .and_then(|answer| MetaReply::parse(&answer))
-                .is_some()
+            cluster.meta(0, &format!("ms {key} 1 Lall\r\n{value}")).is_some()
         };
         assert!(keys.iter().all(|key| set_all(&mut cluster, key, "a")));
         cluster.start(joiner);
-        let before = epoch(&cluster, 0);
-        assert!(cluster.run_until(seconds(20), |cluster| epoch(cluster, 0) > before), "it does not join");
+        let before = cluster.epoch(0);
+        assert!(cluster.run_until(seconds(20), |cluster| cluster.epoch(0) > before), "it does not join");
         cluster.run_for(millis(100 * seed));
         cluster.network.split(&[joiner], &ALL);
         let acknowledged: Vec<&String> = keys.iter().filter(|key| set_all(&mut cluster, key, "b")).collect();
@@ -411,8 +383,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
         for _ in 0..400 {
             cluster.run_for(millis(5));
             for key in &acknowledged {
-                let seen =
-                    cluster.call(joiner, &format!("mg {key} v Lone")).and_then(|answer| MetaReply::parse(&answer));
+                let seen = cluster.meta(joiner, &format!("mg {key} v Lone"));
                 let value = seen.and_then(|seen| seen.value);
                 assert_ne!(value.as_deref(), Some(&b"a"[..]), "{key}, seed {seed}: what all have taken is not there");
             }
@@ -431,7 +402,7 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
         cluster.thaw(third);
         in_touch(cluster);
         let alone = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v Lone")).and_then(|answer| MetaReply::parse(&answer));
+            let answer = cluster.meta(node, &format!("mg {key} v Lone"));
             answer.expect("a replica answers by itself").value.is_some()
         };
         assert_eq!(replicas.map(|node| alone(cluster, node)), [true; 3], "after 4 s of 6");
@@ -442,8 +413,8 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
 
 #[test]
 fn what_has_expired_holds_back_what_it_replaced() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        cluster.set(first, key, "a");
         cluster.network.split(&[third], &[first, second]);
         cluster.run_for(seconds(1));
         assert_eq!(cluster.call(first, &format!("set {key} 0 2 1\r\nb")), Some(Response::Stored));
@@ -463,33 +434,33 @@ fn what_has_expired_holds_back_what_it_replaced() {
 #[test]
 fn what_was_deleted_is_remembered_until_every_replica_knows() {
     for seed in 0..often(4) as u64 {
-        let mut cluster = Cluster::started(without_hints(), seed);
+        let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
         let asleep = (seed % 3) as usize;
         let awake = [(asleep + 1) % 3, (asleep + 2) % 3];
-        delete_while_asleep(&mut cluster, asleep, awake[0], KEYS, minutes(11));
+        delete_while_asleep(&mut cluster, asleep, awake[0], KEYS, seconds(11 * 60));
         cluster.crash(awake[0]);
-        whole(&mut cluster, &[asleep, awake[1]]);
+        cluster.await_healthy(&[asleep, awake[1]], seconds(90));
         for node in [asleep, awake[1]] {
             assert_eq!(count(&mut cluster, node, KEYS), 0, "through node {node}");
         }
         // Once all know, nobody remembers.
         cluster.start(awake[0]);
-        whole(&mut cluster, &ALL);
-        cluster.run_for(minutes(12));
+        cluster.await_healthy(&ALL, seconds(90));
+        cluster.run_for(seconds(12 * 60));
         assert_eq!(ALL.map(|node| cluster.stat(node, "tombstones")), [Some(0); 3]);
     }
 }
 
 #[test]
 fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
-    let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..without_hints() };
+    let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..ClusterOptions::without_hints() };
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(options.clone(), seed);
         let asleep = (seed % 3) as usize;
         let awake = [(asleep + 1) % 3, (asleep + 2) % 3];
-        delete_while_asleep(&mut cluster, asleep, awake[0], MANY_KEYS, minutes(1));
+        delete_while_asleep(&mut cluster, asleep, awake[0], MANY_KEYS, seconds(60));
         assert!(cluster.stat(awake[0], "tombstones_dropped") > Some(0), "no tombstone was dropped");
-        whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert!(cluster.stat(asleep, "partitions_emptied") > Some(0));
         for node in ALL {
             assert_eq!(count(&mut cluster, node, MANY_KEYS), 0, "through node {node}");
@@ -500,7 +471,7 @@ fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
 /// So many keys are stored, and deleted while a node is asleep; then it wakes.
 fn delete_while_asleep(cluster: &mut Cluster, asleep: usize, through: usize, keys: usize, sleep: Duration) {
     for key in 0..keys {
-        assert_eq!(set(cluster, through, &format!("key-{key}"), "a"), Some(Response::Stored));
+        cluster.set(through, &format!("key-{key}"), "a");
     }
     cluster.freeze(asleep);
     cluster.run_for(seconds(1));
@@ -519,15 +490,15 @@ fn count(cluster: &mut Cluster, node: usize, keys: usize) -> usize {
 
 #[test]
 fn what_was_deleted_does_not_come_back_from_a_replica_that_missed_it() {
-    for_keys(&without_hints(), |cluster, key, [first, second, third]| {
-        assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        cluster.set(first, key, "a");
         cluster.network.split(&[third], &[first, second]);
         cluster.run_for(seconds(1));
         assert_eq!(cluster.call(first, &format!("delete {key}")), Some(Response::Deleted));
         cluster.crash(first);
         cluster.network.heal();
         cluster.start(first);
-        whole(cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         for node in ALL {
             assert_eq!(get(cluster, node, key), Seen::Nothing, "through node {node}");
         }
@@ -540,7 +511,7 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
         for prefix in ["", "fast:"] {
             let key = format!("{prefix}{key}");
             let replicas: [usize; 3] = cluster.replicas_of(0, &key).try_into().expect("three replicas");
-            assert_eq!(set(cluster, replicas[0], &key, "first"), Some(Response::Stored));
+            cluster.set(replicas[0], &key, "first");
             let sets: Vec<String> = ["a", "b", "c"].iter().map(|value| format!("set {key} 0 0 1\r\n{value}")).collect();
             assert!(cluster.request_together(replicas[0], 0, &sets));
             cluster.run_for(seconds(1));
@@ -564,21 +535,21 @@ fn a_node_whose_clock_is_behind_orders_above_what_it_has_seen() {
             cluster.crash(behind);
             cluster.skew_ms[behind] = -3_600_000;
             cluster.run_for(seconds(1));
-            assert_eq!(set(cluster, second, &key, "a"), Some(Response::Stored));
+            cluster.set(second, &key, "a");
             cluster.start(behind);
-            whole(cluster, &ALL);
-            assert_eq!(set(cluster, behind, &key, "b"), Some(Response::Stored));
+            cluster.await_healthy(&ALL, seconds(90));
+            cluster.set(behind, &key, "b");
             cluster.run_for(millis(200));
             assert_eq!(get(cluster, third, &key), holds("b"), "{key}");
             // It takes over from one whose clock is right.
             cluster.crash(second);
             cluster.skew_ms[second] = 0;
             cluster.run_for(seconds(1));
-            assert_eq!(set(cluster, behind, &key, "c"), Some(Response::Stored));
+            cluster.set(behind, &key, "c");
             cluster.run_for(millis(200));
             assert_eq!(get(cluster, third, &key), holds("c"), "{key}");
             cluster.start(second);
-            whole(cluster, &ALL);
+            cluster.await_healthy(&ALL, seconds(90));
         }
     });
 }
@@ -586,17 +557,17 @@ fn a_node_whose_clock_is_behind_orders_above_what_it_has_seen() {
 #[test]
 fn what_was_flushed_does_not_come_back_from_a_member_that_missed_it() {
     for seed in 0..often(6) as u64 {
-        let mut cluster = Cluster::started(without_hints(), seed);
+        let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
         let behind = (seed % 3) as usize;
-        let others: Vec<usize> = ALL.into_iter().filter(|node| *node != behind).collect();
+        let others = cluster.others(behind);
         for number in 0..KEYS {
-            assert_eq!(set(&mut cluster, 0, &format!("key-{number}"), "a"), Some(Response::Stored));
+            cluster.set(0, &format!("key-{number}"), "a");
         }
         cluster.freeze(behind);
         cluster.run_for(seconds(8));
         assert_eq!(cluster.call(others[0], "flush_all"), Some(Response::Ok));
         cluster.thaw(behind);
-        whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         cluster.run_for(seconds(2));
         for number in 0..KEYS {
             for node in ALL {
@@ -609,10 +580,10 @@ fn what_was_flushed_does_not_come_back_from_a_member_that_missed_it() {
 #[test]
 fn of_many_readers_of_a_stale_item_one_wins_whoever_orders() {
     for_keys(&ClusterOptions::default(), |cluster, key, [first, second, third]| {
-        assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
+        cluster.set(first, key, "a");
         assert!(cluster.call(second, &format!("md {key} I")).is_some());
         let read = |cluster: &mut Cluster, node: usize| {
-            let answer = cluster.call(node, &format!("mg {key} v")).and_then(|answer| MetaReply::parse(&answer));
+            let answer = cluster.meta(node, &format!("mg {key} v"));
             answer.is_some_and(|answer| answer.won)
         };
         let mut won = 0;
@@ -643,7 +614,7 @@ fn a_member_that_is_away_stays_a_member() {
         let view = cluster.view(steady).expect("it runs");
         assert_eq!((view.members.len(), Some(view.epoch)), (3, epoch), "the ring has changed");
         cluster.start(away);
-        whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
         assert_eq!(cluster.replicas_of(away, "key"), before);
         assert_eq!(cluster.view(away).map(|view| view.epoch), epoch);
     }
@@ -651,25 +622,25 @@ fn a_member_that_is_away_stays_a_member() {
 
 #[test]
 fn a_member_that_is_gone_for_good_is_replaced() {
-    let adjust = |settings: &mut Settings| settings.remove_after = Some(minutes(2));
+    let adjust = |settings: &mut Settings| settings.remove_after = Some(seconds(2 * 60));
     for seed in 0..often(3) as u64 {
-        let options = ClusterOptions { nodes: 4, expect: Some(4), adjust, ..ClusterOptions::default() };
+        let options = ClusterOptions { adjust, ..ClusterOptions::ring_of(4) };
         let mut cluster = Cluster::started(options, seed);
         let gone = (seed % 4) as usize;
-        let staying: Vec<usize> = (0..4).filter(|node| *node != gone).collect();
+        let staying = cluster.others(gone);
         let keys: Vec<String> = (0..KEYS).map(|number| format!("key-{number}")).collect();
-        keys.iter().for_each(|key| assert_eq!(set(&mut cluster, staying[0], key, "a"), Some(Response::Stored)));
+        keys.iter().for_each(|key| cluster.set(staying[0], key, "a"));
         let members = |cluster: &Cluster, node: usize| cluster.view(node).map_or(0, |view| view.members.len());
         // The network fails: to itself it is the others who are gone.
         cluster.network.split(&[gone], &staying);
-        cluster.run_for(minutes(2) - seconds(5));
+        cluster.run_for(seconds(2 * 60) - seconds(5));
         assert_eq!(members(&cluster, staying[0]), 4, "it might have come back");
         let is_out =
             |cluster: &Cluster| staying.iter().all(|node| members(cluster, *node) == 3) && cluster.is_healthy(&staying);
         assert!(cluster.run_until(seconds(40), is_out), "it is still a member");
         assert_eq!(members(&cluster, gone), 4, "one of four has changed the ring");
         for key in &keys {
-            assert_eq!(set(&mut cluster, staying[0], key, "b"), Some(Response::Stored));
+            cluster.set(staying[0], key, "b");
         }
         cluster.run_for(seconds(10));
         assert!(staying.iter().all(|node| cluster.stat(*node, "hint_bytes") == Some(0)), "hints for nobody");
@@ -678,10 +649,10 @@ fn a_member_that_is_gone_for_good_is_replaced() {
         cluster.run_for(seconds(1));
         keys.iter().for_each(|key| assert_eq!(get(&mut cluster, staying[2], key), holds("b")));
         cluster.start(staying[1]);
-        whole(&mut cluster, &staying);
+        cluster.await_healthy(&staying, seconds(90));
         // It hears that it is out, joins anew, and brings nothing of what it had.
         cluster.network.heal();
-        whole(&mut cluster, &[0, 1, 2, 3]);
+        cluster.await_healthy(&[0, 1, 2, 3], seconds(90));
         keys.iter().for_each(|key| assert_eq!(get(&mut cluster, gone, key), holds("b")));
     }
 }
@@ -689,10 +660,10 @@ fn a_member_that_is_gone_for_good_is_replaced() {
 #[test]
 fn a_hint_is_no_copy() {
     for_keys(&ClusterOptions::default(), |cluster, key, [first, second, third]| {
-        assert_eq!(set(cluster, first, key, "a"), Some(Response::Stored));
+        cluster.set(first, key, "a");
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(millis(200));
-        let answer = set(cluster, first, key, "b");
+        let answer = cluster.try_set(first, key, "b");
         assert!(is_in_doubt(&answer), "one copy and two hints were taken for a majority: {answer:?}");
     });
 }
@@ -720,14 +691,14 @@ fn of_two_that_would_found_one_does_whom_all_it_sees_consent_to() {
             .collect();
         assert!(rings.len() <= 1, "rings {rings:?}, with the first node {after:?} late");
         cluster.network.heal();
-        whole(&mut cluster, &ALL);
+        cluster.await_healthy(&ALL, seconds(90));
     }
 }
 
 /// The name of a key whose replicas among the first three nodes are these, of whom one is no replica any more once the
 /// fourth has joined; the replicas that stay, in the order of the new placement, and the one that does not.
 fn displaced(seed: u64) -> Vec<(String, usize, [usize; 2])> {
-    let cluster = Cluster::started(ClusterOptions { nodes: 4, expect: Some(4), ..ClusterOptions::default() }, seed);
+    let cluster = Cluster::started(ClusterOptions::ring_of(4), seed);
     let of_key = |number: usize| {
         let key = format!("key-{number}");
         let replicas = cluster.replicas_of(0, &key);
@@ -740,39 +711,32 @@ fn displaced(seed: u64) -> Vec<(String, usize, [usize; 2])> {
 
 /// A ring of the first three nodes, which the fourth has not joined yet.
 fn three_of_four(seed: u64) -> Cluster {
-    three_of_four_with(ClusterOptions { nodes: 4, ..without_hints() }, seed)
+    three_of_four_with(ClusterOptions { nodes: 4, ..ClusterOptions::without_hints() }, seed)
 }
 
 fn three_of_four_with(options: ClusterOptions, seed: u64) -> Cluster {
     let mut cluster = Cluster::new(options, seed);
-    for node in ALL {
-        cluster.start(node);
-    }
-    whole(&mut cluster, &ALL);
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(90));
     cluster
-}
-
-/// The ring config that a node knows.
-fn epoch(cluster: &Cluster, node: usize) -> u64 {
-    cluster.view(node).map_or(0, |view| view.epoch)
 }
 
 #[test]
 fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
-        assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
+        cluster.set(first, &key, "a");
         // All that the displaced replica hears comes late.
         for other in [first, behind, 3] {
             cluster.network.slow_link(other, displaced, 300_000);
         }
         cluster.start(3);
-        let before = epoch(&cluster, first);
-        let joined = |cluster: &Cluster| [first, behind, 3].iter().all(|node| epoch(cluster, *node) == before + 2);
+        let before = cluster.epoch(first);
+        let joined = |cluster: &Cluster| [first, behind, 3].iter().all(|node| cluster.epoch(*node) == before + 2);
         assert!(cluster.run_until(seconds(60), joined), "the fourth has not joined");
-        assert_eq!(epoch(&cluster, displaced), before + 1, "it has heard of the end of the move");
+        assert_eq!(cluster.epoch(displaced), before + 1, "it has heard of the end of the move");
         cluster.network.split(&[first, 3], &[behind, displaced]);
-        let stored = set(&mut cluster, 3, &key, "b");
+        let stored = cluster.try_set(3, &key, "b");
         let seen = get(&mut cluster, displaced, &key);
         if stored == Some(Response::Stored) {
             assert!(seen != holds("a"), "{key}: a replica of both placements has returned the older value");
@@ -784,18 +748,18 @@ fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
 fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
-        assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
+        cluster.set(first, &key, "a");
         for to in [displaced, behind] {
             cluster.network.slow_link(first, to, 300_000);
             cluster.network.slow_link(3, to, 300_000);
         }
         cluster.start(3);
-        let before = epoch(&cluster, first);
-        let joined = |cluster: &Cluster| [first, 3].iter().all(|node| epoch(cluster, *node) == before + 2);
+        let before = cluster.epoch(first);
+        let joined = |cluster: &Cluster| [first, 3].iter().all(|node| cluster.epoch(*node) == before + 2);
         assert!(cluster.run_until(seconds(60), joined), "the fourth has not joined");
         // The two still are a majority of the old replicas, and this write is a majority's of the new ones.
-        assert_eq!(set(&mut cluster, 3, &key, "b"), Some(Response::Stored));
-        assert_eq!(epoch(&cluster, displaced), before + 1, "it has heard of the end of the move");
+        cluster.set(3, &key, "b");
+        assert_eq!(cluster.epoch(displaced), before + 1, "it has heard of the end of the move");
         let seen = get(&mut cluster, displaced, &key);
         assert!(seen == holds("b") || seen == Seen::Unread, "{key}: {seen:?}");
     }
@@ -806,14 +770,14 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
     let mut reported = 0;
     for (seed, (key, displaced, [first, behind])) in displaced(0).into_iter().enumerate() {
         let mut cluster = three_of_four(seed as u64);
-        assert_eq!(set(&mut cluster, first, &key, "a"), Some(Response::Stored));
+        cluster.set(first, &key, "a");
         // All that the replica that orders hears comes late.
         for other in [displaced, behind, 3] {
             cluster.network.slow_link(other, first, 700_000);
         }
         cluster.start(3);
-        let before = epoch(&cluster, first);
-        let moves = |cluster: &Cluster| [displaced, behind, 3].iter().all(|node| epoch(cluster, *node) == before + 1);
+        let before = cluster.epoch(first);
+        let moves = |cluster: &Cluster| [displaced, behind, 3].iter().all(|node| cluster.epoch(*node) == before + 1);
         assert!(cluster.run_until(seconds(20), moves), "the fourth has not begun to join");
         // The fourth has the older value of the other two by now. The newer one reaches the node that is no replica
         // after the move. The leader queries the others meanwhile, so its flush state is in sync with theirs.
@@ -821,7 +785,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
             assert!(cluster.request_line(first, number, &format!("get {key}")));
             cluster.run_for(millis(50));
         }
-        if epoch(&cluster, first) != before {
+        if cluster.epoch(first) != before {
             // It has proposed the move itself.
             continue;
         }
@@ -831,7 +795,7 @@ fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not()
         cluster.network.cut(first, behind);
         cluster.take_answers();
         assert!(cluster.request_line(first, 1, &format!("set {key} 0 0 1\r\nb")));
-        let joined = |cluster: &Cluster| [behind, 3].iter().all(|node| epoch(cluster, *node) == before + 2);
+        let joined = |cluster: &Cluster| [behind, 3].iter().all(|node| cluster.epoch(*node) == before + 2);
         assert!(cluster.run_until(seconds(60), joined), "the fourth has not joined");
         cluster.network.split(&[first], &[behind, 3]);
         cluster.run_for(seconds(1));

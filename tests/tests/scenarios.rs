@@ -1,60 +1,33 @@
 //! Named scenarios of simulated clusters: each a situation that operators meet, over many seeds.
 
-use std::borrow::Cow;
-use std::time::Duration;
-
 use bytes::BytesMut;
 use memring_engine::state::Settings;
 use memring_protocol::text::{Command, Response, StoreVerb};
 use memring_tests::sim::measurements::{for_seeds, seeds};
-use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::network::NetConditions;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
-
-const ALL: [usize; 3] = [0, 1, 2];
-
-fn all_but(one: usize) -> Vec<usize> {
-    ALL.into_iter().filter(|node| *node != one).collect()
-}
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-fn state_of(cluster: &Cluster, viewer: usize, member: usize) -> &'static str {
-    let view = cluster.view(viewer).expect("the viewer runs");
-    let name = format!("n{}", member + 1);
-    view.members.iter().find(|row| row.name == name).map_or("unknown", |row| row.state)
-}
 
 fn write_keys(cluster: &mut Cluster, count: usize) {
     for key in 0..count {
-        let line = format!("set key-{key} 0 0 3\r\n{:03}", key % 1000);
-        assert_eq!(cluster.call(key % 3, &line), Some(Response::Stored), "key {key}");
+        cluster.set(key % 3, &format!("key-{key}"), &format!("{:03}", key % 1000));
     }
     cluster.run_for(seconds(2));
 }
 
 fn count_keys(cluster: &mut Cluster, node: usize, count: usize) -> usize {
-    let found = |cluster: &mut Cluster, key: usize| match cluster.call(node, &format!("get key-{key}")) {
-        Some(Response::Values { values, .. }) => {
-            values.first().is_some_and(|(_, item)| item.value == format!("{:03}", key % 1000).as_bytes())
-        }
-        answer => panic!("key {key} through node {node}: {answer:?}"),
-    };
-    (0..count).filter(|key| found(cluster, *key)).count()
+    (0..count).filter(|key| cluster.get(node, &format!("key-{key}")) == Some(format!("{:03}", key % 1000))).count()
 }
 
 /// Everyone serves again: a write through each node is read through each other.
 fn assert_serves(cluster: &mut Cluster, nodes: &[usize]) {
     for writer in nodes {
-        let line = format!("set proof-{writer} 0 0 1\r\n{writer}");
-        assert_eq!(cluster.call(*writer, &line), Some(Response::Stored), "write through node {writer}");
+        cluster.set(*writer, &format!("proof-{writer}"), &writer.to_string());
         for reader in nodes {
-            match cluster.call(*reader, &format!("get proof-{writer}")) {
-                Some(Response::Values { values, .. }) if values.len() == 1 => {}
-                answer => panic!("node {reader} does not see what was written through {writer}: {answer:?}"),
-            }
+            assert!(
+                cluster.get(*reader, &format!("proof-{writer}")).is_some(),
+                "{reader} misses the write of {writer}"
+            );
         }
     }
 }
@@ -67,9 +40,9 @@ fn simultaneous_starts_end_as_one_ring() {
         let mut cluster = Cluster::new(ClusterOptions { expect, ..ClusterOptions::default() }, seed);
         for node in ALL {
             cluster.start(node);
-            cluster.run_for(Duration::from_millis(seed * 7919 % 400));
+            cluster.run_for(millis(seed * 7919 % 400));
         }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "no whole ring after a minute");
+        cluster.await_healthy(&ALL, seconds(60));
         assert_serves(&mut cluster, &ALL);
     });
 }
@@ -80,16 +53,13 @@ fn names_that_enter_dns_late_end_in_one_ring() {
         let expect = (seed % 2 == 0).then_some(3);
         let names_after = seconds(12 + seed % 7);
         let mut cluster = Cluster::new(ClusterOptions { expect, names_after, ..ClusterOptions::default() }, seed);
-        ALL.into_iter().for_each(|node| cluster.start(node));
+        cluster.start_all(&ALL);
         cluster.run_for(names_after);
         assert!(
             ALL.iter().all(|node| cluster.shared(*node).is_some_and(|shared| !shared.is_ready())),
             "one founded alone"
         );
-        assert!(
-            cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)),
-            "no whole ring half a minute later"
-        );
+        cluster.await_healthy(&ALL, seconds(30));
         assert_serves(&mut cluster, &ALL);
     });
 }
@@ -101,10 +71,8 @@ fn a_founder_that_starts_anew_returns_to_its_ring() {
         let adjust = |settings: &mut Settings| settings.joining = settings.name.as_str() != "n1";
         let mut cluster = Cluster::started(ClusterOptions { expect: None, adjust, ..ClusterOptions::default() }, seed);
         let ring = cluster.view(1).expect("it runs").ring_id;
-        cluster.crash(0);
-        cluster.run_for(seconds(seed % 5));
-        cluster.start(0);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole after a minute");
+        cluster.restart_after(0, seconds(seed % 5));
+        cluster.await_healthy(&ALL, seconds(60));
         assert_eq!(cluster.view(0).expect("it runs").ring_id, ring);
         assert_serves(&mut cluster, &ALL);
     });
@@ -112,20 +80,22 @@ fn a_founder_that_starts_anew_returns_to_its_ring() {
 
 #[test]
 fn a_killed_node_is_known_to_all_within_four_seconds() {
-    let slowest = std::sync::atomic::AtomicU64::new(0);
-    for_seeds(50, |seed| {
+    let times = for_seeds(50, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        cluster.run_for(Duration::from_millis(1000 + seed * 37));
+        cluster.run_for(millis(1000 + seed * 37));
         let victim = (seed % 3) as usize;
         cluster.crash(victim);
         let began = cluster.now_us();
         let known = |cluster: &Cluster| {
-            ALL.iter().filter(|node| **node != victim).all(|node| state_of(cluster, *node, victim) == "failed")
+            ALL.iter().filter(|node| **node != victim).all(|node| cluster.state_of(*node, victim) == "failed")
         };
         assert!(cluster.run_until(seconds(4), known), "not known to all after 4 s");
-        slowest.fetch_max(cluster.now_us() - began, std::sync::atomic::Ordering::Relaxed);
+        cluster.now_us() - began
     });
-    println!("sim: a killed node of three is known to all after at most {} ms", slowest.into_inner() / 1000);
+    println!(
+        "sim: a killed node of three is known to all after at most {} ms",
+        times.iter().max().unwrap_or(&0) / 1000
+    );
 }
 
 #[test]
@@ -135,22 +105,21 @@ fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
     for_seeds(200, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
-        let healthy = all_but(lonely);
-        cluster.network.split(&[lonely], &healthy);
+        let healthy = cluster.isolate(lonely);
         for round in 0..250 {
             if round == 120 {
                 cluster.network.heal();
             }
-            cluster.run_for(Duration::from_millis(100));
+            cluster.run_for(millis(100));
             for (viewer, member) in [(healthy[0], healthy[1]), (healthy[1], healthy[0])] {
-                let false_verdict = state_of(&cluster, viewer, member) == "failed";
+                let false_verdict = cluster.state_of(viewer, member) == "failed";
                 verdicts.fetch_add(u64::from(false_verdict), std::sync::atomic::Ordering::Relaxed);
             }
             for member in &healthy {
-                assert_ne!(state_of(&cluster, lonely, *member), "failed", "the lonely node judges alone");
+                assert_ne!(cluster.state_of(lonely, *member), "failed", "the lonely node judges alone");
             }
         }
-        assert!(cluster.run_until(seconds(20), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
+        cluster.await_healthy(&ALL, seconds(20));
     });
     let verdicts = verdicts.into_inner();
     let count = seeds(200);
@@ -167,11 +136,9 @@ fn two_of_three_restart_together_and_the_third_keeps_the_data() {
         for node in ALL.into_iter().filter(|node| *node != survivor) {
             cluster.crash(node);
         }
-        cluster.run_for(Duration::from_millis(seed * 131 % 3000));
-        for node in ALL.into_iter().filter(|node| *node != survivor) {
-            cluster.start(node);
-        }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+        cluster.run_for(millis(seed * 131 % 3000));
+        cluster.start_all(&cluster.others(survivor));
+        cluster.await_healthy(&ALL, seconds(60));
         assert_serves(&mut cluster, &ALL);
         assert_eq!(count_keys(&mut cluster, (survivor + 1) % 3, 60), 60);
     });
@@ -185,11 +152,9 @@ fn all_restart_and_serve_again_from_nothing() {
         for node in ALL {
             cluster.crash(node);
         }
-        cluster.run_for(Duration::from_millis(500));
-        for node in ALL {
-            cluster.start(node);
-        }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+        cluster.run_for(millis(500));
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(60));
         assert_eq!(count_keys(&mut cluster, 0, 20), 0);
         assert_serves(&mut cluster, &ALL);
     });
@@ -204,18 +169,16 @@ fn one_dead_and_one_restarting_wait_for_the_dead_and_then_do_without() {
         let (dead, restarting, steady) = ((seed % 3) as usize, (seed as usize + 1) % 3, (seed as usize + 2) % 3);
         cluster.crash(dead);
         cluster.run_for(seconds(8));
-        cluster.crash(restarting);
-        cluster.run_for(Duration::from_millis(300));
-        cluster.start(restarting);
+        cluster.restart_after(restarting, millis(300));
         cluster.run_for(seconds(10));
-        let synced = cluster.shared(restarting).is_some_and(|shared| shared.is_synced());
+        let synced = cluster.is_synced(restarting);
         assert!(!synced, "synced from one replica of two, while the other may still come back");
-        let served = |cluster: &Cluster| cluster.shared(restarting).is_some_and(|shared| shared.is_synced());
+        let served = |cluster: &Cluster| cluster.is_synced(restarting);
         assert!(cluster.run_until(seconds(40), served), "still waiting for the dead");
         assert_serves(&mut cluster, &[restarting, steady]);
         assert_eq!(count_keys(&mut cluster, restarting, 60), 60);
         cluster.start(dead);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole with the dead back");
+        cluster.await_healthy(&ALL, seconds(60));
         assert_eq!(count_keys(&mut cluster, dead, 60), 60);
     });
 }
@@ -227,10 +190,8 @@ fn a_node_that_returns_empty_holds_everything_when_it_is_synced() {
         write_keys(&mut cluster, 60);
         let (first, second) = ((seed % 3) as usize, (seed as usize + 1) % 3);
         for victim in [first, second] {
-            cluster.crash(victim);
-            cluster.run_for(seconds(7));
-            cluster.start(victim);
-            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+            cluster.restart_after(victim, seconds(7));
+            cluster.await_healthy(&ALL, seconds(60));
         }
         cluster.crash((seed as usize + 2) % 3);
         cluster.run_for(seconds(1));
@@ -246,20 +207,13 @@ fn hints_over_their_limit_are_dropped_and_counted_and_no_write_fails() {
         cluster.crash(2);
         cluster.run_for(seconds(7));
         for key in 0..60 {
-            let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.call(key % 2, &line), Some(Response::Stored), "key {key}");
+            cluster.set(key % 2, &format!("key-{key}"), &format!("{key:03}"));
         }
         cluster.run_for(seconds(2));
-        let stat = |cluster: &mut Cluster, name: &str| match cluster.call(0, "stats") {
-            Some(Response::Stats(lines)) => {
-                lines.iter().find(|(line, _)| line == name).map_or(0, |(_, value)| value.parse::<u64>().unwrap_or(0))
-            }
-            answer => panic!("stats: {answer:?}"),
-        };
-        assert!(stat(&mut cluster, "hint_bytes") <= 2_000);
-        assert!(stat(&mut cluster, "hints_dropped") > 0);
+        assert!(cluster.count(0, "hint_bytes") <= 2_000);
+        assert!(cluster.count(0, "hints_dropped") > 0);
         cluster.start(2);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "not whole again");
+        cluster.await_healthy(&ALL, seconds(60));
         assert_eq!(count_keys(&mut cluster, 2, 60), 60);
     });
 }
@@ -269,15 +223,13 @@ fn nodes_join_and_leave_one_at_a_time_and_nothing_is_lost() {
     for_seeds(10, |seed| {
         let options = ClusterOptions { nodes: 5, ..ClusterOptions::default() };
         let mut cluster = Cluster::new(options, seed);
-        for node in ALL {
-            cluster.start(node);
-        }
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "no ring of three");
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(60));
         write_keys(&mut cluster, 60);
         cluster.start(3);
         cluster.start(4);
         let five = [0, 1, 2, 3, 4];
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&five)), "no ring of five");
+        cluster.await_healthy(&five, seconds(60));
         for node in five {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -298,7 +250,7 @@ fn a_node_that_returns_cut_off_and_sleeps_founds_no_ring_of_its_own() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let node = (seed % 3) as usize;
-        let others = all_but(node);
+        let others = cluster.others(node);
         cluster.crash(node);
         cluster.network.split(&[node], &others);
         cluster.start(node);
@@ -307,7 +259,7 @@ fn a_node_that_returns_cut_off_and_sleeps_founds_no_ring_of_its_own() {
         cluster.network.heal();
         cluster.run_for(seconds(8));
         cluster.thaw(node);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)), "it is in a ring of its own");
+        cluster.await_healthy(&ALL, seconds(60));
     });
 }
 
@@ -317,8 +269,8 @@ fn a_node_that_comes_back_with_another_weight_has_its_share_and_nothing_is_lost(
         let options = ClusterOptions { nodes: 4, ..ClusterOptions::default() };
         let all = [0, 1, 2, 3];
         let mut cluster = Cluster::new(options, seed);
-        all.iter().for_each(|node| cluster.start(*node));
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&all)), "no ring of four");
+        cluster.start_all(&all);
+        cluster.await_healthy(&all, seconds(60));
         write_keys(&mut cluster, 60);
         for weight in [25, 400] {
             cluster.crash(3);
@@ -343,14 +295,10 @@ fn flush_all_through_any_node_empties_all_and_what_comes_after_stays() {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         write_keys(&mut cluster, 30);
         assert_eq!(cluster.call((seed % 3) as usize, "flush_all"), Some(Response::Ok));
-        let line = "set after 0 0 1\r\nx";
-        assert_eq!(cluster.call((seed as usize + 1) % 3, line), Some(Response::Stored));
+        cluster.set((seed as usize + 1) % 3, "after", "x");
         for node in ALL {
             assert_eq!(count_keys(&mut cluster, node, 30), 0);
-            match cluster.call(node, "get after") {
-                Some(Response::Values { values, .. }) => assert_eq!(values.len(), 1),
-                answer => panic!("{answer:?}"),
-            }
+            assert!(cluster.get(node, "after").is_some());
         }
     });
 }
@@ -360,8 +308,7 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
-        let others = all_but(lonely);
-        cluster.network.split(&[lonely], &others);
+        let others = cluster.isolate(lonely);
         cluster.run_for(seconds(1));
         let unmet = |answer: Option<Response>| match answer {
             Some(Response::Unmet(text)) => text.starts_with("quorum not reached"),
@@ -372,17 +319,11 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
         assert!(unmet(cluster.call(lonely, "get strict")), "a read without a quorum");
         let line = "set fast:key 0 0 1\r\nx";
         assert_eq!(cluster.call(lonely, line), Some(Response::Stored), "one replica is enough at level one");
-        assert!(
-            matches!(cluster.call(lonely, "get fast:key"), Some(Response::Values { values, .. }) if values.len() == 1)
-        );
+        assert!(cluster.get(lonely, "fast:key").is_some());
         cluster.network.heal();
-        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
+        cluster.await_healthy(&ALL, seconds(30));
         cluster.run_for(seconds(2));
-        let seen = cluster.call(others[0], "get fast:key");
-        assert!(
-            matches!(seen, Some(Response::Values { values, .. }) if values.len() == 1),
-            "the hint has been replayed"
-        );
+        assert!(cluster.get(others[0], "fast:key").is_some(), "the hint has been replayed");
     });
 }
 
@@ -393,29 +334,26 @@ fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
         // The key's leader is unknown here, so every assignment of the roles is tried.
         let (client, leader) = ((seed % 3) as usize, ((seed + 1 + seed / 3 % 2) % 3) as usize);
         let other = 3 - client - leader;
-        assert_eq!(cluster.call(leader, "set key 0 0 1\r\n0"), Some(Response::Stored));
+        cluster.set(leader, "key", "0");
         cluster.network.conditions.delay_min_us = 2_500_000;
         cluster.network.conditions.delay_max_us = 2_500_000;
         let late = store(b"1");
         assert!(cluster.request(client, 1, &late));
         cluster.network.conditions = NetConditions::good();
         cluster.network.split(&[client], &[leader]);
-        cluster.run_for(Duration::from_millis(1300));
+        cluster.run_for(millis(1300));
         cluster.network.heal();
-        cluster.run_for(Duration::from_millis(200));
+        cluster.run_for(millis(200));
         let acknowledged = cluster.take_answers().iter().any(|answer| answer.response == Response::Stored);
-        assert_eq!(cluster.call(client, "set key 0 0 1\r\n2"), Some(Response::Stored));
+        cluster.set(client, "key", "2");
         if !acknowledged {
             return;
         }
         cluster.crash(other);
-        cluster.run_for(Duration::from_millis(300));
+        cluster.run_for(millis(300));
         cluster.call(leader, "touch key 0");
         cluster.run_for(seconds(2));
-        match cluster.call(client, "get key") {
-            Some(Response::Values { values, .. }) => assert_eq!(values[0].1.value, "2", "an overwritten set is back"),
-            answer => panic!("{answer:?}"),
-        }
+        assert_eq!(cluster.get(client, "key").as_deref(), Some("2"), "an overwritten set is back");
     });
 }
 
@@ -424,25 +362,17 @@ fn hints_alone_bring_a_replica_what_it_missed() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
-        let others = all_but(lonely);
-        cluster.network.split(&[lonely], &others);
+        let others = cluster.isolate(lonely);
         cluster.run_for(seconds(1));
         for key in 0..40 {
-            let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.call(others[key % 2], &line), Some(Response::Stored), "key {key}");
+            cluster.set(others[key % 2], &format!("key-{key}"), &format!("{key:03}"));
         }
         cluster.run_for(seconds(2));
         cluster.network.heal();
         cluster.run_for(seconds(15));
         // Nobody has read anything: what it holds came by itself.
-        let items = |cluster: &mut Cluster, node: usize| match cluster.call(node, "stats") {
-            Some(Response::Stats(lines)) => {
-                lines.iter().find(|(name, _)| name == "curr_items").map(|(_, value)| value.clone()).unwrap_or_default()
-            }
-            answer => panic!("stats: {answer:?}"),
-        };
-        assert_eq!(items(&mut cluster, lonely), items(&mut cluster, others[0]));
-        assert_eq!(items(&mut cluster, lonely), "40");
+        assert_eq!(cluster.count(lonely, "curr_items"), cluster.count(others[0], "curr_items"));
+        assert_eq!(cluster.count(lonely, "curr_items"), 40);
         assert!(ALL.iter().all(|node| cluster.operations(*node) == 0), "an operation was never forgotten");
     });
 }
@@ -450,25 +380,20 @@ fn hints_alone_bring_a_replica_what_it_missed() {
 #[test]
 fn a_hint_whose_value_has_gone_hides_no_copy() {
     for_seeds(10, |seed| {
-        let options = ClusterOptions { nodes: 5, expect: Some(5), ..ClusterOptions::default() };
+        let options = ClusterOptions::ring_of(5);
         let mut cluster = Cluster::started(options, seed);
         let (behind, leaver) = ((seed % 5) as usize, (seed as usize + 1) % 5);
-        let others: Vec<usize> = (0..5).filter(|node| *node != leaver).collect();
-        let all_but_one: Vec<usize> = (0..5).filter(|node| *node != behind).collect();
-        cluster.network.split(&[behind], &all_but_one);
+        let others = cluster.others(leaver);
+        cluster.isolate(behind);
         cluster.run_for(seconds(1));
         for key in 0..60 {
-            let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.call((behind + 1 + key % 4) % 5, &line), Some(Response::Stored), "key {key}");
+            cluster.set((behind + 1 + key % 4) % 5, &format!("key-{key}"), &format!("{key:03}"));
         }
         // Who leaves reaches the one that is behind only when it is out, and has hints for it, and no values any more.
         cluster.network.heal();
         cluster.network.split(&[behind], &[leaver]);
         cluster.drain(leaver);
-        assert!(
-            cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&others)),
-            "the ring still has five members"
-        );
+        cluster.await_healthy(&others, seconds(60));
         cluster.network.heal();
         cluster.run_for(seconds(5));
         for node in others {
@@ -480,28 +405,22 @@ fn a_hint_whose_value_has_gone_hides_no_copy() {
 #[test]
 fn what_a_leaver_held_outlives_a_crash_after_it_left() {
     for_seeds(10, |seed| {
-        let options = ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() };
+        let options = ClusterOptions::without_hints();
         let mut cluster = Cluster::started(options, seed);
         let (behind, leaver, steady) = ((seed % 3) as usize, (seed as usize + 1) % 3, (seed as usize + 2) % 3);
         cluster.network.split(&[behind], &[leaver, steady]);
         cluster.run_for(seconds(1));
         for key in 0..60 {
-            let line = format!("set key-{key} 0 0 3\r\n{key:03}");
-            assert_eq!(cluster.call([leaver, steady][key % 2], &line), Some(Response::Stored), "key {key}");
+            cluster.set([leaver, steady][key % 2], &format!("key-{key}"), &format!("{key:03}"));
         }
         cluster.network.heal();
-        assert!(cluster.run_until(seconds(30), |cluster| cluster.is_healthy(&ALL)), "not whole after the heal");
+        cluster.await_healthy(&ALL, seconds(30));
         cluster.drain(leaver);
         let rest = [behind, steady];
-        assert!(
-            cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&rest)),
-            "the ring still has three members"
-        );
+        cluster.await_healthy(&rest, seconds(60));
         cluster.crash(leaver);
-        cluster.crash(steady);
-        cluster.run_for(seconds(1));
-        cluster.start(steady);
-        assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&rest)), "not whole again");
+        cluster.restart_after(steady, seconds(1));
+        cluster.await_healthy(&rest, seconds(60));
         for node in rest {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -521,10 +440,7 @@ fn a_leaver_that_dies_on_its_way_out_holds_nobody_up() {
         let leaving = |cluster: &Cluster| rest.iter().all(|node| epoch(cluster, *node) > before);
         assert!(cluster.run_until(seconds(10), leaving), "nobody has heard that it leaves");
         cluster.crash(leaver);
-        assert!(
-            cluster.run_until(seconds(10), |cluster| cluster.is_healthy(&rest)),
-            "the ring still has three members"
-        );
+        cluster.await_healthy(&rest, seconds(10));
         for node in rest {
             assert_eq!(count_keys(&mut cluster, node, 60), 60, "through node {node}");
         }
@@ -540,11 +456,6 @@ fn store(value: &'static [u8]) -> Command<'static> {
     Command::Store { verb: StoreVerb::Set, key: b"key", flags: 0, exptime: 0, value, quiet: false }
 }
 
-/// Sends one reader's `mg` and returns the reply.
-fn meta_get(cluster: &mut Cluster, node: usize, line: &str) -> Option<MetaReply> {
-    cluster.call(node, line).and_then(|response| MetaReply::parse(&response))
-}
-
 #[test]
 fn a_lone_reader_never_has_to_wait_for_another() {
     for_seeds(40, |seed| {
@@ -553,15 +464,15 @@ fn a_lone_reader_never_has_to_wait_for_another() {
             let (reader, deaf_to) = (round % 3, (round + 1 + round / 3 % 2) % 3);
             let key = format!("key-{round}");
             assert_eq!(cluster.call(reader, &format!("set {key} 0 0 1\r\nv")), Some(Response::Stored));
-            let stale = meta_get(&mut cluster, reader, &format!("md {key} I"));
+            let stale = cluster.meta(reader, &format!("md {key} I"));
             assert_eq!(stale.map(|answer| answer.code).as_deref(), Some("HD"));
             // Where that node is leader, the lease is given and spread, and only the answer is lost.
             cluster.network.cut(deaf_to, reader);
-            if let Some(answer) = meta_get(&mut cluster, reader, &format!("mg {key} v")) {
+            if let Some(answer) = cluster.meta(reader, &format!("mg {key} v")) {
                 assert!(answer.won && answer.stale && !answer.lost, "round {round}: {answer:?}");
             }
             cluster.network.heal();
-            assert!(cluster.run_until(seconds(60), |cluster| cluster.is_healthy(&ALL)));
+            cluster.await_healthy(&ALL, seconds(60));
         }
     });
 }
@@ -569,11 +480,11 @@ fn a_lone_reader_never_has_to_wait_for_another() {
 #[test]
 fn a_gat_takes_no_lease_from_those_who_can_see_it() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
-    assert_eq!(cluster.call(0, "set key 0 0 1\r\nv"), Some(Response::Stored));
-    assert!(meta_get(&mut cluster, 1, "md key I").is_some());
+    cluster.set(0, "key", "v");
+    assert!(cluster.meta(1, "md key I").is_some());
     assert!(matches!(cluster.call(2, "gat 100 key"), Some(Response::Values { values, .. }) if values.len() == 1));
     for (node, won) in [(0, true), (1, false), (2, false)] {
-        let answer = meta_get(&mut cluster, node, "mg key v t").expect("an answer");
+        let answer = cluster.meta(node, "mg key v t").expect("an answer");
         assert_eq!((answer.won, answer.lost, answer.stale), (won, !won, true), "node {node}");
     }
 }
@@ -628,18 +539,14 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
             assert_eq!(cluster.call((behind + 1) % 3, &format!("set {key} 0 0 1\r\nx")), Some(Response::Stored));
             cluster.network.heal();
             // The replica that is behind has heard a word of the others; what it missed is kept for when it is trusted.
-            cluster.run_for(Duration::from_millis(150));
+            cluster.run_for(millis(150));
             let Some(Response::Meta(line, None)) = cluster.call(reader, &format!("mg {key} h")) else {
                 panic!("a hit")
             };
             assert_eq!(&line[..], b"HD h0\r\n", "{behind} is behind, {reader} reads");
             cluster.run_for(seconds(5));
         }
-        let repaired = |line: &(Cow<'static, str>, String)| line.0 == "read_repairs" && line.1 != "0";
-        let differed = ALL.iter().any(|node| match cluster.call(*node, "stats") {
-            Some(Response::Stats(lines)) => lines.iter().any(repaired),
-            _ => false,
-        });
+        let differed = ALL.iter().any(|node| cluster.stat(*node, "read_repairs") > Some(0));
         assert!(differed, "reads met replicas that differed");
     });
 }

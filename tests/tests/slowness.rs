@@ -8,39 +8,13 @@ use std::time::Duration;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::network::NetConditions;
+use memring_tests::sim::steps::{is_error, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: u64 = 200;
 
 /// Between two commands of the load, and the grain of its times.
 const STEP_US: u64 = 2_000;
-
-fn seconds(count: u64) -> Duration {
-    Duration::from_secs(count)
-}
-
-fn ms(count: u64) -> Duration {
-    Duration::from_millis(count)
-}
-
-fn options(nodes: usize) -> ClusterOptions {
-    ClusterOptions { nodes, expect: Some(nodes), ..ClusterOptions::default() }
-}
-
-fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    cluster.stat(node, name).expect("a statistic of a known name")
-}
-
-fn set(cluster: &mut Cluster, node: usize, key: &str) {
-    assert_eq!(cluster.call(node, &format!("set {key} 0 0 1\r\n1")), Some(Response::Stored), "{key}");
-}
-
-/// Sends one request, and returns how long the reply took.
-fn timed(cluster: &mut Cluster, node: usize, line: &str) -> (Option<Response>, Duration) {
-    let begun_us = cluster.now_us();
-    let answer = cluster.call(node, line);
-    (answer, Duration::from_micros(cluster.now_us() - begun_us))
-}
 
 /// Clients that never wait for each other.
 struct Load {
@@ -62,7 +36,7 @@ impl Load {
     /// Through these nodes; all keys are there.
     fn new(cluster: &mut Cluster, through: &[usize]) -> Self {
         for key in 0..KEYS {
-            set(cluster, through[0], &format!("key-{key}"));
+            cluster.set(through[0], &format!("key-{key}"), "1");
         }
         Self { through: through.to_vec(), next: 0, open: BTreeMap::new(), ended: Vec::new() }
     }
@@ -135,9 +109,9 @@ fn percentile(ended: &[Ended], percent: usize) -> Duration {
 fn a_node_that_stops_for_half_a_minute_makes_no_operation_on_the_others_slower_than_a_second() {
     let slowest = for_seeds(30, |seed| {
         let nodes = if seed % 2 == 0 { 3 } else { 5 };
-        let mut cluster = Cluster::started(options(nodes), seed);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(nodes), seed);
         let sleeper = seed as usize % nodes;
-        let others: Vec<usize> = (0..nodes).filter(|node| *node != sleeper).collect();
+        let others = cluster.others(sleeper);
         let mut load = Load::new(&mut cluster, &others);
         load.run(&mut cluster, seconds(2), mixed);
         cluster.pause(sleeper);
@@ -147,9 +121,9 @@ fn a_node_that_stops_for_half_a_minute_makes_no_operation_on_the_others_slower_t
         load.run(&mut cluster, seconds(5), mixed);
         let ended = load.end(&mut cluster);
         for Ended { line, begun_us, took, response } in &ended {
-            let since_stop = ms(begun_us.saturating_sub(stopped_us) / 1000);
+            let since_stop = millis(begun_us.saturating_sub(stopped_us) / 1000);
             let may_be_in_doubt = !line.starts_with("get") && !line.starts_with("set") && since_stop < seconds(1);
-            let failed = matches!(response, Response::ServerError(_) | Response::Unmet(_));
+            let failed = is_error(response);
             assert!(!failed || may_be_in_doubt, "{line} after {since_stop:?}: {response:?} in {took:?}");
         }
         slowest(&ended)
@@ -162,45 +136,42 @@ fn a_node_that_stops_for_half_a_minute_makes_no_operation_on_the_others_slower_t
 fn a_node_that_dies_costs_no_client_an_error_on_what_may_be_repeated() {
     let slowest = for_seeds(50, |seed| {
         let nodes = if seed % 2 == 0 { 3 } else { 5 };
-        let mut cluster = Cluster::started(options(nodes), seed);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(nodes), seed);
         let victim = seed as usize % nodes;
-        let others: Vec<usize> = (0..nodes).filter(|node| *node != victim).collect();
+        let others = cluster.others(victim);
         let mut load = Load::new(&mut cluster, &others);
         load.run(&mut cluster, seconds(1), safe);
         cluster.crash(victim);
         load.run(&mut cluster, seconds(5), safe);
         let ended = load.end(&mut cluster);
         for Ended { line, response, took, .. } in &ended {
-            assert!(
-                !matches!(response, Response::ServerError(_) | Response::Unmet(_)),
-                "{line}: {response:?} in {took:?}"
-            );
+            assert!(!is_error(response), "{line}: {response:?} in {took:?}");
         }
         slowest(&ended)
     });
     println!("sim: slowest operation when a node dies: {:?}", slowest.iter().max());
-    assert!(slowest.iter().all(|took| *took < ms(200)), "{slowest:?}");
+    assert!(slowest.iter().all(|took| *took < millis(200)), "{slowest:?}");
 }
 
 #[test]
 fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_elsewhere() {
     let slowest = for_seeds(50, |seed| {
-        let mut cluster = Cluster::started(options(3), seed);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(3), seed);
         let sleeper = seed as usize % 3;
         let coordinator = (sleeper + 1) % 3;
         for key in 0..30 {
             // The one that will be silent orders their writes.
-            set(&mut cluster, sleeper, &format!("key-{key}"));
+            cluster.set(sleeper, &format!("key-{key}"), "1");
         }
-        cluster.run_for(ms(1000 + seed * 13));
+        cluster.run_for(millis(1000 + seed * 13));
         cluster.pause(sleeper);
         let mut slowest = Duration::ZERO;
         for key in 0..30 {
-            let (answer, took) = timed(&mut cluster, coordinator, &format!("set key-{key} 0 0 1\r\n2"));
+            let (answer, took) = cluster.timed(coordinator, &format!("set key-{key} 0 0 1\r\n2"));
             assert_eq!(answer, Some(Response::Stored));
             slowest = slowest.max(took);
         }
-        assert_eq!(stat(&mut cluster, coordinator, "peers_avoided"), 1);
+        assert_eq!(cluster.count(coordinator, "peers_avoided"), 1);
         assert!(
             cluster.view(coordinator).expect("it runs").members.iter().all(|row| row.state != "failed"),
             "not gossip"
@@ -208,47 +179,47 @@ fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_els
         slowest
     });
     println!("sim: slowest write that waited for a silent peer: {:?}", slowest.iter().max());
-    assert!(slowest.iter().all(|took| *took < ms(600)), "{slowest:?}");
+    assert!(slowest.iter().all(|took| *took < millis(600)), "{slowest:?}");
 }
 
 #[test]
 fn a_key_whose_only_replica_is_silent_is_missed_at_once() {
     for_seeds(20, |seed| {
-        let mut cluster = Cluster::started(ClusterOptions { replicas: 1, ..options(3) }, seed);
+        let mut cluster = Cluster::started(ClusterOptions { replicas: 1, ..ClusterOptions::ring_of(3) }, seed);
         let sleeper = seed as usize % 3;
         let coordinator = (sleeper + 1) % 3;
         let keys = (0..).map(|number| format!("key-{number}"));
         let keys: Vec<String> = keys.filter(|key| cluster.replicas_of(coordinator, key) == [sleeper]).take(8).collect();
-        keys.iter().for_each(|key| set(&mut cluster, coordinator, key));
+        keys.iter().for_each(|key| cluster.set(coordinator, key, "1"));
         cluster.pause(sleeper);
         let lines = |key: &str| [format!("get {key}"), format!("set {key} 0 0 1\r\n2"), format!("incr {key} 1")];
         // Now it is found out, then it is known to this node, then to all.
-        for (wait, limit) in [(ms(0), ms(600)), (ms(200), ms(5)), (seconds(8), ms(5))] {
+        for (wait, limit) in [(millis(0), millis(600)), (millis(200), millis(5)), (seconds(8), millis(5))] {
             cluster.run_for(wait);
             for line in keys.iter().flat_map(|key| lines(key)) {
-                let (answer, took) = timed(&mut cluster, coordinator, &line);
+                let (answer, took) = cluster.timed(coordinator, &line);
                 assert!(matches!(answer, Some(Response::ServerError(_) | Response::Unmet(_))), "{line}: {answer:?}");
                 assert!(took <= limit, "{line}: {took:?}");
             }
         }
         cluster.resume(sleeper);
         cluster.run_for(seconds(3));
-        keys.iter().for_each(|key| set(&mut cluster, coordinator, key));
+        keys.iter().for_each(|key| cluster.set(coordinator, key, "1"));
     });
 }
 
 #[test]
 fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive() {
     let results = for_seeds(20, |seed| {
-        let mut cluster = Cluster::started(options(5), seed);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);
         let slow = seed as usize % 5;
-        let others: Vec<usize> = (0..5).filter(|node| *node != slow).collect();
+        let others = cluster.others(slow);
         let get = |number: u64| format!("get key-{}", number * 7919 % KEYS);
         let mut load = Load::new(&mut cluster, &others);
         cluster.network.slow_down(slow, 10_000);
         load.run(&mut cluster, seconds(4), get);
         for other in &others {
-            assert_eq!(stat(&mut cluster, *other, "peers_slow"), 1, "through node {other}");
+            assert_eq!(cluster.count(*other, "peers_slow"), 1, "through node {other}");
         }
         let begun_us = cluster.now_us();
         load.run(&mut cluster, seconds(4), get);
@@ -257,7 +228,7 @@ fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive()
         cluster.network.heal();
         cluster.run_for(seconds(5));
         for other in &others {
-            assert_eq!(stat(&mut cluster, *other, "peers_slow"), 0, "it is well again");
+            assert_eq!(cluster.count(*other, "peers_slow"), 0, "it is well again");
         }
         let (known, before): (Vec<Ended>, Vec<Ended>) =
             load.end(&mut cluster).into_iter().partition(|ended| ended.begun_us >= begun_us);
@@ -266,30 +237,30 @@ fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive()
     let worst = |of: fn(&(Duration, Duration, Duration)) -> Duration| results.iter().map(of).max();
     let [before, known, slowest] = [worst(|result| result.0), worst(|result| result.1), worst(|result| result.2)];
     println!("sim: reads beside a slow node: p99 {before:?} at first, then {known:?}, at most {slowest:?}");
-    assert!(slowest < Some(ms(8)), "nobody waits for it any more");
+    assert!(slowest < Some(millis(8)), "nobody waits for it any more");
 }
 
 #[test]
 fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
     for_seeds(10, |seed| {
-        let mut cluster = Cluster::started(ClusterOptions { workers: 1, ..options(5) }, seed);
+        let mut cluster = Cluster::started(ClusterOptions { workers: 1, ..ClusterOptions::ring_of(5) }, seed);
         let coordinator = seed as usize % 5;
         let mut load = Load::new(&mut cluster, &[coordinator]);
         let get = |number: u64| format!("get key-{}", number * 7919 % KEYS);
         cluster.network.conditions = NetConditions { straggler: 0.01, ..NetConditions::good() };
         load.run(&mut cluster, seconds(10), get);
-        let (sent_before, hedged_before) = (load.next, stat(&mut cluster, coordinator, "hedged_reads"));
+        let (sent_before, hedged_before) = (load.next, cluster.count(coordinator, "hedged_reads"));
         load.run(&mut cluster, seconds(10), get);
-        let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
+        let hedged = cluster.count(coordinator, "hedged_reads") - hedged_before;
         assert!(hedged > 20, "{hedged}");
         // Every other read is slow: hedging them all would help nobody.
         cluster.network.conditions.straggler = 0.4;
         load.run(&mut cluster, seconds(10), get);
-        let hedged = stat(&mut cluster, coordinator, "hedged_reads") - hedged_before;
+        let hedged = cluster.count(coordinator, "hedged_reads") - hedged_before;
         let reads = load.next - sent_before;
         // As many as a thread saves up in quiet times come to that.
         assert!(hedged <= reads / 20 + 100, "{hedged} of {reads}");
-        assert!(stat(&mut cluster, coordinator, "hedges_refused") > 0);
+        assert!(cluster.count(coordinator, "hedges_refused") > 0);
         cluster.network.conditions = NetConditions::good();
         let ended = load.end(&mut cluster);
         let (slow, ended) = (slowest(&ended), ended.len());
@@ -300,22 +271,19 @@ fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
 #[test]
 fn a_peer_that_flaps_is_let_back_ever_later() {
     for_seeds(10, |seed| {
-        let mut cluster = Cluster::started(options(3), seed);
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(3), seed);
         let mut load = Load::new(&mut cluster, &[0]);
-        let before = stat(&mut cluster, 0, "peer_trips");
+        let before = cluster.count(0, "peer_trips");
         for _ in 0..60 {
             cluster.reset_links(0, 1);
-            load.run(&mut cluster, ms(500), safe);
+            load.run(&mut cluster, millis(500), safe);
         }
-        let trips = stat(&mut cluster, 0, "peer_trips") - before;
+        let trips = cluster.count(0, "peer_trips") - before;
         assert!((2..=8).contains(&trips), "{trips} in half a minute in which it came and went sixty times");
         load.run(&mut cluster, seconds(5), safe);
-        assert_eq!(stat(&mut cluster, 0, "peers_avoided"), 0, "in the end it is");
+        assert_eq!(cluster.count(0, "peers_avoided"), 0, "in the end it is");
         for Ended { line, response, took, .. } in load.end(&mut cluster) {
-            assert!(
-                !matches!(response, Response::ServerError(_) | Response::Unmet(_)),
-                "{line}: {response:?} in {took:?}"
-            );
+            assert!(!is_error(&response), "{line}: {response:?} in {took:?}");
             assert!(took < seconds(1), "{line}: {took:?}");
         }
     });

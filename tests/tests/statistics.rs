@@ -3,11 +3,11 @@
 //! Must not repeat what a node alone counts: the engine's own tests compare that with memcached.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use memring_protocol::key::Key;
 use memring_protocol::ring::{MemberState, MemberStatus, Placement};
 use memring_protocol::text::{Response, RingDescription, read_ring_text};
+use memring_tests::sim::steps::seconds;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn sum(cluster: &mut Cluster, node: usize) -> BTreeMap<String, u64> {
@@ -19,10 +19,10 @@ fn sum(cluster: &mut Cluster, node: usize) -> BTreeMap<String, u64> {
 fn the_sum_counts_each_command_once_and_each_copy_and_names_who_answered() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 11);
     for key in 0..30 {
-        assert_eq!(cluster.call(key % 3, &format!("set key-{key} 0 0 3\r\nabc")), Some(Response::Stored));
+        cluster.set(key % 3, &format!("key-{key}"), "abc");
     }
     assert!(matches!(cluster.call(2, "get key-1 nope"), Some(Response::Values { .. })));
-    cluster.run_for(Duration::from_secs(2));
+    cluster.run_for(seconds(2));
     for node in 0..3 {
         let sum = sum(&mut cluster, node);
         let reported =
@@ -54,7 +54,7 @@ fn reported_ring(cluster: &mut Cluster, node: usize) -> RingDescription {
 #[test]
 fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, ..ClusterOptions::default() }, 13);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     let reported = reported_ring(&mut cluster, 0);
     assert_eq!(reported, reported_ring(&mut cluster, 4), "all report the same while all are well");
     assert_eq!(reported.config.members.len(), 5);
@@ -84,7 +84,7 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     assert_eq!(strangers, 200, "two of five are not replicas");
 
     cluster.crash(1);
-    cluster.run_for(Duration::from_secs(30));
+    cluster.run_for(seconds(30));
     let failed: Vec<MemberState> =
         reported_ring(&mut cluster, 0).members.iter().map(|reported| reported.state).collect();
     assert_eq!(failed.iter().filter(|&&state| state == MemberState::Failed).count(), 1, "{failed:?}");
@@ -93,7 +93,7 @@ fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
 #[test]
 fn the_list_of_nodes_names_those_that_are_up() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 12);
-    cluster.run_for(Duration::from_secs(5));
+    cluster.run_for(seconds(5));
     let nodes = |cluster: &mut Cluster| {
         let payload = config(cluster, 0, "cluster");
         let (_, nodes) = payload.trim_end().split_once('\n').expect("a number, then nodes");
@@ -101,6 +101,6 @@ fn the_list_of_nodes_names_those_that_are_up() {
     };
     assert_eq!(nodes(&mut cluster), 3);
     cluster.crash(1);
-    cluster.run_for(Duration::from_secs(30));
+    cluster.run_for(seconds(30));
     assert_eq!(nodes(&mut cluster), 2);
 }

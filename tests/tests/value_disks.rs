@@ -6,37 +6,27 @@ use memring_protocol::key::Token;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::value_disk::{DiskFault, SimValueFile};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-const ALL: [usize; 3] = [0, 1, 2];
-
-const AWAY: Duration = Duration::from_secs(10);
+const AWAY: Duration = seconds(10);
 
 fn ring(replicas: u8, seed: u64) -> Cluster {
     Cluster::started(ClusterOptions { replicas, value_segments: Some(512), ..ClusterOptions::default() }, seed)
 }
 
 fn set(cluster: &mut Cluster, node: usize, key: &str, word: &str) {
-    assert_eq!(cluster.call(node, &format!("set {key} 0 0 1200\r\n{word:1200}")), Some(Response::Stored));
+    cluster.set(node, key, &format!("{word:1200}"));
 }
 
 fn get(cluster: &mut Cluster, node: usize, key: &str) -> Option<String> {
-    let Some(Response::Values { values, .. }) = cluster.call(node, &format!("get {key}")) else { panic!("{key}") };
-    values.first().map(|(_, item)| String::from_utf8_lossy(&item.value).trim().to_owned())
+    cluster.get(node, key).map(|value| value.trim().to_owned())
 }
 
 fn put_away(cluster: &mut Cluster) {
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     ALL.into_iter().for_each(|node| cluster.move_to_disk(node));
-}
-
-fn until_whole(cluster: &mut Cluster) {
-    assert!(cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&ALL)));
-}
-
-fn stat(cluster: &mut Cluster, node: usize, name: &str) -> u64 {
-    cluster.stat(node, name).expect("it answers")
 }
 
 #[test]
@@ -50,16 +40,15 @@ fn a_node_that_returns_fetches_only_what_has_changed() {
         } else {
             cluster.crash(2)
         }
-        assert!(cluster.run_until(2 * AWAY, |cluster| !cluster.is_running(2)));
+        cluster.await_exit(&[2], 2 * AWAY);
         cluster.run_for(AWAY);
         for key in 0..10 {
             set(&mut cluster, 0, &format!("k{key}"), "new");
             assert_eq!(cluster.call(0, &format!("delete k1{key}")), Some(Response::Deleted));
         }
         cluster.start(2);
-        until_whole(&mut cluster);
-        let (fetched, restored) =
-            (stat(&mut cluster, 2, "recovery_bytes"), stat(&mut cluster, 2, "disk_restored_bytes"));
+        cluster.await_healthy(&ALL, seconds(60));
+        let (fetched, restored) = (cluster.count(2, "recovery_bytes"), cluster.count(2, "disk_restored_bytes"));
         assert!(fetched * 40 < restored, "{replicas} copies: {fetched} bytes fetched, {restored} restored");
         for key in 0..1500 {
             let expected = [Some("new"), None, Some("old")][(key / 10).min(2)];
@@ -76,8 +65,8 @@ fn a_partition_in_which_the_list_of_a_refetch_ends_is_kept_whole() {
     put_away(&mut cluster);
     cluster.crash(2);
     cluster.start(2);
-    until_whole(&mut cluster);
-    assert_eq!((stat(&mut cluster, 2, "disk_restored_bytes"), cluster.differing(&ALL)), (1500 * 1200, 0));
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!((cluster.count(2, "disk_restored_bytes"), cluster.differing(&ALL)), (1500 * 1200, 0));
 }
 
 #[test]
@@ -90,14 +79,14 @@ fn an_old_value_on_disk_stays_gone_when_one_replica_evicts_the_new_one_and_the_o
         put_away(&mut cluster);
         set(&mut cluster, 0, &key, "new");
         // Long enough for both to agree, so that the eviction leaves no trace.
-        cluster.run_for(Duration::from_secs(90));
+        cluster.run_for(seconds(90));
         cluster.value_files[evicts].set_fault(Some(DiskFault::Lost));
         cluster.move_to_disk(evicts);
-        assert_eq!((stat(&mut cluster, evicts, "evictions"), stat(&mut cluster, evicts, "tombstones")), (1, 0));
+        assert_eq!((cluster.count(evicts, "evictions"), cluster.count(evicts, "tombstones")), (1, 0));
         cluster.crash(crashes);
         cluster.start(crashes);
-        assert!(stat(&mut cluster, crashes, "extstore_bytes_used") > 1200, "the old value is found");
-        until_whole(&mut cluster);
+        assert!(cluster.count(crashes, "extstore_bytes_used") > 1200, "the old value is found");
+        cluster.await_healthy(&ALL, seconds(60));
         assert_eq!(ALL.map(|node| get(&mut cluster, node, &key)), [None, None, None]);
     });
 }
@@ -111,7 +100,7 @@ fn what_was_flushed_while_a_node_was_away_does_not_come_back_from_its_disk() {
     cluster.run_for(AWAY);
     assert_eq!(cluster.call(0, "flush_all"), Some(Response::Ok));
     cluster.start(2);
-    until_whole(&mut cluster);
+    cluster.await_healthy(&ALL, seconds(60));
     assert_eq!(get(&mut cluster, 2, "fast:key"), None);
 }
 
@@ -121,9 +110,9 @@ fn a_touch_reaches_all_copies_and_no_disk() {
     set(&mut cluster, 0, "all:key", "value");
     put_away(&mut cluster);
     assert_eq!(cluster.call(1, "touch all:key 5"), Some(Response::Touched));
-    assert_eq!(ALL.map(|node| stat(&mut cluster, node, "extstore_objects_read")), [0; 3]);
+    assert_eq!(ALL.map(|node| cluster.count(node, "extstore_objects_read")), [0; 3]);
     assert_eq!(get(&mut cluster, 0, "all:key").as_deref(), Some("value"));
-    cluster.run_for(Duration::from_secs(6));
+    cluster.run_for(seconds(6));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
 }
 
@@ -158,7 +147,7 @@ fn a_read_that_does_not_count_leaves_the_value_on_disk() {
 
 /// How many values all nodes together have on disk alone.
 fn on_disk(cluster: &mut Cluster) -> u64 {
-    ALL.into_iter().map(|node| stat(cluster, node, "extstore_objects_used")).sum()
+    ALL.into_iter().map(|node| cluster.count(node, "extstore_objects_used")).sum()
 }
 
 #[test]
@@ -170,13 +159,13 @@ fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
         assert_eq!(cluster.call(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
     }
     for key in 0..200 {
-        assert_eq!(cluster.call(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+        cluster.set(0, &format!("small-{key}"), "x");
     }
     for node in ALL {
         cluster.crash(node);
         cluster.value_files[node] = SimValueFile::new(1);
         cluster.start(node);
-        until_whole(&mut cluster);
+        cluster.await_healthy(&ALL, seconds(60));
     }
     let kept = (0..200).filter(|key| get(&mut cluster, 0, &format!("small-{key}")).is_some()).count();
     assert_eq!(kept, 200);
@@ -187,16 +176,16 @@ fn replayed_hints_go_to_the_disk_and_evict_no_small_items() {
     let options = ClusterOptions { value_segments: Some(2048), ..ClusterOptions::default() };
     let mut cluster = Cluster::started(options, 1);
     for key in 0..200 {
-        assert_eq!(cluster.call(0, &format!("set small-{key} 0 0 1\r\nx")), Some(Response::Stored));
+        cluster.set(0, &format!("small-{key}"), "x");
     }
-    cluster.run_for(Duration::from_millis(100));
+    cluster.run_for(millis(100));
     cluster.freeze(2);
     let large = "x".repeat(4000);
     for key in 0..900 {
         assert_eq!(cluster.call(0, &format!("set large-{key} 0 0 4000\r\n{large}")), Some(Response::Stored));
     }
     cluster.thaw(2);
-    cluster.run_for(Duration::from_secs(15));
-    assert_eq!(stat(&mut cluster, 2, "curr_items"), 1100);
-    assert!(stat(&mut cluster, 2, "bytes") < 900 * 4000 / 4, "the values are not in memory");
+    cluster.run_for(seconds(15));
+    assert_eq!(cluster.count(2, "curr_items"), 1100);
+    assert!(cluster.count(2, "bytes") < 900 * 4000 / 4, "the values are not in memory");
 }

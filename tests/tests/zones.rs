@@ -1,9 +1,8 @@
 //! Failure domains: copies in distinct ones, and reads from the nearest.
 
-use std::time::Duration;
-
 use memring_engine::state::Settings;
 use memring_protocol::text::Response;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 /// Two nodes in each of three zones.
@@ -20,7 +19,7 @@ fn zoned(settings: &mut Settings) {
 }
 
 fn cluster(seed: u64) -> Cluster {
-    let options = ClusterOptions { nodes: NODES, expect: Some(NODES), adjust: zoned, ..ClusterOptions::default() };
+    let options = ClusterOptions { adjust: zoned, ..ClusterOptions::ring_of(NODES) };
     Cluster::started(options, seed)
 }
 
@@ -42,11 +41,9 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
             assert_eq!(zones, [0, 1, 2], "{key} lies on {replicas:?}");
             assert!(cluster.call(replicas[0], &format!("ms {key} 1 Lall\r\na")).is_some());
             let reader = (0..NODES).find(|node| !replicas.contains(node)).expect("half of them are not replicas");
-            let begun_us = cluster.now_us();
-            let answer = cluster.call(reader, &format!("mg {key} v Lone"));
-            let took_us = cluster.now_us() - begun_us;
+            let (answer, took) = cluster.timed(reader, &format!("mg {key} v Lone"));
             assert!(matches!(&answer, Some(Response::Meta(_, Some(value))) if &value[..] == b"a"), "{answer:?}");
-            assert!(took_us < 3_000, "{key}: {took_us} us: from another zone");
+            assert!(took < millis(3), "{key}: {took:?}: from another zone");
         }
     }
 }
@@ -55,11 +52,11 @@ fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
 fn a_zone_that_is_away_is_read_past() {
     let mut cluster = cluster(1);
     for number in 0..20 {
-        assert_eq!(cluster.call(0, &format!("set key-{number} 0 0 1\r\na")), Some(Response::Stored));
+        cluster.set(0, &format!("key-{number}"), "a");
     }
     let (away, here): (Vec<usize>, Vec<usize>) = (0..NODES).partition(|node| zone_of(*node) == 1);
     cluster.network.split(&away, &here);
-    cluster.run_for(Duration::from_secs(10));
+    cluster.run_for(seconds(10));
     for number in 0..20 {
         for reader in &here {
             let answer = cluster.call(*reader, &format!("get key-{number}"));

@@ -106,6 +106,18 @@ impl Default for ClusterOptions {
     }
 }
 
+impl ClusterOptions {
+    /// A ring that all of this many nodes found together.
+    pub fn ring_of(nodes: usize) -> Self {
+        Self { nodes, expect: Some(nodes), ..Self::default() }
+    }
+
+    /// Three nodes that keep no hints, so only anti-entropy finds what a replica has missed.
+    pub fn without_hints() -> Self {
+        Self { hint_memory_bytes: 0, ..Self::default() }
+    }
+}
+
 struct SimProcess {
     shared: Arc<Shared>,
     values: Option<SimValueDisk>,
@@ -287,14 +299,9 @@ impl Cluster {
     pub fn started_with(options: ClusterOptions, memory: Memory, seed: u64) -> Self {
         let mut cluster = Self::new(options, seed);
         MemoryPressure::prepare(&mut cluster, memory, seed);
-        for node in 0..cluster.hosts.len() {
-            cluster.start(node);
-        }
         let all: Vec<usize> = (0..cluster.hosts.len()).collect();
-        assert!(
-            cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
-            "no healthy ring at the start"
-        );
+        cluster.start_all(&all);
+        cluster.await_healthy(&all, Duration::from_secs(60));
         MemoryPressure::begin(&mut cluster);
         cluster
     }
@@ -426,12 +433,7 @@ impl Cluster {
 
     /// Shuts a node down cleanly: it first saves hints, items and values, if it has disks for them.
     pub fn shut_down(&mut self, node: usize) {
-        let generation = self.hosts[node].generation;
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.save_hints(now, effects);
-            }
-        });
+        self.operate(node, |control, now, effects| control.save_hints(now, effects));
         let saved = |cluster: &Self| cluster.shared(node).is_none_or(|shared| !shared.has_unsaved_hints());
         self.run_until(Duration::from_secs(5), saved);
         let now = self.node_now(node);
@@ -451,11 +453,14 @@ impl Cluster {
 
     fn reset_links_to(&mut self, node: usize) {
         let threads: Vec<ThreadAddr> = self.links.keys().copied().filter(|thread| thread.node != node).collect();
-        for to in threads {
-            if self.network.hears(node, to.node) {
-                let delay = self.network.delay();
-                self.push(delay, SimEvent::LinkLost { to, peer: node });
-            }
+        threads.into_iter().for_each(|to| self.close_link(node, to));
+    }
+
+    /// Resets the link between a node and a peer's thread, if the peer hears the node.
+    fn close_link(&mut self, node: usize, to: ThreadAddr) {
+        if self.network.hears(node, to.node) {
+            let delay = self.network.delay();
+            self.push(delay, SimEvent::LinkLost { to, peer: node });
         }
     }
 
@@ -496,23 +501,14 @@ impl Cluster {
 
     /// Makes a node announce to its peers that it is stopping.
     pub fn stop(&mut self, node: usize) {
-        let generation = self.hosts[node].generation;
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.stop(now, effects);
-            }
-        });
+        self.operate(node, |control, now, effects| control.stop(now, effects));
     }
 
     /// Stops a node as SIGTERM does. It runs until its copies are safe, for `wait` at most, announces its stop, and
     /// exits.
     pub fn terminate(&mut self, node: usize, wait: Duration) {
         let generation = self.hosts[node].generation;
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.depart(now, wait, effects);
-            }
-        });
+        self.on_control(node, generation, |control, now, effects| control.depart(now, wait, effects));
         self.push(0, SimEvent::Depart { node, generation });
     }
 
@@ -523,36 +519,20 @@ impl Cluster {
         if !self.shared(node).is_some_and(|shared| shared.may_stop()) {
             return self.push(STOP_POLL_US, SimEvent::Depart { node, generation });
         }
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.stop(now, effects);
-            }
-        });
+        self.stop(node);
         self.push(LINGER_US, SimEvent::Exit { node, generation });
     }
 
     /// Gives a node the result of a lookup of its `--join`, unless it is paused.
     pub fn set_join(&mut self, node: usize, list: &JoinList) {
         if self.is_up(node) {
-            self.on_thread(
-                ThreadAddr { node, generation: self.hosts[node].generation, thread: CONTROL },
-                |machine, now, effects| {
-                    if let ThreadMachine::Control(control) = machine {
-                        control.set_join(now, list, effects);
-                    }
-                },
-            );
+            self.operate(node, |control, now, effects| control.set_join(now, list, effects));
         }
     }
 
     /// Makes a node leave the ring.
     pub fn drain(&mut self, node: usize) {
-        let generation = self.hosts[node].generation;
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.drain(now, effects);
-            }
-        });
+        self.operate(node, |control, now, effects| control.drain(now, effects));
     }
 
     /// Calls a node's `Control` as its admin port does. Returns `None` if the node is not running.
@@ -561,7 +541,17 @@ impl Cluster {
         node: usize,
         action: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
     ) -> Option<T> {
-        let (generation, mut result) = (self.hosts[node].generation, None);
+        self.on_control(node, self.hosts[node].generation, action)
+    }
+
+    /// Calls the `Control` of one process. Returns `None` if that process has exited.
+    fn on_control<T>(
+        &mut self,
+        node: usize,
+        generation: u64,
+        action: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T,
+    ) -> Option<T> {
+        let mut result = None;
         self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
             if let ThreadMachine::Control(control) = machine {
                 result = Some(action(control, now, effects));
@@ -876,11 +866,7 @@ impl Cluster {
             SimEvent::Join { node, generation } => self.on_join(node, generation),
             SimEvent::Clock { node, generation } => self.on_clock(node, generation),
             SimEvent::HintDisk { node, generation, answer } => {
-                self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-                    if let ThreadMachine::Control(control) = machine {
-                        control.on_hint_disk(now, answer, effects);
-                    }
-                });
+                self.on_control(node, generation, |control, now, effects| control.on_hint_disk(now, answer, effects));
             }
             SimEvent::DiskRead { to, read, loaded } => {
                 self.on_thread(to, |machine, now, effects| match machine {
@@ -900,13 +886,8 @@ impl Cluster {
             }
             SimEvent::Answer { to, from, bytes } => self.on_answer(to, from, bytes),
             SimEvent::Packet { from, to, bytes } => {
-                let thread = ThreadAddr { node: to, generation: self.hosts[to].generation, thread: CONTROL };
                 let from = self.address_of(from);
-                self.on_thread(thread, |machine, now, effects| {
-                    if let ThreadMachine::Control(control) = machine {
-                        control.on_packet(now, from, &bytes, effects);
-                    }
-                });
+                self.operate(to, |control, now, effects| control.on_packet(now, from, &bytes, effects));
             }
             SimEvent::LinkLost { to, peer } => {
                 let peer = self.address_of(peer);
@@ -941,20 +922,12 @@ impl Cluster {
 
     fn on_join(&mut self, node: usize, generation: u64) {
         let all: Vec<SocketAddr> = (0..self.hosts.len()).map(|node| self.address_of(node)).collect();
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.join(now, &all, effects);
-            }
-        });
+        self.on_control(node, generation, |control, now, effects| control.join(now, &all, effects));
     }
 
     fn on_clock(&mut self, node: usize, generation: u64) {
         let own = LocalClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.read_clock(now, own, effects);
-            }
-        });
+        self.on_control(node, generation, |control, now, effects| control.read_clock(now, own, effects));
         if self.hosts[node].generation == generation {
             self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         }
@@ -976,29 +949,22 @@ impl Cluster {
             return;
         }
         let thread = if from.thread == CONTROL { CONTROL } else { from.thread % self.options.workers };
+        let receiver = ThreadAddr { node: to, generation: to_generation, thread };
         if let Ok(Some((BorrowedMessage::Replicate(id, replicate), _))) = frame::decode_borrowed(&bytes) {
             if let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry) {
                 *arrivals.entry((replicate.key.to_key(), entry.version, to)).or_default() += 1;
             }
-            return self.on_thread(
-                ThreadAddr { node: to, generation: to_generation, thread },
-                |machine, now, effects| match machine {
-                    ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
-                    ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
-                },
-            );
+            return self.on_thread(receiver, |machine, now, effects| match machine {
+                ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
+                ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
+            });
         }
         if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
             let header = (compare.epoch, compare.is_access);
-            return self.on_thread(
-                ThreadAddr { node: to, generation: to_generation, thread },
-                |machine, now, effects| match machine {
-                    ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
-                    ThreadMachine::Worker(node) => {
-                        node.on_peer_compare(now, link, id, header, compare.versions(), effects)
-                    }
-                },
-            );
+            return self.on_thread(receiver, |machine, now, effects| match machine {
+                ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
+                ThreadMachine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.versions(), effects),
+            });
         }
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
             panic!("a request that does not decode")
@@ -1010,13 +976,10 @@ impl Cluster {
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
             return self.answer(to, link, &encode(&refused, ExpiryFormat::Seconds));
         }
-        self.on_thread(
-            ThreadAddr { node: to, generation: to_generation, thread },
-            |machine, now, effects| match machine {
-                ThreadMachine::Control(control) => control.on_peer_request(now, link, id, request, effects),
-                ThreadMachine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
-            },
-        );
+        self.on_thread(receiver, |machine, now, effects| match machine {
+            ThreadMachine::Control(control) => control.on_peer_request(now, link, id, request, effects),
+            ThreadMachine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
+        });
     }
 
     /// Whether a node accepts a frame on a link that names this ring. If it accepts none, it closes the link.
@@ -1030,10 +993,7 @@ impl Cluster {
                 Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))))
             ),
             Admission::Refused => {
-                if self.network.hears(node, from.node) {
-                    let delay = self.network.delay();
-                    self.push(delay, SimEvent::LinkLost { to: from, peer: node });
-                }
+                self.close_link(node, from);
                 false
             }
         }
@@ -1045,16 +1005,8 @@ impl Cluster {
         if self.shared(node).is_none_or(|shared| shared.addresses().admits(&name, Some(at))) {
             return true;
         }
-        if self.network.hears(node, from.node) {
-            let delay = self.network.delay();
-            self.push(delay, SimEvent::LinkLost { to: from, peer: node });
-        }
-        let generation = self.hosts[node].generation;
-        self.on_thread(ThreadAddr { node, generation, thread: CONTROL }, |machine, now, effects| {
-            if let ThreadMachine::Control(control) = machine {
-                control.on_unknown_process(now, at, effects);
-            }
-        });
+        self.close_link(node, from);
+        self.operate(node, |control, now, effects| control.on_unknown_process(now, at, effects));
         false
     }
 
@@ -1179,7 +1131,7 @@ impl Cluster {
         self.read_messages += u64::from(matches!(message, Message::Request(_, Request::Read(_))));
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
         let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
-        let link = self.link(from, to);
+        let link = self.link(from);
         let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
             // The connection is refused, if the network delivers the refusal.
@@ -1219,7 +1171,7 @@ impl Cluster {
         }
     }
 
-    fn link(&mut self, from: ThreadAddr, _to: usize) -> LinkId {
+    fn link(&mut self, from: ThreadAddr) -> LinkId {
         let next = LinkId(self.links.len() as u64 + 1);
         let link = *self.links.entry(from).or_insert(next);
         self.link_owners.insert(link, from);

@@ -74,7 +74,7 @@ pub fn one_name_twice(seed: u64) -> SimReport {
     cluster.names[second] = cluster.names[first];
     (0..members).for_each(|node| cluster.start(node));
     let all: Vec<usize> = (0..members).collect();
-    assert!(cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)), "no healthy ring at the start");
+    cluster.await_healthy(&all, HEALTHY_WITHIN);
     MemoryPressure::begin(&mut cluster);
     let mut clients = MixedClients::new(seed, memory_of(seed));
     clients.workload.create_counters(&mut cluster);
@@ -176,8 +176,7 @@ impl DuplicateNameRun {
                 self.run_for_random(500..9_000);
             }
             DuplicateCause::Isolated => {
-                let others: Vec<usize> = (0..self.cluster.size()).filter(|node| *node != first).collect();
-                self.cluster.network.split(&[first], &others);
+                self.cluster.isolate(first);
                 self.cluster.unreachable.insert(first);
                 self.run_for_random(0..3_000);
                 self.cluster.start(second);

@@ -228,10 +228,7 @@ impl EventRun {
             coverage: Coverage::new(),
         };
         let all = run.all();
-        assert!(
-            run.cluster.run_until(HEALTHY_WITHIN, |cluster| cluster.is_healthy(&all)),
-            "no healthy ring at the start"
-        );
+        run.cluster.await_healthy(&all, HEALTHY_WITHIN);
         MemoryPressure::begin(&mut run.cluster);
         run.clients.workload.create_counters(&mut run.cluster);
         run

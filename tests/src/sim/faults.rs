@@ -325,8 +325,7 @@ impl FaultInjector {
         for fault in &self.active {
             match *fault {
                 ClusterFault::Isolate(node) => {
-                    let others: Vec<usize> = (0..cluster.size()).filter(|other| *other != node).collect();
-                    cluster.network.split(&[node], &others);
+                    cluster.isolate(node);
                 }
                 ClusterFault::OneWay(node, other) => cluster.network.cut(other, node),
                 ClusterFault::Bridge(node, other) => cluster.network.split(&[node], &[other]),

@@ -8,7 +8,12 @@ use parking_lot::Mutex;
 
 /// Returns how many of `count` seeds to run: a tenth, or all if `SIM_SEEDS` is set to any value.
 pub fn seeds(count: u64) -> u64 {
-    if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(10) }
+    share_of(count, 10)
+}
+
+/// Returns `count` divided by `divisor` and rounded up, or all of it if `SIM_SEEDS` is set to any value.
+pub fn share_of(count: u64, divisor: u64) -> u64 {
+    if std::env::var_os("SIM_SEEDS").is_some() { count } else { count.div_ceil(divisor) }
 }
 
 /// Runs a scenario for each seed on all cores, and returns the results in the order of the seeds.

@@ -7,6 +7,7 @@
 //! ```text
 //! core       cluster (nodes, event queue, virtual time), network, disk (hints), value_disk, data_dir (snapshots)
 //! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full)
+//! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
 //!            disk_runs
@@ -34,6 +35,7 @@ pub mod removals;
 pub mod runs;
 pub mod seeds;
 pub mod splits;
+pub mod steps;
 mod trace;
 pub mod value_disk;
 pub mod workload;

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::network::{Coverage, NetConditions};
+use super::network::NetConditions;
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
 use crate::check::registers::Violation;
@@ -52,14 +52,7 @@ pub fn exchange_addresses(seed: u64) -> SimReport {
         lookups_us: [0; ADDRESSES],
         last_owners: [None; ADDRESSES],
         rings: [String::new(), String::new()],
-        report: SimReport {
-            violations: Vec::new(),
-            done: 0,
-            failed: 0,
-            searched: 0,
-            unchecked: 0,
-            coverage: Coverage::new(),
-        },
+        report: SimReport::default(),
     };
     for (side, hosts) in hosts.into_iter().enumerate() {
         hosts.into_iter().enumerate().for_each(|(member, host)| run.start(side, member, host));

@@ -17,6 +17,7 @@ use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
+use super::steps::seconds;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
@@ -98,8 +99,7 @@ pub fn stop_and_return(seed: u64) -> SimReport {
         ..ClusterOptions::default()
     };
     let cluster = Cluster::started_with(options, memory_of(seed), seed);
-    let coverage = Coverage::from([(kind, 1)]);
-    let report = SimReport { violations: Vec::new(), done: 0, failed: 0, searched: 0, unchecked: 0, coverage };
+    let report = SimReport { coverage: Coverage::from([(kind, 1)]), ..SimReport::default() };
     let mut run = PlannedStopRun { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
     for episode in 0..EPISODES {
         run.write(2 * KEYS);
@@ -140,8 +140,7 @@ impl PlannedStopRun {
             self.cluster.start(*node);
             self.cluster.run_for(Duration::from_millis(self.random.random_range(0..300)));
         }
-        let is_healthy = self.cluster.run_until(Duration::from_secs(90), |cluster| cluster.is_healthy(&all));
-        assert!(is_healthy, "no healthy ring after {stopping:?} returned");
+        self.cluster.await_healthy(&all, seconds(90));
         self.cluster.network.conditions = NetConditions::good();
         self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
         let hits = self.check();
@@ -155,8 +154,7 @@ impl PlannedStopRun {
         let mut keeps = true;
         if has_faults && self.maybe("isolation", 0.4) {
             let node = self.random.random_range(0..self.cluster.size());
-            let others: Vec<usize> = (0..self.cluster.size()).filter(|other| *other != node).collect();
-            self.cluster.network.split(&[node], &others);
+            self.cluster.isolate(node);
             // Sloppy writes on both sides may contest each other, and then neither is kept.
             keeps = self.mode != WriteMode::Sloppy;
             self.write(KEYS / 4);
@@ -178,7 +176,7 @@ impl PlannedStopRun {
                 self.cluster.terminate(*node, STOP_WAIT);
             }
             if is_apart {
-                self.until_exited(&[*node]);
+                self.cluster.await_exit(&[*node], 10 * STOP_WAIT);
                 self.write(KEYS / 3);
                 if self.maybe("minutes apart", 0.1) {
                     MemoryPressure::end(&mut self.cluster);
@@ -186,17 +184,12 @@ impl PlannedStopRun {
                 }
             }
         }
-        self.until_exited(stopping);
+        self.cluster.await_exit(stopping, 10 * STOP_WAIT);
         keeps && (0..self.cluster.size()).all(|node| self.epoch(node).is_none_or(|now| Some(now) == epoch))
     }
 
     fn epoch(&self, node: usize) -> Option<u64> {
         self.cluster.shared(node).map(|shared| shared.topology().epoch().0)
-    }
-
-    fn until_exited(&mut self, nodes: &[usize]) {
-        let have_exited = |cluster: &Cluster| nodes.iter().all(|node| !cluster.is_running(*node));
-        assert!(self.cluster.run_until(10 * STOP_WAIT, have_exited), "{nodes:?} do not stop");
     }
 
     /// Sends this many writes, each through any running node. Gives up after two failures, because each takes seconds.

@@ -99,10 +99,7 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
         cluster.skew_ms[node] = random.random_range(-50..=50);
         cluster.start(node);
     }
-    assert!(
-        cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&[0, 1, 2])),
-        "no ring at the start"
-    );
+    cluster.await_healthy(&[0, 1, 2], Duration::from_secs(60));
     MemoryPressure::begin(&mut cluster);
     cluster
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use memring_protocol::key::{Key, PARTITIONS};
+use memring_protocol::key::PARTITIONS;
 use memring_protocol::level::majority;
 use memring_protocol::text::Response;
 use memring_protocol::version::Version;
@@ -17,6 +17,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::seeds::env_number;
+use super::steps::key_of;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
@@ -41,7 +42,7 @@ const CHECKED_FILLERS: usize = 100;
 static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let (mut names, mut left) = (vec![String::new(); usize::from(PARTITIONS)], PARTITIONS);
     for name in (0_u64..).map(|number| format!("neighbour-{number}")) {
-        let slot = &mut names[key(&name).partition().index()];
+        let slot = &mut names[key_of(&name).partition().index()];
         left -= u16::from(slot.is_empty());
         *slot = name;
         if left == 0 {
@@ -53,7 +54,7 @@ static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// Another key of the same partition.
 pub fn neighbour(name: &str) -> &'static str {
-    &NEIGHBOURS[key(name).partition().index()]
+    &NEIGHBOURS[key_of(name).partition().index()]
 }
 
 /// Every other seed of a scenario runs with full memory, and with `SIM_FULL=1` every seed.
@@ -190,20 +191,15 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
 
 /// The versions that a key's replicas hold, and whether each is an item.
 fn copies(cluster: &Cluster, viewer: usize, name: &str) -> Vec<(Version, bool)> {
-    let held = |node: usize| cluster.shared(node)?.held(cluster.cluster_time(node), &key(name));
-    cluster.replicas_of(viewer, name).into_iter().filter_map(held).collect()
+    cluster.replicas_of(viewer, name).into_iter().filter_map(|node| cluster.held(node, name)).collect()
 }
 
 fn evict(cluster: &Cluster, node: usize, name: &str) {
-    if let Some(shared) = cluster.shared(node).filter(|_| cluster.is_up(node)) {
-        shared.evict(cluster.cluster_time(node), &key(name));
+    if cluster.is_up(node) {
+        cluster.evict(node, name);
     }
 }
 
 fn set_filler(filler: usize) -> String {
     format!("set filler-{filler} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES))
-}
-
-fn key(name: &str) -> Key {
-    Key::copy_from(name.as_bytes()).expect("a legal key")
 }

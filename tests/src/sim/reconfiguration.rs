@@ -143,7 +143,7 @@ pub fn change_replicas(seed: u64) -> SimReport {
     until(&mut run, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
     run.plan_fault_within(Duration::from_millis(400));
     if crashes {
-        until(&mut run, "the first node's copies", |cluster| has_restored(cluster, 0));
+        until(&mut run, "the first node's copies", |cluster| cluster.is_synced(0));
         let node = run.victim();
         run.record(CHANGES[3], format!("crash {node}"));
         run.cluster.crash(node);
@@ -167,8 +167,4 @@ pub fn change_replicas(seed: u64) -> SimReport {
 fn replicas(cluster: &Cluster, node: usize) -> (u8, Option<u8>) {
     let view = cluster.view(node).expect("it runs");
     (view.replicas, view.next_replicas)
-}
-
-fn has_restored(cluster: &Cluster, node: usize) -> bool {
-    cluster.shared(node).is_some_and(|shared| shared.is_synced())
 }

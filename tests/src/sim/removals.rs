@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_engine::control::{RemovalError, RemovalPlan};
-use memring_protocol::key::Key;
 use memring_protocol::level::majority;
 use memring_protocol::message::{ControlRequest, Request};
 use memring_protocol::ring::{NodeName, RingConfig};
@@ -104,14 +103,7 @@ pub fn operate_through_faults(seed: u64) -> SimReport {
     violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
     let mut report = match clients {
         Some(mut clients) => verify(seed, &mut cluster, &state, &mut clients),
-        None => SimReport {
-            violations: Vec::new(),
-            done: 0,
-            failed: 0,
-            searched: 0,
-            unchecked: 0,
-            coverage: state.coverage,
-        },
+        None => SimReport { coverage: state.coverage, ..SimReport::default() },
     };
     report.violations.append(&mut violations);
     report
@@ -161,11 +153,8 @@ impl RemovalRun {
         self.cluster.network.heal();
         self.wait("it has joined again", |cluster| are_the_ring(cluster, nodes));
         self.cluster.unreachable.clear();
-        let key = Key::copy_from(key.as_bytes()).expect("a legal key");
         // In a full cache the key can get a tombstone, which does no harm.
-        let held = |node: usize| self.cluster.shared(node)?.held(self.cluster.cluster_time(node), &key);
-        let holds = |node: &&usize| held(**node).is_some_and(|(_, is_item)| is_item);
-        let holders = nodes.iter().filter(holds);
+        let holders = nodes.iter().filter(|node| self.cluster.holds(**node, &key));
         self.violations.extend(holders.map(|node| Violation(format!("node {node} holds an item of a removed node"))));
     }
 
@@ -202,9 +191,7 @@ impl RemovalRun {
         assert_ne!(self.cluster.view(through).map(|view| view.ring_id), ring);
         self.cluster.network.conditions = NetConditions::good();
         for key in kept {
-            let key = Key::copy_from(key.as_bytes()).expect("a legal key");
-            let held = |node: &usize| self.cluster.shared(*node)?.held(self.cluster.cluster_time(*node), &key);
-            let holders = survivors.iter().filter_map(held).count();
+            let holders = survivors.iter().filter_map(|node| self.cluster.held(*node, key)).count();
             let replicas = survivors.len().min(usize::from(self.cluster.options().replicas));
             if holders < replicas && self.cluster.memory() == Memory::Free {
                 self.violations.push(Violation(format!("{holders} of {replicas} replicas hold {key:?} after force")));
@@ -218,8 +205,7 @@ impl RemovalRun {
     /// A drain is cancelled before, during or after its move.
     fn cancel(&mut self, nodes: &[usize]) {
         let (node, other) = (nodes[0], nodes[1]);
-        let epoch = |cluster: &Cluster| cluster.view(node).map_or(0, |view| view.epoch);
-        let (before, fault) = (epoch(&self.cluster), self.random.random_range(0..3));
+        let (before, fault) = (self.cluster.epoch(node), self.random.random_range(0..3));
         if fault == 0 {
             self.record("cancelled with a member down");
             self.cluster.freeze(other);
@@ -240,7 +226,7 @@ impl RemovalRun {
         }
         self.cluster.network.conditions = NetConditions::good();
         self.wait("it is a member", |cluster| are_the_ring(cluster, nodes));
-        match epoch(&self.cluster) - before {
+        match self.cluster.epoch(node) - before {
             2 => self.record("leave taken back"),
             4 => self.record("left and joined again"),
             _ => {}

@@ -49,7 +49,7 @@ const PHASE: Duration = Duration::from_millis(1500);
 const LINK_RESETS: usize = 8;
 
 /// The results of one seed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct SimReport {
     /// The violated guarantees.
     pub violations: Vec<Violation>,
@@ -119,10 +119,7 @@ pub(super) fn random_cluster(
         cluster.start(node);
     }
     let all: Vec<usize> = (0..members).collect();
-    assert!(
-        cluster.run_until(Duration::from_secs(60), |cluster| cluster.is_healthy(&all)),
-        "no healthy ring at the start"
-    );
+    cluster.await_healthy(&all, Duration::from_secs(60));
     MemoryPressure::begin(&mut cluster);
     let faults = FaultInjector::new(&mut cluster, all, usize::from(replicas));
     (cluster, faults)
@@ -192,7 +189,7 @@ pub fn run_leases(seed: u64) -> SimReport {
 pub fn run_contention(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x0073_706c_6974);
     let nodes = [3, 3, 5][random.random_range(0..3)];
-    let options = ClusterOptions { nodes, replicas: nodes as u8, expect: Some(nodes), ..ClusterOptions::default() };
+    let options = ClusterOptions { replicas: nodes as u8, ..ClusterOptions::ring_of(nodes) };
     let mut cluster = Cluster::started_with(options, memory_of(seed), seed);
     let mut contention = KeyWorkload::new(seed ^ 0x6b65_7973);
     let all: Vec<usize> = (0..nodes).collect();

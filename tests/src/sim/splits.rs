@@ -16,6 +16,7 @@ use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::SimReport;
+use super::steps::is_error;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
@@ -182,9 +183,7 @@ impl SplitRun {
         if self.random.random_bool(0.5) {
             self.cluster.pause(node);
         } else {
-            self.cluster
-                .network
-                .split(&[node], &(0..self.cluster.size()).filter(|other| *other != node).collect::<Vec<_>>());
+            self.cluster.isolate(node);
         }
         let time = Duration::from_secs(self.random.random_range(2..12));
         self.run_for(time);
@@ -219,7 +218,7 @@ impl SplitRun {
             }
             self.cluster.run_for(STEP);
             for answer in self.cluster.take_answers() {
-                if !matches!(answer.response, Response::Unmet(_) | Response::ServerError(_)) {
+                if !is_error(&answer.response) {
                     self.writes[answer.operation as usize].acknowledged_us = Some(self.cluster.now_us());
                 }
             }
