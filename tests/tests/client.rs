@@ -6,10 +6,7 @@ use std::path::{Path, PathBuf};
 
 use memring_tests::real::{loading, routing};
 
-#[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
-fn knob(name: &str, otherwise: &str) -> String {
-    std::env::var(name).unwrap_or_else(|_| otherwise.to_owned())
-}
+use crate::faults::{knob, memring};
 
 /// Runs a scenario of the program, in a folder that goes with it if it ends well.
 #[track_caller]
@@ -19,10 +16,6 @@ fn run_scenario(name: &str, binary: &str, scenario: impl FnOnce(&str, &Path) -> 
         panic!("{name}: {why}; logs in {}", logs.display());
     }
     let _ = std::fs::remove_dir_all(logs);
-}
-
-fn memring() -> String {
-    knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"))
 }
 
 #[test]

@@ -5,8 +5,13 @@
 use std::process::Command;
 
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
-fn knob(name: &str, otherwise: &str) -> String {
+pub(crate) fn knob(name: &str, otherwise: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| otherwise.to_owned())
+}
+
+/// The path of the program under test.
+pub(crate) fn memring() -> String {
+    knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"))
 }
 
 /// Runs one scenario with full and with free memory: only the latter shows that nothing is lost.
@@ -19,9 +24,8 @@ fn run_scenario(scenario: &str) {
 /// Its output is for people.
 #[track_caller]
 fn run(scenario: &str, options: &[&str]) {
-    let binary = knob("MEMRING_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../target/release/memring"));
     let mut command = Command::new(env!("CARGO_BIN_EXE_faults"));
-    command.args(["--binary", &binary, "--seed", &knob("FAULT_SEED", "1"), "--writes", &knob("WRITES", "100000")]);
+    command.args(["--binary", &memring(), "--seed", &knob("FAULT_SEED", "1"), "--writes", &knob("WRITES", "100000")]);
     let status = command.args(["--seconds", &knob("SECONDS_A_FAULT", "5"), scenario]).args(options).status();
     assert!(status.expect("the scenario runner starts").success(), "{scenario} {options:?}: see above");
 }

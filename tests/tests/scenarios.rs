@@ -101,8 +101,8 @@ fn a_killed_node_is_known_to_all_within_four_seconds() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
-    let verdicts = std::sync::atomic::AtomicU64::new(0);
-    for_seeds(200, |seed| {
+    let verdicts = for_seeds(200, |seed| {
+        let mut verdicts = 0;
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let lonely = (seed % 3) as usize;
         let healthy = cluster.isolate(lonely);
@@ -112,17 +112,16 @@ fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
             }
             cluster.run_for(millis(100));
             for (viewer, member) in [(healthy[0], healthy[1]), (healthy[1], healthy[0])] {
-                let false_verdict = cluster.state_of(viewer, member) == "failed";
-                verdicts.fetch_add(u64::from(false_verdict), std::sync::atomic::Ordering::Relaxed);
+                verdicts += u64::from(cluster.state_of(viewer, member) == "failed");
             }
             for member in &healthy {
                 assert_ne!(cluster.state_of(lonely, *member), "failed", "the lonely node judges alone");
             }
         }
         cluster.await_healthy(&ALL, seconds(20));
+        verdicts
     });
-    let verdicts = verdicts.into_inner();
-    let count = seeds(200);
+    let (count, verdicts) = (seeds(200), verdicts.iter().sum::<u64>());
     println!("sim: isolated node, {count} seeds: {verdicts} false verdicts among the others");
     assert_eq!(verdicts, 0);
 }
@@ -250,9 +249,8 @@ fn a_node_that_returns_cut_off_and_sleeps_founds_no_ring_of_its_own() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let node = (seed % 3) as usize;
-        let others = cluster.others(node);
         cluster.crash(node);
-        cluster.network.split(&[node], &others);
+        cluster.isolate(node);
         cluster.start(node);
         cluster.run_for(seconds(4));
         cluster.freeze(node);

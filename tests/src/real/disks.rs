@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, now_us, pause};
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::RealCluster;
 use super::context::UnmetReply;
 use super::history::HistoryReport;
 use super::registers::{ClientLog, key_name};
@@ -35,13 +35,7 @@ const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 /// Runs the scenario `disks`: a node with values on disk is stopped, then killed, and restores them.
 pub fn disks(options: &FaultOptions) -> Result<(), String> {
     let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
-    let mut cluster = RealCluster::new(
-        [options.binary.as_str(); NODES],
-        Networking::Loopback,
-        &more,
-        &logs,
-        &mut options.random("disks"),
-    )?;
+    let mut cluster = options.loopback("disks", &more)?;
     for node in &mut cluster.nodes {
         node.set_overrides(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
     }

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 
 use memring_launcher::clock::{now_us, seconds_since};
 
-use super::cluster::{NODES, Networking, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire, WireReply};
 
@@ -29,11 +28,8 @@ struct Anomalies {
 
 /// Writes and reads back, through the first node and then through each other.
 pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
-    let mut random = options.random("own");
-    let logs = options.logs.join("own");
     let more = ["--replicas", "2"];
-    let mut cluster =
-        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster = options.loopback("own", &more)?;
     options.start(&mut cluster)?;
     for _ in 0..MORE_NODES {
         cluster.add(&options.binary, &more)?.start()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, RealCluster};
 use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 
@@ -33,11 +33,8 @@ const KEPT_PERMILLE: usize = 900;
 
 /// Restarts the nodes one by one, and counts the items that are left.
 pub fn restarts(options: &FaultOptions) -> Result<(), String> {
-    let mut random = options.random("restarts");
     let more = ["--replicas", "1", "--memory-limit", "512m"];
-    let logs = options.logs.join("restarts");
-    let mut cluster =
-        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster = options.loopback("restarts", &more)?;
     cluster.start()?;
     fill(cluster.nodes[0].client).map_err(|error| format!("filling: {error}"))?;
     for number in 0..NODES {

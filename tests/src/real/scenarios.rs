@@ -59,6 +59,12 @@ impl FaultOptions {
         Ok(cluster)
     }
 
+    /// Prepares nodes of `binary` on loopback with these arguments. None is started.
+    pub(super) fn loopback(&self, name: &str, more: &[&str]) -> Result<RealCluster, String> {
+        let (programs, logs) = ([self.binary.as_str(); NODES], self.logs.join(name));
+        RealCluster::new(programs, Networking::Loopback, more, &logs, &mut self.random(name))
+    }
+
     /// Starts the nodes, and fills them if memory is to be full.
     pub(super) fn start(&self, cluster: &mut RealCluster) -> Result<(), String> {
         if self.memory == Memory::Free {

@@ -3,7 +3,6 @@
 //!
 //! No item expires, because every TTL is longer than a simulation.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::text::{ErrorReply, Response};
@@ -11,21 +10,13 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
+use super::in_flight::{ENDED_WITHIN_US, InFlight};
+use super::key_pool::KeyPool;
 use super::meta::MetaReply;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, affix, expires, flags_of};
 
-/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
-const TIMEOUT_US: u64 = 6_000_000;
-
 /// Keys in use at a time.
 const KEYS: usize = 3;
-
-/// A key is replaced after this many operations.
-const OPERATIONS_PER_KEY: usize = 60;
-
-/// A key is replaced after this many operations in doubt. Each may take effect at any later time, which widens the
-/// search.
-const IN_DOUBT_PER_KEY: usize = 2;
 
 /// How many recent cas tokens of a key are kept for `cas` requests.
 const TOKENS_PER_KEY: usize = 3;
@@ -36,21 +27,11 @@ const NUMBERED_FROM: u64 = 1 << 40;
 /// The TTL of items that have one, in seconds.
 const TTL: &str = "8000";
 
-#[derive(Default)]
-struct ActiveKey {
-    number: usize,
-    operations: usize,
-    in_doubt: usize,
-    tokens: Vec<u64>,
-}
-
 /// Clients that contend for a few keys, and their history.
 pub struct KeyWorkload {
     random: StdRng,
-    next: u64,
-    keys: Vec<ActiveKey>,
-    keys_created: usize,
-    open: BTreeMap<u64, KeyOp>,
+    keys: KeyPool,
+    open: InFlight<KeyOp>,
     /// All finished operations.
     pub history: Vec<KeyOp>,
 }
@@ -58,14 +39,13 @@ pub struct KeyWorkload {
 impl KeyWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
-        let keys = (0..KEYS).map(|number| ActiveKey { number, ..ActiveKey::default() }).collect();
-        let random = StdRng::seed_from_u64(seed);
-        Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
+        let (keys, open) = (KeyPool::new(KEYS, TOKENS_PER_KEY), InFlight::new(NUMBERED_FROM..2 * NUMBERED_FROM));
+        Self { random: StdRng::seed_from_u64(seed), keys, open, history: Vec::new() }
     }
 
     /// Returns how many keys have been used. They are numbered from 0.
     pub fn keys(&self) -> usize {
-        self.keys_created
+        self.keys.created
     }
 
     /// Starts several concurrent operations on one key.
@@ -76,18 +56,18 @@ impl KeyWorkload {
 
     /// Like [`Self::issue`], each through one of these nodes.
     pub fn issue_through(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
-        let key = self.random.random_range(0..self.keys.len());
+        let slot = self.keys.random_slot(&mut self.random);
         for _ in 0..self.random.random_range(1..5) {
             let node = nodes[self.random.random_range(0..nodes.len())];
-            let action = self.choose(key);
-            self.start(cluster, self.keys[key].number, action, node);
-            self.keys[key].operations += 1;
+            let (key, token) = self.keys.begin(slot, &mut self.random);
+            let action = random_action(&mut self.random, self.open.attempts + 1, token);
+            self.start(cluster, key, action, node);
         }
     }
 
     /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
-        let until = cluster.now_us() + TIMEOUT_US + 1_000_000;
+        let until = cluster.now_us() + ENDED_WITHIN_US;
         while !self.open.is_empty() && cluster.now_us() < until {
             cluster.run_for(Duration::from_millis(50));
             self.collect(cluster);
@@ -96,7 +76,7 @@ impl KeyWorkload {
 
     /// Reads every key used so far through every node, and waits for the replies.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
-        for key in 0..self.keys_created {
+        for key in 0..self.keys.created {
             for node in 0..cluster.size() {
                 self.start(cluster, key, KeyAction::Read, node);
             }
@@ -106,59 +86,24 @@ impl KeyWorkload {
         self.finish(cluster);
     }
 
-    fn choose(&mut self, key: usize) -> KeyAction {
-        let number = self.next + 1;
-        let tokens = &self.keys[key].tokens;
-        let token = tokens.get(self.random.random_range(0..TOKENS_PER_KEY)).or(tokens.last()).copied();
-        random_action(&mut self.random, number, token)
-    }
-
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: KeyAction, node: usize) {
-        self.next += 1;
         let start_us = cluster.now_us();
         let operation = KeyOp { key, action, node, start_us, end_us: u64::MAX, outcome: KeyOutcome::InDoubt };
         let name = format!("contest-{key}");
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
-        if cluster.request_line(node, NUMBERED_FROM + self.next, &line) {
-            self.open.insert(self.next, operation);
-        }
+        self.open.send(cluster, node, &line, operation);
     }
 
     /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
-        for answer in cluster.take_answers_to(NUMBERED_FROM..2 * NUMBERED_FROM) {
-            let Some(mut operation) = self.open.remove(&(answer.operation - NUMBERED_FROM)) else { continue };
-            operation.outcome = outcome_of(operation.action, &answer.response);
-            if operation.outcome != KeyOutcome::InDoubt {
-                operation.end_us = cluster.now_us();
-            }
-            self.record(operation);
+        for (mut operation, response) in self.open.take_ended(cluster) {
+            operation.outcome =
+                response.map_or(KeyOutcome::InDoubt, |response| outcome_of(operation.action, &response));
+            let is_in_doubt = operation.outcome == KeyOutcome::InDoubt;
+            operation.end_us = if is_in_doubt { u64::MAX } else { cluster.now_us() };
+            self.keys.end(operation.key, is_in_doubt && operation.action != KeyAction::Read, operation.outcome.token());
+            self.history.push(operation);
         }
-        let now = cluster.now_us();
-        let is_lost = |operation: &KeyOp| now - operation.start_us > TIMEOUT_US || !cluster.is_running(operation.node);
-        let lost: Vec<u64> =
-            self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
-        for number in lost {
-            let operation = self.open.remove(&number).expect("just listed");
-            self.record(operation);
-        }
-    }
-
-    fn record(&mut self, operation: KeyOp) {
-        if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.in_doubt +=
-                usize::from(operation.outcome == KeyOutcome::InDoubt && operation.action != KeyAction::Read);
-            if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
-                key.tokens.push(token);
-                let surplus = key.tokens.len().saturating_sub(TOKENS_PER_KEY);
-                key.tokens.drain(..surplus);
-            }
-            if key.operations >= OPERATIONS_PER_KEY || key.in_doubt >= IN_DOUBT_PER_KEY {
-                *key = ActiveKey { number: self.keys_created, ..ActiveKey::default() };
-                self.keys_created += 1;
-            }
-        }
-        self.history.push(operation);
     }
 }
 

@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
+use super::removals::are_the_ring;
 use super::runs::{FinalState, MixedClients, SimReport, verify};
 
 /// A cluster size at which every node is a replica of half the keys.
@@ -303,15 +304,13 @@ impl EventRun {
     fn begin_fault(&mut self) {
         let Some((_, _, fault)) = self.fault else { return };
         self.fault_is_active = true;
-        let everyone: Vec<usize> = (0..self.cluster.size()).collect();
         let network = &mut self.cluster.network;
         match fault {
             SideFault::NoFault => {}
             SideFault::Storm => network.conditions = NetConditions::degraded(),
             SideFault::Slow(node, extra_us) => network.slow_down(node, extra_us),
             SideFault::Isolated(node) => {
-                let others: Vec<usize> = everyone.into_iter().filter(|other| *other != node).collect();
-                network.split(&[node], &others);
+                self.cluster.isolate(node);
             }
             SideFault::Bridge(node, other) => network.split(&[node], &[other]),
             SideFault::OneWay(node, other) => network.cut(other, node),
@@ -474,15 +473,10 @@ impl EventRun {
     pub(super) fn until_healthy(&mut self) {
         let members = self.all();
         let until = self.cluster.now_us() + HEALTHY_WITHIN.as_micros() as u64;
-        while !(self.cluster.is_healthy(&members) && self.has_members(&members)) {
+        while !are_the_ring(&self.cluster, &members) {
             self.run_for(Duration::from_millis(100));
             let views: Vec<_> = members.iter().map(|node| self.cluster.view(*node)).collect();
             assert!(self.cluster.now_us() < until, "not healthy in time after {:?}: {views:#?}", self.log);
         }
-    }
-
-    /// Whether the ring has these members and no others.
-    fn has_members(&self, members: &[usize]) -> bool {
-        self.cluster.view(members[0]).is_some_and(|view| view.members.len() == members.len())
     }
 }

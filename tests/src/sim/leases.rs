@@ -3,7 +3,6 @@
 //!
 //! No item expires, because every TTL is longer than a simulation.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::text::Response;
@@ -11,40 +10,22 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
+use super::in_flight::{ENDED_WITHIN_US, InFlight};
+use super::key_pool::KeyPool;
 use super::meta::MetaReply;
 use crate::check::lease_order::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease};
-
-/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
-const TIMEOUT_US: u64 = 6_000_000;
 
 /// Keys in use at a time.
 const KEYS: usize = 4;
 
-/// A key is replaced after this many operations.
-const OPERATIONS_PER_KEY: usize = 60;
-
-/// A key is replaced after this many operations in doubt. Each may take effect at any later time, which widens the
-/// search.
-const IN_DOUBT_PER_KEY: usize = 2;
-
 /// How many recent cas tokens of a key are kept for conditional stores.
 const TOKENS_PER_KEY: usize = 4;
-
-#[derive(Default)]
-struct LeasedKey {
-    number: usize,
-    operations: usize,
-    in_doubt: usize,
-    tokens: Vec<u64>,
-}
 
 /// Clients of leases on a few keys, and their history.
 pub struct LeaseWorkload {
     random: StdRng,
-    next: u64,
-    keys: Vec<LeasedKey>,
-    keys_created: usize,
-    open: BTreeMap<u64, LeaseOp>,
+    keys: KeyPool,
+    open: InFlight<LeaseOp>,
     /// All finished operations.
     pub history: Vec<LeaseOp>,
 }
@@ -52,26 +33,26 @@ pub struct LeaseWorkload {
 impl LeaseWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
-        let keys = (0..KEYS).map(|number| LeasedKey { number, ..LeasedKey::default() }).collect();
-        let random = StdRng::seed_from_u64(seed);
-        Self { random, next: 0, keys, keys_created: KEYS, open: BTreeMap::new(), history: Vec::new() }
+        let (keys, open) = (KeyPool::new(KEYS, TOKENS_PER_KEY), InFlight::new(0..u64::MAX));
+        Self { random: StdRng::seed_from_u64(seed), keys, open, history: Vec::new() }
     }
 
     /// Returns how many keys have been used. They are numbered from 0.
     pub fn keys(&self) -> usize {
-        self.keys_created
+        self.keys.created
     }
 
     /// Runs the clients for this time.
     pub fn run(&mut self, cluster: &mut Cluster, time: Duration) {
         let until = cluster.now_us() + time.as_micros() as u64;
         while cluster.now_us() < until {
-            let key = self.random.random_range(0..self.keys.len());
+            let slot = self.keys.random_slot(&mut self.random);
             for _ in 0..self.random.random_range(1..6) {
                 let node = self.random.random_range(0..cluster.size());
-                let action = self.choose(key);
-                self.start(cluster, self.keys[key].number, action, node);
-                self.keys[key].operations += 1;
+                let expires = self.random.random_bool(0.5);
+                let (key, token) = self.keys.begin(slot, &mut self.random);
+                let action = self.choose(expires, token);
+                self.start(cluster, key, action, node);
             }
             cluster.run_for(Duration::from_micros(self.random.random_range(500..20_000)));
             self.collect(cluster);
@@ -80,7 +61,7 @@ impl LeaseWorkload {
 
     /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
-        let until = cluster.now_us() + TIMEOUT_US + 1_000_000;
+        let until = cluster.now_us() + ENDED_WITHIN_US;
         while !self.open.is_empty() && cluster.now_us() < until {
             cluster.run_for(Duration::from_millis(50));
             self.collect(cluster);
@@ -89,7 +70,7 @@ impl LeaseWorkload {
 
     /// Reads every key used so far through every node, and waits for the replies.
     pub fn read_everything(&mut self, cluster: &mut Cluster) {
-        for key in 0..self.keys_created {
+        for key in 0..self.keys.created {
             for node in 0..cluster.size() {
                 self.start(cluster, key, LeaseAction::Read(LeaseRead::Plain), node);
             }
@@ -99,11 +80,8 @@ impl LeaseWorkload {
         self.finish(cluster);
     }
 
-    fn choose(&mut self, key: usize) -> LeaseAction {
-        let number = self.next + 1;
-        let expires = self.random.random_bool(0.5);
-        let tokens = &self.keys[key].tokens;
-        let token = tokens.get(self.random.random_range(0..TOKENS_PER_KEY)).or(tokens.last()).copied();
+    fn choose(&mut self, expires: bool, token: Option<u64>) -> LeaseAction {
+        let number = self.open.attempts + 1;
         match (self.random.random_range(0..100), token) {
             (0..30, _) => LeaseAction::Read(LeaseRead::Plain),
             (30..55, _) => LeaseAction::Read(LeaseRead::Creates),
@@ -120,48 +98,20 @@ impl LeaseWorkload {
     }
 
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: LeaseAction, node: usize) {
-        self.next += 1;
         let start_us = cluster.now_us();
         let operation = LeaseOp { key, action, node, start_us, end_us: u64::MAX, outcome: LeaseOutcome::InDoubt };
-        if cluster.request_line(node, self.next, &line(&format!("lease-{key}"), action)) {
-            self.open.insert(self.next, operation);
-        }
+        self.open.send(cluster, node, &line(&format!("lease-{key}"), action), operation);
     }
 
     fn collect(&mut self, cluster: &mut Cluster) {
-        for answer in cluster.take_answers() {
-            let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
-            operation.outcome = outcome_of(operation.action, &answer.response);
-            if operation.outcome != LeaseOutcome::InDoubt {
-                operation.end_us = cluster.now_us();
-            }
-            self.record(operation);
+        for (mut operation, response) in self.open.take_ended(cluster) {
+            operation.outcome =
+                response.map_or(LeaseOutcome::InDoubt, |response| outcome_of(operation.action, &response));
+            let is_in_doubt = operation.outcome == LeaseOutcome::InDoubt;
+            operation.end_us = if is_in_doubt { u64::MAX } else { cluster.now_us() };
+            self.keys.end(operation.key, is_in_doubt, operation.outcome.token());
+            self.history.push(operation);
         }
-        let now = cluster.now_us();
-        let is_lost =
-            |operation: &LeaseOp| now - operation.start_us > TIMEOUT_US || !cluster.is_running(operation.node);
-        let lost: Vec<u64> =
-            self.open.iter().filter(|(_, operation)| is_lost(operation)).map(|(number, _)| *number).collect();
-        for number in lost {
-            let operation = self.open.remove(&number).expect("just listed");
-            self.record(operation);
-        }
-    }
-
-    fn record(&mut self, operation: LeaseOp) {
-        if let Some(key) = self.keys.iter_mut().find(|key| key.number == operation.key) {
-            key.in_doubt += usize::from(operation.outcome == LeaseOutcome::InDoubt);
-            if let Some(token) = operation.outcome.token().filter(|token| !key.tokens.contains(token)) {
-                key.tokens.push(token);
-                let surplus = key.tokens.len().saturating_sub(TOKENS_PER_KEY);
-                key.tokens.drain(..surplus);
-            }
-            if key.operations >= OPERATIONS_PER_KEY || key.in_doubt >= IN_DOUBT_PER_KEY {
-                *key = LeasedKey { number: self.keys_created, ..LeasedKey::default() };
-                self.keys_created += 1;
-            }
-        }
-        self.history.push(operation);
     }
 }
 

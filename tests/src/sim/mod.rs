@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! core       cluster (nodes, event queue, virtual time), network, disk (hints), value_disk, data_dir (snapshots)
-//! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full)
+//! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full),
+//!            in_flight (open operations), key_pool (contended keys)
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
@@ -22,6 +23,8 @@ pub mod disk_runs;
 pub mod duplicate_names;
 pub mod events;
 pub mod faults;
+mod in_flight;
+pub(crate) mod key_pool;
 pub mod leases;
 pub mod measurements;
 pub mod meta;

@@ -136,10 +136,7 @@ impl NeighbourRun {
         let bystander = self.hosts()[first][(members[first] + 1) % MEMBERS];
         match self.random.random_range(0..5) {
             0 => self.cluster.pause(bystander),
-            1 => self
-                .cluster
-                .network
-                .split(&[bystander], &(0..ADDRESSES).filter(|host| *host != bystander).collect::<Vec<_>>()),
+            1 => self.cluster.network.split(&[bystander], &self.cluster.others(bystander)),
             _ => {}
         }
         for side in [first, 1 - first] {

@@ -3,7 +3,6 @@
 //! Each register has one writer, which writes increasing numbers and sometimes deletes. Any client reads it through any
 //! node. All clients increment each counter.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::text::Response;
@@ -11,22 +10,19 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
+use super::in_flight::{ENDED_WITHIN_US, InFlight};
 use super::meta::MetaReply;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// Operation numbers stay below this, and so below those of other clients.
 const NUMBERED_BELOW: u64 = 1 << 40;
 
-/// How long a client waits before it counts its operation as in doubt: longer than any node retries.
-const CLIENT_TIMEOUT_US: u64 = 6_000_000;
-
 /// Clients of registers and counters, and their history.
 pub struct RegisterWorkload {
     random: StdRng,
     registers: usize,
     counters: usize,
-    next: u64,
-    open: BTreeMap<u64, RegisterOp>,
+    open: InFlight<RegisterOp>,
     /// For each register, whether its writer is waiting for a reply.
     writing: Vec<bool>,
     written: Vec<u64>,
@@ -41,8 +37,7 @@ impl RegisterWorkload {
             random: StdRng::seed_from_u64(seed),
             registers,
             counters,
-            next: 0,
-            open: BTreeMap::new(),
+            open: InFlight::new(0..NUMBERED_BELOW),
             writing: vec![false; registers],
             written: vec![0; registers],
             history: Vec::new(),
@@ -62,7 +57,7 @@ impl RegisterWorkload {
 
     /// Runs the cluster until all open operations have finished.
     pub fn finish(&mut self, cluster: &mut Cluster) {
-        let until = cluster.now_us() + CLIENT_TIMEOUT_US + 1_000_000;
+        let until = cluster.now_us() + ENDED_WITHIN_US;
         while !self.open.is_empty() && cluster.now_us() < until {
             cluster.run_for(Duration::from_millis(50));
             self.collect(cluster);
@@ -103,56 +98,28 @@ impl RegisterWorkload {
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize) {
         let name = key_name(key, self.registers);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
-        self.send(cluster, key, action, node, &line);
-    }
-
-    fn send(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize, line: &str) {
-        self.next += 1;
         let start_us = cluster.now_us();
         let outcome =
             if action == RegisterAction::Read { RegisterOutcome::ReadFailed } else { RegisterOutcome::InDoubt };
         let operation = RegisterOp { key, action, node, start_us, end_us: u64::MAX, outcome };
-        if matches!(action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
-            self.writing[key] = true;
-        }
-        self.open.insert(self.next, operation);
-        if !cluster.request_line(node, self.next, line) {
-            // Refused: nothing was sent.
-            let operation = self.open.remove(&self.next).expect("just inserted");
-            self.release(&operation);
-        }
+        let is_sent = self.open.send(cluster, node, &line, operation);
+        self.set_writing(key, action, is_sent);
     }
 
-    fn release(&mut self, operation: &RegisterOp) {
-        if matches!(operation.action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
-            self.writing[operation.key] = false;
+    fn set_writing(&mut self, key: usize, action: RegisterAction, is_writing: bool) {
+        if matches!(action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
+            self.writing[key] = is_writing;
         }
     }
 
     /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
-        for answer in cluster.take_answers_to(0..NUMBERED_BELOW) {
-            let Some(mut operation) = self.open.remove(&answer.operation) else { continue };
-            operation.end_us = cluster.now_us();
-            operation.outcome = outcome_of(operation.action, &answer.response);
-            if matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
-                operation.end_us = u64::MAX;
+        for (mut operation, response) in self.open.take_ended(cluster) {
+            operation.outcome = response.map_or(operation.outcome, |response| outcome_of(operation.action, &response));
+            if !matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
+                operation.end_us = cluster.now_us();
             }
-            self.release(&operation);
-            self.history.push(operation);
-        }
-        let now = cluster.now_us();
-        let overdue: Vec<u64> = self
-            .open
-            .iter()
-            .filter(|(_, operation)| {
-                now - operation.start_us > CLIENT_TIMEOUT_US || !cluster.is_running(operation.node)
-            })
-            .map(|(number, _)| *number)
-            .collect();
-        for number in overdue {
-            let operation = self.open.remove(&number).expect("just listed");
-            self.release(&operation);
+            self.set_writing(operation.key, operation.action, false);
             self.history.push(operation);
         }
     }
