@@ -1,13 +1,12 @@
 # What a newcomer types: `make run` and `make test`. Each line is a command one could type instead.
 SEEDS ?= 300
-MINUTES ?= 10
 CARGO ?= cargo
 # Where `make install` puts things; packagers set DESTDIR too. MEMRING_BIN: another binary than the one that it builds.
 PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-rooms bench-memory bench-hits bench-store bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-rooms bench-memory bench-hits bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -130,10 +129,7 @@ bench-disk: ## values on disk beside memcached's: hits, processor time, writes; 
 	scripts/install-tools.sh memcached
 	scripts/bench-disk.py "$${CARGO_TARGET_DIR:-target}/dist/memring" .tools/bin/memcached
 
-bench-store: ## overwrite a full store for MINUTES, twice; two threads on one store: holds memory and slowest calls to bars
-	$(CARGO) run --profile dist --locked --package memring-store-soak -- $(MINUTES)
-
-bench-rooms: ## measure what a request costs, room by room
+bench-rooms: ## criterion benchmarks of the parser, the frames, the ring and the store
 	$(CARGO) bench --profile dist --locked --package memring-benches
 
 survive: ## what clients see while nodes come and go, beside memcached, written into docs/survive.md (RUNS=3: medians)
