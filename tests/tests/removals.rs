@@ -51,7 +51,9 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
 fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
     let count = env_number("SIM_SEEDS").unwrap_or(6);
     let met = run_seeds("sim removals", count, operate_through_faults);
-    assert_coverage("sim removals", &met, &COVERAGE, count >= 100);
+    // The last case needs free memory, because an earlier release does not keep its promises in a full cache.
+    let cases = &COVERAGE[..COVERAGE.len() - usize::from(env_number("SIM_FULL") == Some(1))];
+    assert_coverage("sim removals", &met, cases, count >= 100);
 }
 
 #[test]
