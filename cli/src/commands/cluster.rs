@@ -12,6 +12,7 @@ use tokio::process::{Child, ChildStdin, Command as Process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
+use crate::output::outcome::{self, Failure};
 use crate::remote::http::AdminClient;
 use crate::remote::members::ClusterState;
 use crate::remote::tls::{NodeFiles, Trust};
@@ -63,23 +64,14 @@ pub(crate) fn command() -> Command {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     let plan = match LocalCluster::from_arguments(matches) {
         Ok(plan) => plan,
-        Err(error) => {
-            crate::output::outcome::print_error(&error);
-            return ExitCode::from(crate::output::outcome::USAGE);
-        }
+        Err(error) => return outcome::exit_code(Err(Failure::Usage(error))),
     };
-    let outcome = tokio::runtime::Builder::new_current_thread()
+    let result = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| error.to_string())
         .and_then(|runtime| runtime.block_on(plan.run()));
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            crate::output::outcome::print_error(&error);
-            ExitCode::FAILURE
-        }
-    }
+    outcome::exit_code(result.map(|()| ExitCode::SUCCESS).map_err(Failure::Failed))
 }
 
 struct LocalCluster {

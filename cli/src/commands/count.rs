@@ -6,11 +6,9 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use memring_client::{Answer, Direction};
 use serde_json::{Map, Value};
 
-use crate::args::keys;
-use crate::args::level;
-use crate::output::json;
+use crate::args::{keys, level};
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn increase() -> Command {

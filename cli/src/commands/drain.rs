@@ -10,9 +10,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::Error;
 use serde::{Deserialize, Serialize};
 
-use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::admin::{TOKEN_HINT, admin_of, fetch_cluster, parse_error};
 use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};

@@ -11,9 +11,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::args::keys;
-use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 const HEAD: [&str; 7] = ["NODE", "HOLDS", "VERSION", "SIZE", "TTL", "LOCATION", "NOTE"];

@@ -10,9 +10,8 @@ use clap::{Arg, ArgMatches, Command};
 use memring_client::{Connection, Error, Pipeline};
 use memring_server::config;
 
-use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers::{self, Servers};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -7,12 +7,9 @@ use clap::{ArgMatches, Command};
 use memring_client::{Answer, Value};
 use serde_json::{Map, json};
 
-use crate::args::keys;
-use crate::args::level;
-use crate::output::json;
+use crate::args::{keys, level};
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
-use crate::output::print_bytes;
+use crate::output::{json, print, print_bytes};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -22,8 +22,9 @@ const WRITE_BYTES: usize = 64 * 1024;
 /// Keys that are checked together.
 const BATCH_KEYS: usize = 100;
 
-/// Uncertain keys are checked at the end of the listing, because checking them can evict others. This many take up to
-/// 35 MB.
+/// A key is *uncertain* if too few replicas list it, so that only a read shows whether it exists. That read can copy
+/// the item to a full node and evict others, so such keys wait until the end of the listing. This many take up to 35
+/// MB.
 const UNCERTAIN_KEYS_MAX: usize = 100_000;
 
 pub(crate) fn command() -> Command {

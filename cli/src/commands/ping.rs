@@ -6,9 +6,8 @@ use std::time::Instant;
 use clap::{ArgMatches, Command};
 use serde_json::{Value, json};
 
-use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

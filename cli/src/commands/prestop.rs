@@ -18,8 +18,7 @@ use memring_server::config;
 use tokio::time::Instant;
 
 use crate::commands::drain;
-use crate::output::outcome;
-use crate::output::print;
+use crate::output::{outcome, print};
 use crate::remote::admin::ADMIN_PORT;
 use crate::remote::http::AdminClient;
 use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
@@ -113,10 +112,7 @@ fn node_files() -> [Arg; 3] {
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     let hook = match Hook::from_args(matches) {
         Ok(hook) => hook,
-        Err(error) => {
-            outcome::print_error(&error);
-            return ExitCode::from(outcome::USAGE);
-        }
+        Err(error) => return outcome::exit_code(Err(outcome::Failure::Usage(error))),
     };
     outcome::block_on(
         async move { Ok(if hook.run().await { ExitCode::SUCCESS } else { ExitCode::from(outcome::FAILED) }) },

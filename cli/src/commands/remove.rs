@@ -1,6 +1,7 @@
 //! `memring remove`: removes members that are down from the ring, and waits until that is done.
 //!
-//! The node works out what would be lost, and the removal continues without this command.
+//! The node works out what would be lost, and the removal continues without this command. A removal needs a *quorum*: a
+//! majority of the members must be up to agree on it. Without one, `--force` makes the others start a new ring.
 
 use std::io;
 use std::process::ExitCode;
@@ -12,9 +13,8 @@ use memring_server::doctor::{RingStatus, join_names};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
-use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::admin::{TOKEN_HINT, admin_of, fetch_cluster};
 use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};
@@ -108,7 +108,8 @@ impl Removal {
             if let Some(back) = left.iter().find(|member| matches!(member.state.as_str(), "alive" | "joining")) {
                 return Err(format!("{} is up again; if it has been removed meanwhile, it joins empty", back.name));
             }
-            // The quorum can get lost meanwhile. Other errors concern a member that has just gone or returned.
+            // If the quorum stays lost, start again with the new plan, which fails without `--force`. An error only
+            // means that a member has just gone or returned, which the next poll shows.
             let left: Vec<String> = left.into_iter().map(|member| member.name.clone()).collect();
             match self.plan(&left).await {
                 Ok(RemovalPlan { quorum: false, .. }) if without_quorum < QUORUM_TIMEOUT => {

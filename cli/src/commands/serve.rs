@@ -7,9 +7,8 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_server::config::{self, Config};
 use serde_json::{Map, Value, json};
 
-use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 
 const EXAMPLES: &str = "\
 You can set the options on the command line, in the environment (MEMRING_MEMORY_LIMIT=1g) or in the configuration

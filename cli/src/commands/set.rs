@@ -8,12 +8,9 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use memring_client::{Answer, Connection, Error, StoreVerb};
 use serde_json::{Map, Value};
 
-use crate::args::keys;
-use crate::args::level;
-use crate::args::ttl;
-use crate::output::json;
+use crate::args::{keys, level, ttl};
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 /// Part of the server's error message for a value over its size limit.

@@ -7,9 +7,8 @@ use memring_client::Error;
 use serde_json::{Map, Value};
 
 use crate::args::keys;
-use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers::{self, Servers};
 
 /// The arguments that `stats` accepts.

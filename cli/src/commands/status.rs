@@ -4,9 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
 
-use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::admin::{ADMIN_PORT, fetch_admin_status, fetch_status};
 use crate::remote::members::ClusterState;
 use crate::remote::servers::{self, Servers};

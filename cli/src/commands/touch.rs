@@ -6,12 +6,9 @@ use clap::{ArgMatches, Command};
 use memring_client::Answer;
 use serde_json::{Map, Value, json};
 
-use crate::args::keys;
-use crate::args::level;
-use crate::args::ttl;
-use crate::output::json;
+use crate::args::{keys, level, ttl};
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

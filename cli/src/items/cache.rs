@@ -1,5 +1,5 @@
-//! The source or target of a copy. It consists of origins, each with its own keys: a memring ring, or one memcached
-//! server.
+//! The source or target of a copy. It consists of *origins*, each with its own keys: one memcached server, or a memring
+//! *ring*, whose nodes each answer for every key and store it on several of them, its replicas.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -65,8 +65,8 @@ impl Cache {
             }
         }
         let (failures, mut is_complete) = (failures.join("; "), true);
-        // Servers that did not answer are tolerated only if all others are one ring. A cluster can serve their keys
-        // too.
+        // A server that did not answer may hold keys of its own. If the others are one cluster of several nodes, it is
+        // taken for a node of that cluster. Beside a ring of one node, its keys are left out. Otherwise the copy fails.
         match &mut origins[..] {
             [origin] if origin.is_cluster() => origin.add_fallbacks(&servers),
             _ if failures.is_empty() => {}
@@ -174,10 +174,11 @@ impl Cache {
             };
             let (servers, missing) = self.reachable(ring).await;
             let replicas = ring.replicas.min(ring.nodes.len());
-            // A listed value is certain if a majority of its replicas hold it, or as many as are sure to be reachable.
+            // How many nodes must list a value for it to be trusted without a read: a majority of its replicas, or
+            // fewer if all the missing nodes could be among them. With 0, all replicas of some keys may be missing.
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
-            // In a cluster that has evicted items, a running node that we cannot reach may hold the only copy of any
-            // item.
+            // Replicas evict independently. So once a cluster has evicted items, a running node that we cannot reach
+            // may hold the only copy of any item.
             if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
                 is_complete = false;
                 let names = missing.join(", ");

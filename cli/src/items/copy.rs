@@ -74,6 +74,7 @@ impl<'a> BatchClient<'a> {
 
     /// Reads the items of these keys, in the same order.
     pub(super) async fn read(&mut self, keys: &[&KeyRecord]) -> Result<Vec<Lookup>, String> {
+        // Send one batch for each protocol, and merge the answers back into the order of the keys.
         let (binary_keys, text_keys): (Vec<&KeyRecord>, Vec<&KeyRecord>) =
             keys.iter().partition(|key| needs_binary_protocol(&key.key));
         let peek = async |connection: &mut Connection, keys: &[&&KeyRecord]| {
@@ -107,8 +108,9 @@ impl<'a> BatchClient<'a> {
             }
             Answer::Item(None) => Lookup::Nothing,
             Answer::Values(mut values) => match (values.pop(), key.metadata) {
-                // A binary get returns no expiry, so the listed one is used. If the cas token has changed since the
-                // listing, that expiry belongs to an older value, and the item is skipped.
+                // A binary get returns no expiry, so the one from the key listing is used. If the cas token has changed
+                // since, that expiry belongs to an older value, and the item is skipped. Tokens of another origin
+                // cannot be compared.
                 (Some(value), Some(listed)) if key.origin != self.origin || value.cas == Some(listed.cas) => {
                     let ahead_s = self.clock_ahead_s.unwrap_or_default();
                     let expires_ms = listed.expires.map(|at| at.saturating_add_signed(-ahead_s).saturating_mul(1000));
@@ -170,6 +172,7 @@ impl<'a> BatchClient<'a> {
         requests: &[T],
         send: impl AsyncFn(&mut Connection, &[&T]) -> Result<Vec<Answer>, Error>,
     ) -> Result<Vec<Answer>, String> {
+        // These initial answers remain only if the batch needs the binary protocol, and the server disallows it.
         let mut answers = vec![Answer::Refused(TEXT_ONLY.to_owned()); requests.len()];
         if requests.is_empty() || protocol == WireProtocol::Binary && !self.allows_binary().await? {
             return Ok(answers);

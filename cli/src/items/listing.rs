@@ -1,7 +1,8 @@
-//! Lists all keys of a cache, each once.
+//! Lists all keys of a cache, each once, for one *origin* (a memring ring or a memcached server) after another.
 //!
-//! Every node of a ring dumps its own copies, partition by partition in the same order. So the dumps are merged as
-//! streams, and only one partition is in memory at a time.
+//! A *dump* is one server's list of its items. A *partition* is a range of key hashes. Every node of a ring dumps its
+//! own copies, partition by partition in the same order. So the dumps are merged as streams, and only one partition is
+//! in memory at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -144,7 +145,7 @@ impl Listing {
     }
 }
 
-/// Keeps the copy that was stored last, with the number of servers that hold it, and the last use of any copy.
+/// Keeps the copy that was stored last (the highest cas token), how many servers hold it, and the last use of any copy.
 fn merge(found: &mut BTreeMap<Bytes, (Listed, usize)>, listed: Listed) {
     let (known, copies) = found.entry(listed.key.clone()).or_insert_with(|| (listed.clone(), 0));
     let accessed = known.accessed.max(listed.accessed);

@@ -71,7 +71,8 @@ impl KeyDecision {
         }
     }
 
-    /// Takes into account what another server has for the key.
+    /// Takes into account what another origin has for the key. `is_earlier` says that its index is lower. Equal values
+    /// are copied once, with the earlier expiry.
     fn compare(&mut self, other: Lookup, is_earlier: bool) {
         let Self::Copy(own) = self else { return };
         match other {

@@ -20,8 +20,8 @@ pub(crate) fn put_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8
     };
 }
 
-/// Converts a statistic to a JSON number if it is a canonical decimal. Anything else, such as a version or a number
-/// with a leading zero, stays a string.
+/// Converts a statistic to a JSON number if it is a plain decimal; `1.50` becomes 1.5. Anything else, such as a version
+/// or a number with a leading zero or a plus sign, stays a string.
 pub(crate) fn number_or_string(text: &str) -> Value {
     let number = if let Ok(number) = text.parse::<u64>() {
         Some(Number::from(number))
@@ -31,7 +31,7 @@ pub(crate) fn number_or_string(text: &str) -> Value {
         // memcached formats times as `seconds.fraction`. Other float syntax stays a string.
         text.parse().ok().filter(|_| text.contains('.')).and_then(Number::from_f64)
     };
-    let round_trips = |number: &Number| match number.as_f64() {
+    let is_plain_decimal = |number: &Number| match number.as_f64() {
         Some(value) if number.is_f64() => text.split_once('.').is_some_and(|(integer, digits)| {
             let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
             is_digits(integer)
@@ -41,7 +41,7 @@ pub(crate) fn number_or_string(text: &str) -> Value {
         }),
         _ => number.to_string() == text,
     };
-    number.filter(round_trips).map_or_else(|| text.into(), Value::Number)
+    number.filter(is_plain_decimal).map_or_else(|| text.into(), Value::Number)
 }
 
 /// Base64 with padding (RFC 4648, section 4).

@@ -20,7 +20,7 @@ const DNS_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct StartupPlan {
-    /// The number of pods, if all are new. They found their ring as soon as they have found each other.
+    /// The number of pods, if all are new. They create their ring as soon as they have all reached each other.
     nodes_total: Option<usize>,
     waits_for_dns: bool,
 }

@@ -193,11 +193,11 @@ impl Servers {
 
 /// Applies `--port` to the server addresses. It overrides the ports of the environment and the default, but not those
 /// of `--server`. It is never ignored, because the command would then change a different node than the user intended.
-fn at_port(servers: &[&str], port: u16, are_flags: bool) -> Result<Vec<String>, Failure> {
+fn at_port(servers: &[&str], port: u16, is_from_command_line: bool) -> Result<Vec<String>, Failure> {
     let address = |server: &&str| {
         let address = with_port_or(server, port);
         match address.rsplit_once(':') {
-            Some((host, _)) if !are_flags && !address.contains('/') => format!("{host}:{port}"),
+            Some((host, _)) if !is_from_command_line && !address.contains('/') => format!("{host}:{port}"),
             _ => address,
         }
     };
@@ -278,6 +278,7 @@ fn account<'a>(user: Option<&'a str>, contents: &'a str) -> Result<(&'a str, &'a
         return Ok((user, without_role(rest)));
     };
     let own = accounts.find_map(|line| line.strip_prefix(user)?.strip_prefix(':')).map(without_role);
+    // Without a line for this user, a file of a single line is the password itself.
     match (own, lines.next(), lines.next()) {
         (Some(password), ..) | (None, Some(password), None) => Ok((user, password)),
         (None, None, _) => Err("the file is empty"),
@@ -302,14 +303,14 @@ mod tests {
 
     #[test]
     fn a_port_completes_flags_and_overrides_the_environment() {
-        for (servers, are_flags, expected) in [
+        for (servers, is_from_command_line, expected) in [
             (&["a", "b:1", "::1"][..], true, Some("a:7,b:1,[::1]:7")),
             (&["a", "b:1", "::1", "[::2]:1"], false, Some("a:7,b:7,[::1]:7,[::2]:7")),
             (&["a:7"], true, Some("a:7")),
             (&["a:1"], true, None),
             (&["/run/memring.sock"], false, None),
         ] {
-            let all = at_port(servers, 7, are_flags).map(|all| all.join(","));
+            let all = at_port(servers, 7, is_from_command_line).map(|all| all.join(","));
             assert_eq!(all.ok().as_deref(), expected, "{servers:?}");
         }
     }

@@ -1,4 +1,6 @@
 //! One connection of a load: it pipelines requests, parses replies, and reconnects when the socket fails.
+//!
+//! All times (`now`, `due`) are nanoseconds since the start of the load.
 
 use std::io::{self, ErrorKind as IoError};
 use std::net::SocketAddr;
@@ -158,6 +160,8 @@ impl LoadConnection {
         true
     }
 
+    /// Handles received bytes: first the reply to a login, binary or text, if one is due, and then the replies to
+    /// requests. An incomplete reply stays in `received`. If that is empty, the bytes are parsed without being copied.
     fn on_bytes(&mut self, bytes: &[u8], now: u64, recorder: &mut LoadRecorder) -> Result<(), ProtocolViolation> {
         if self.is_logging_in {
             self.received.extend_from_slice(bytes);
@@ -186,6 +190,7 @@ impl LoadConnection {
         Ok(())
     }
 
+    /// Advances connecting and the TLS handshake. Once both are done, queues the login ahead of all requests.
     fn on_dialed(&mut self, now: u64, recorder: &mut LoadRecorder) {
         let ConnectionState::Dialing(transport, _) = &mut self.state else { return };
         let is_ready = match (transport.stream.take_error(), transport.stream.peer_addr()) {

@@ -1,7 +1,8 @@
 //! The event loop of one load thread, which decides when each of its connections sends a request.
 //!
 //! In a closed loop, a connection keeps its pipeline full and sends a request for each reply. In an open loop, a
-//! request is sent when it is due, whether or not earlier ones have been answered.
+//! request is sent when it is due, whether or not earlier ones have been answered. Times are nanoseconds since the
+//! start of the load. Only requests that are due after the warm-up are *measured*.
 
 use std::io;
 use std::sync::Arc;
@@ -125,7 +126,7 @@ impl LoadDriver {
 
     fn drive(&mut self, start: Instant) -> io::Result<()> {
         let (mut events, mut scratch) = (Events::with_capacity(EVENTS_MAX), vec![0; READ_BYTES]);
-        let mut ticked = 0;
+        let mut last_tick_at = 0;
         loop {
             let now = nanos_since(start);
             let sends = self.may_send(now);
@@ -146,8 +147,8 @@ impl LoadDriver {
             for event in events.iter().filter(|event| event.token() != ALARM) {
                 self.on_ready(event.token().0, &mut scratch, now);
             }
-            if now - ticked >= TICK.as_nanos() as u64 {
-                ticked = now;
+            if now - last_tick_at >= TICK.as_nanos() as u64 {
+                last_tick_at = now;
                 self.tick(now);
             }
         }
@@ -186,7 +187,7 @@ impl LoadDriver {
         match self.config.pace.clone() {
             Pacing::Closed { pipeline } => {
                 for at in 0..self.connections.len() {
-                    self.fill(at, pipeline, now);
+                    self.fill_pipeline(at, pipeline, now);
                 }
             }
             Pacing::Open(arrivals) => {
@@ -211,10 +212,11 @@ impl LoadDriver {
                     self.connections[at].enqueue(due, now);
                     self.next_connection = (at + 1) % count;
                 }
+                // Connections are up but full: the request stays due until a reply frees capacity.
                 None if candidates.clone().any(|at| self.connections[at].is_up()) => break,
                 None => self.recorder.record_failure(FailureKind::Unsent, due),
             }
-            self.spend(due);
+            self.charge_budget(due);
             arrivals.advance();
         }
         for connection in &mut self.connections {
@@ -223,18 +225,18 @@ impl LoadDriver {
         arrivals
     }
 
-    fn fill(&mut self, at: usize, pipeline: usize, now: u64) {
+    fn fill_pipeline(&mut self, at: usize, pipeline: usize, now: u64) {
         while self.config.budget > 0
             && self.connections[at].in_flight() < pipeline
             && self.connections[at].has_capacity()
         {
             self.connections[at].enqueue(now, now);
-            self.spend(now);
+            self.charge_budget(now);
         }
         self.connections[at].flush(now, &mut self.recorder);
     }
 
-    fn spend(&mut self, due: u64) {
+    fn charge_budget(&mut self, due: u64) {
         if self.config.timeline.is_measured(due) {
             self.config.budget -= 1;
         }
@@ -246,6 +248,7 @@ impl LoadDriver {
         }
     }
 
+    /// Enforces timeouts, reconnects, and sends the results of each finished second to the main thread.
     fn tick(&mut self, now: u64) {
         for connection in &mut self.connections {
             connection.tick(now, self.config.timeout, self.poll.registry(), &mut self.recorder);

@@ -1,6 +1,7 @@
 //! Counts latencies by time and magnitude, for the heat map.
 //!
-//! Memory does not grow with the length of a load: when there are too many columns, adjacent pairs are merged.
+//! A *row* is a range of latencies. A *column* is a range of time, and consists of *slices* of `SLICE_MS` each. Memory
+//! does not grow with the length of a load: when there are too many columns, adjacent pairs are merged.
 
 use serde::{Deserialize, Serialize};
 
@@ -47,9 +48,10 @@ impl HeatRecorder {
         self.column(slice / self.width)[row(nanos / 1000)] += 1;
     }
 
+    /// Adds the counts of another recorder. Columns can only be merged, so the result has the wider columns of the two.
     pub(super) fn add(&mut self, other: &Self) {
         while self.width < other.width {
-            self.halve();
+            self.merge_column_pairs();
         }
         for (at, counts) in &other.columns {
             add(self.column(at * other.width / self.width), counts);
@@ -57,15 +59,15 @@ impl HeatRecorder {
         while let [(first, _), .., (last, _)] = self.columns[..]
             && last - first >= COLUMNS_MAX
         {
-            self.halve();
+            self.merge_column_pairs();
         }
     }
 
-    /// Builds the heat map, starting at the first time slice.
+    /// Builds the heat map from the first time slice on, without the empty rows below and above all latencies.
     pub(super) fn map(&self) -> HeatMap {
         let mut merged = self.clone();
         while merged.columns.last().is_some_and(|(last, _)| *last >= COLUMNS_MAX) {
-            merged.halve();
+            merged.merge_column_pairs();
         }
         let is_used = |row: &usize| merged.columns.iter().any(|(_, counts)| counts[*row] > 0);
         let (first, last) = ((0..ROWS).find(is_used), (0..ROWS).rfind(is_used));
@@ -94,7 +96,7 @@ impl HeatRecorder {
     }
 
     /// Merges adjacent pairs of columns.
-    fn halve(&mut self) {
+    fn merge_column_pairs(&mut self) {
         self.width *= 2;
         for (at, counts) in std::mem::take(&mut self.columns) {
             add(self.column(at / 2), &counts);
@@ -106,7 +108,9 @@ fn add(sums: &mut Buckets, counts: &Buckets) {
     sums.iter_mut().zip(counts.iter()).for_each(|(sum, count)| *sum += count);
 }
 
-/// The row of a latency in microseconds.
+/// Returns the row of a latency in microseconds. Like a floating-point number, the latency is shifted right until four
+/// bits remain. Each shift skips eight rows, and the four bits are the offset: 100 is 12 << 3, so its row is 3 * 8 +
+/// 12.
 fn row(us: u64) -> usize {
     let doublings = us.checked_ilog2().unwrap_or(0).saturating_sub(ROW_BITS);
     (((doublings as usize) << ROW_BITS) + (us >> doublings) as usize).min(ROWS - 1)

@@ -13,7 +13,7 @@ pub(super) const KEYS_MAX: u64 = 10_000_000_000;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Distribution {
     Uniform,
-    /// The n-th key n^-exponent times as often as the first.
+    /// The n-th key is drawn n^-exponent times as often as the first.
     Zipf {
         /// Above 0.
         exponent: f64,
@@ -81,11 +81,15 @@ impl KeySampler {
 
 /// Samples Zipf's law by rejection-inversion (Hörmann, Derflinger: Rejection-inversion to generate variates from
 /// monotone discrete distributions, 1996). It needs no table, and fewer than two attempts per sample for any count.
+///
+/// Rank k has the weight h(k) = k^-s, where s is the exponent. The area under the curve h from k - 0.5 to k + 0.5 is
+/// slightly more than h(k). So a point is drawn uniformly from the whole area, the inverse of the integral H maps it to
+/// a rank, and the point is rejected if it lies in that rank's excess area.
 #[derive(Clone, Debug)]
 pub(super) struct Zipf {
     count: f64,
     exponent: f64,
-    /// H(1.5) - h(1): where the hat's area begins.
+    /// H(1.5) - h(1): where the area begins, chosen so that rank 1 has no excess.
     area_from: f64,
     /// H(count + 0.5): where it ends.
     area_to: f64,
@@ -96,9 +100,9 @@ pub(super) struct Zipf {
 impl Zipf {
     fn new(count: u64, exponent: f64) -> Self {
         let count = count as f64;
-        let area_from = hat(1.5, exponent) - 1.0;
-        let area_to = hat(count + 0.5, exponent);
-        let squeeze = 2.0 - hat_inverse(hat(2.5, exponent) - density(2.0, exponent), exponent);
+        let area_from = integral(1.5, exponent) - 1.0;
+        let area_to = integral(count + 0.5, exponent);
+        let squeeze = 2.0 - inverse_integral(integral(2.5, exponent) - density(2.0, exponent), exponent);
         Self { count, exponent, area_from, area_to, squeeze }
     }
 
@@ -106,9 +110,9 @@ impl Zipf {
     fn rank(&self, random: &mut SplitMix64) -> u64 {
         loop {
             let area = self.area_to + random.unit() * (self.area_from - self.area_to);
-            let x = hat_inverse(area, self.exponent);
+            let x = inverse_integral(area, self.exponent);
             let rank = (x + 0.5).floor().clamp(1.0, self.count);
-            if rank - x <= self.squeeze || area >= hat(rank + 0.5, self.exponent) - density(rank, self.exponent) {
+            if rank - x <= self.squeeze || area >= integral(rank + 0.5, self.exponent) - density(rank, self.exponent) {
                 return rank as u64;
             }
         }
@@ -121,7 +125,7 @@ fn density(x: f64, exponent: f64) -> f64 {
 }
 
 /// H(x), an integral of h: (x^(1-s) - 1) / (1 - s), or ln x where s is 1.
-fn hat(x: f64, exponent: f64) -> f64 {
+fn integral(x: f64, exponent: f64) -> f64 {
     let log = x.ln();
     let power = (1.0 - exponent) * log;
     // expm1(t) / t goes to 1 where t goes to 0; the next term of its series is enough below this.
@@ -129,8 +133,8 @@ fn hat(x: f64, exponent: f64) -> f64 {
     factor * log
 }
 
-/// The inverse of `hat`.
-fn hat_inverse(area: f64, exponent: f64) -> f64 {
+/// The inverse of `integral`.
+fn inverse_integral(area: f64, exponent: f64) -> f64 {
     // Below -1 only by rounding.
     let power = (area * (1.0 - exponent)).max(-1.0);
     let factor = if power.abs() > 1e-8 { power.ln_1p() / power } else { 1.0 - power / 2.0 };

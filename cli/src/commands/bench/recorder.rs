@@ -1,4 +1,8 @@
-//! Records request counts and latency histograms for each thread and second.
+//! Records the request counts and latency histograms of one load thread, one second at a time.
+//!
+//! Times are nanoseconds since the start of the load. A request is *due* at the time for which it was scheduled. Only
+//! an *open loop*, which sends at a fixed rate, has a schedule; otherwise a request is due when it is sent. A request
+//! is *measured* if it was due after the warm-up. All others are left out of the results.
 
 use hdrhistogram::Histogram;
 
@@ -15,6 +19,7 @@ const LATENCY_MAX_NS: u64 = 60_000_000_000;
 
 const LATENCY_DIGITS: u8 = 3;
 
+/// The length to which the server's first error message is cut.
 const MESSAGE_BYTES_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,6 +65,7 @@ pub(super) struct RequestCounts {
     /// Keys of these gets that had a value, and that had none.
     pub(super) hits: u64,
     pub(super) misses: u64,
+    /// The number of failures of each kind, indexed by `FailureKind as usize`.
     pub(super) errors: [u64; FailureKind::ALL.len()],
     pub(super) bytes_sent: u64,
     pub(super) bytes_received: u64,
@@ -118,6 +124,7 @@ impl Latencies {
     }
 }
 
+/// The results of one second, or the sum of several seconds or threads.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct IntervalStats {
     pub(super) counts: RequestCounts,
@@ -125,7 +132,7 @@ pub(super) struct IntervalStats {
     pub(super) from_sent: Latencies,
     /// Only in an open loop: latencies from the time when each request was due.
     pub(super) from_due: Option<Latencies>,
-    /// The latencies of `observed`, over time.
+    /// The same latencies that [`Self::observed`] returns, by the time of the answer.
     pub(super) heat: HeatRecorder,
 }
 
@@ -159,6 +166,7 @@ impl IntervalStats {
 pub(super) struct LoadRecorder {
     timeline: Timeline,
     interval: IntervalStats,
+    /// The second that `interval` covers, counted from the end of the warm-up.
     second: u32,
     /// The time of the last measured response.
     pub(super) last_answer: u64,
@@ -169,13 +177,13 @@ impl LoadRecorder {
         Self { timeline, interval: IntervalStats::new(has_due_times), second: 0, last_answer: 0 }
     }
 
-    pub(super) fn record_reply(&mut self, sent: InFlightRequest, outcome: ReplyOutcome<'_>, now: u64) {
-        if !self.timeline.is_measured(sent.due) {
+    pub(super) fn record_reply(&mut self, in_flight: InFlightRequest, outcome: ReplyOutcome<'_>, now: u64) {
+        if !self.timeline.is_measured(in_flight.due) {
             return;
         }
         self.last_answer = now;
         let counts = &mut self.interval.counts;
-        match (outcome, sent.request) {
+        match (outcome, in_flight.request) {
             (ReplyOutcome::Values { hits }, RequestKind::Get { keys }) => {
                 counts.gets += 1;
                 counts.hits += u64::from(hits);
@@ -185,14 +193,14 @@ impl LoadRecorder {
             (ReplyOutcome::Refused(message), _) => return self.record_error(FailureKind::Refused, message),
             (ReplyOutcome::Failed(message), _) => return self.record_error(FailureKind::Failed, message),
             (ReplyOutcome::Values { .. }, RequestKind::Set) | (ReplyOutcome::Stored, RequestKind::Get { .. }) => {
-                return self.record_failure(FailureKind::Protocol, sent.due);
+                return self.record_failure(FailureKind::Protocol, in_flight.due);
             }
         }
-        let mut observed = now.saturating_sub(sent.sent);
-        self.interval.from_sent.record(sent.request, observed);
+        let mut observed = now.saturating_sub(in_flight.sent);
+        self.interval.from_sent.record(in_flight.request, observed);
         if let Some(from_due) = &mut self.interval.from_due {
-            observed = now.saturating_sub(sent.due);
-            from_due.record(sent.request, observed);
+            observed = now.saturating_sub(in_flight.due);
+            from_due.record(in_flight.request, observed);
         }
         self.interval.heat.record(self.timeline.slice(now), observed);
     }
@@ -217,6 +225,7 @@ impl LoadRecorder {
         }
     }
 
+    /// Takes the number and the results of the current second if it has ended, and starts the next one.
     pub(super) fn next_complete(&mut self, now: u64) -> Option<(u32, IntervalStats)> {
         (self.timeline.second(now) > self.second).then(|| {
             let complete = self.take();

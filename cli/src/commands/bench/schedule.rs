@@ -16,6 +16,7 @@ pub(super) struct Arrivals {
     /// Requests per second, over all threads.
     rate: u64,
     step: u64,
+    /// The next request's number among those of all threads. `step`, the number of threads, leads to the one after it.
     next: u64,
 }
 

@@ -153,7 +153,8 @@ fn validity(lifetime: Duration) -> Validity {
 
 /// Formats a Unix time as `YYYY-MM-DD`.
 pub(super) fn format_date(seconds: i64) -> String {
-    // Years begin in March here, so that the leap day comes last. 400 years have 146,097 days.
+    // Howard Hinnant's `civil_from_days`. Days count from 0000-03-01, 719,468 days before 1970, and years begin in
+    // March, so that the leap day comes last. An era of 400 years has 146,097 days, and five months have 153.
     let days = seconds.div_euclid(24 * 60 * 60) + 719_468;
     let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;

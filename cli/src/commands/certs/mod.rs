@@ -13,9 +13,8 @@ use serde_json::json;
 
 use self::directory::{CertDir, format_date};
 use self::keys::GossipKeyFile;
-use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 
 /// The `--node` value for one certificate that all nodes share, and the base name of its files.
 const EVERY_NODE: &str = "*";

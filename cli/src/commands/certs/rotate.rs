@@ -1,8 +1,8 @@
 //! `memring certs rotate`: replaces the certificates and the gossip key of a running cluster.
 //!
-//! The new key is added, then used, and then the old one is removed. Each step waits until all nodes have loaded the
-//! files of the previous one, so no node receives a packet that it cannot open. An interrupted rotation is completed by
-//! the next run.
+//! Nodes encrypt their membership packets (gossip) with the first key of the key file, and decrypt with any of its
+//! keys. So the new key is added, then moved to the front, and then the old one is removed. Each step waits until all
+//! nodes have loaded the files of the previous one, so no node receives a packet that it cannot decrypt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -92,6 +92,7 @@ impl Rotation {
     async fn run(mut self) -> Result<(), String> {
         let mut keys = GossipKeyFile::read(&self.dir)?;
         self.managed_nodes = self.check(&keys.names()).await?;
+        // Several keys mean that a rotation was interrupted. Let all nodes catch up, and keep only the first key.
         if keys.names().len() > 1 {
             print("taking up an earlier rotation\n");
             self.finish_step(&keys).await?;
@@ -172,6 +173,7 @@ impl Rotation {
         let mut managed_nodes = BTreeSet::new();
         for (name, loaded) in self.poll_nodes().await? {
             let loaded = loaded.map_err(|error| format!("{name}: {error}"))?;
+            // The node and the directory must each have the key with which the other one encrypts.
             let is_compatible =
                 loaded.keys.first().is_some_and(|sends| keys.contains(sends)) && loaded.keys.contains(&keys[0]);
             if !is_compatible {

@@ -10,9 +10,8 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command};
 use memring_server::doctor::{DoctorFinding, findings};
 
-use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers::{self, Servers};
 
 pub(crate) fn command() -> Command {

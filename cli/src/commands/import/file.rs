@@ -109,6 +109,7 @@ async fn copy(
     let (prefix, mut limiter) = (prefix_of(matches).as_bytes(), RateLimiter::new(rate_of(matches)));
     let mut target = BatchClient::new(to, 0);
     loop {
+        // `end` is set once reading has stopped: to `Some(None)` after the last item, or to `Some(Some(error))`.
         let (mut batch, mut bytes, mut end) = (Vec::<ItemRecord>::new(), 0, None);
         while end.is_none() && batch.len() < BATCH_ITEMS && bytes < BATCH_BYTES {
             match if Some(items.count) == count { Ok(None) } else { items.next() } {

@@ -1,7 +1,8 @@
 //! Imports from a running cache.
 //!
 //! All keys are listed first, and then copied in small batches, so that the source's clients hardly notice. A second,
-//! short pass copies what was stored during the first.
+//! short pass copies what was stored during the first. To recognise those items, each listing records a *watermark*
+//! (its start time and the highest cas token before it) for each *origin*: each ring or memcached server of the source.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,9 +22,8 @@ use crate::items::progress::CopyProgress;
 use crate::items::rate_limit::RateLimiter;
 use crate::items::retry::{CopyError, Retry};
 use crate::items::source::SourceReader;
-use crate::output::json;
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers::Servers;
 
 const SAVE_EVERY: Duration = Duration::from_millis(500);
@@ -139,6 +139,7 @@ async fn copy_listed(
     let (mut source, mut target) = (SourceReader::new(from, duplicates), BatchClient::new(to, 0));
     while let Some((keys, bytes)) = list.batch()? {
         limiter.wait(keys.len(), bytes).await;
+        // Count on a copy, so that a batch that is interrupted and repeated by the next run is not counted twice.
         let mut counts = checkpoint.state.counts.clone();
         let items = source.read(&keys, &mut counts).await?;
         target.add(items, &mut counts).await?;

@@ -12,9 +12,8 @@ use serde_json::json;
 
 use crate::args::copy::{prefix_argument, rate_argument};
 use crate::items::counts::CopyCounts;
-use crate::output::json;
 use crate::output::outcome::{self, FAILED};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

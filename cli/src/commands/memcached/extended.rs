@@ -200,6 +200,7 @@ impl ExtendedOptions {
         Ok(())
     }
 
+    /// Stores a valid sub-option. Slab and LRU settings have no effect, and are kept only for the checks in `limits`.
     fn record(&mut self, name: &'static str, value: &str) {
         let number = leading_integer(value, 10).number;
         match name {

@@ -5,13 +5,12 @@
 
 use memring_server::config::{self, MemcachedCompatSettings, TranslatedOption};
 
-use super::UsageError;
 use super::extended::ExtendedOptions;
 use super::getopt::{OptionParser, ParsedOption};
 use super::limits::{self, LimitInputs};
-use super::listen;
 use super::numbers::{ParsedNumber, leading_decimal, leading_integer};
 use super::table::Support;
+use super::{UsageError, listen};
 
 #[derive(Debug)]
 pub(super) enum Invocation {
@@ -57,6 +56,7 @@ pub(super) fn translate(arguments: &[String]) -> Result<Invocation, UsageError> 
     translator.finish().map(Invocation::Serve)
 }
 
+/// The options seen so far. Fields named `written` keep an option as the user typed it, for messages.
 #[derive(Debug)]
 struct Translator {
     translation: Translation,
@@ -75,7 +75,9 @@ struct Translator {
     /// `-B`.
     protocol: Option<&'static str>,
     extended: ExtendedOptions,
+    /// The flags that have no effect, for a warning.
     ignored: Vec<String>,
+    /// The options whose number is followed by other text, which is ignored as in memcached, with a warning.
     partial: Vec<String>,
 }
 
@@ -250,7 +252,8 @@ impl Translator {
         Ok(self.translation)
     }
 
-    /// Decides which protocols clients may use. With logins there is only one, as in memcached.
+    /// Decides which protocols clients may use. As in memcached, SASL (`-S`) allows only binary, and `-Y` alone only
+    /// text.
     fn choose_protocol(&mut self, udp: Option<&NumericOption>) -> Result<(), UsageError> {
         let auth = self.translation.options.iter().find(|known| known.option == "auth-file");
         let protocol = match (self.protocol, auth, self.translation.sasl) {

@@ -15,9 +15,8 @@ use memring_client::{MemberState, Ring};
 use self::evenness::Evenness;
 use self::owners::Owners;
 use crate::args::keys;
-use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {

@@ -1,6 +1,7 @@
 //! What `top` knows about a cluster: which queries are due, and the totals of their responses.
 //!
-//! This is a pure state machine: it receives the time and responses, and returns queries.
+//! Each interval starts a *round*: one server is asked for the cluster status, which lists the members, and each member
+//! for its own statistics. This is a pure state machine: it receives the time and responses, and returns queries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub(super) struct ClusterMonitor {
     view: Option<StatusView>,
     seen_at: Duration,
     nodes: BTreeMap<String, NodeMonitor>,
+    /// Whether the cluster status has yet to be queried in this round; `is_pending` is set while that query is in
+    /// flight.
     is_due: bool,
     is_pending: bool,
     next_round: Duration,

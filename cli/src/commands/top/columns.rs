@@ -112,6 +112,7 @@ impl Column {
 
     /// Orders two nodes: text ascending, numbers descending, and unknown values last even when reversed.
     pub(super) fn compare(self, left: &NodeRow, right: &NodeRow, is_reversed: bool) -> Ordering {
+        // `Ok` is an order that may be reversed. `Err` is a fixed order, which puts an unknown value last.
         let text = |field: fn(&NodeRow) -> &str| natural_cmp(field(left), field(right));
         let numeric = |field: fn(&NodeRow) -> Option<f64>| match (field(left), field(right)) {
             (Some(left), Some(right)) => Ok(right.total_cmp(&left)),
@@ -155,6 +156,7 @@ impl Column {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct TableLayout {
+    /// Each visible column with its width. `gap` is the number of spaces between two columns.
     pub(super) columns: Vec<(Column, usize)>,
     pub(super) gap: usize,
 }
@@ -170,21 +172,23 @@ impl TableLayout {
             cells.max(column.header().len() + usize::from(Some(column) == sorted_by))
         };
         let mut columns: Vec<(Column, usize)> = used.map(|column| (column, width(column))).collect();
-        let taken = |columns: &[(Column, usize)], gap: usize| {
+        let total_width = |columns: &[(Column, usize)], gap: usize| {
             columns.iter().map(|(_, width)| width).sum::<usize>() + gap * columns.len().saturating_sub(1)
         };
         if sorted_by.is_none() {
             return Self { columns, gap: 2 };
         }
+        // Prefer widths that fit all typical values, so that the columns do not jump.
         let steady: Vec<_> =
             columns.iter().map(|&(column, width)| (column, width.max(column.typical_width()))).collect();
-        if let Some(gap) = [2, 1].into_iter().find(|gap| taken(&steady, *gap) <= available) {
+        if let Some(gap) = [2, 1].into_iter().find(|gap| total_width(&steady, *gap) <= available) {
             return Self { columns: steady, gap };
         }
+        // The terminal is too narrow: first shorten the names (column 0), and then drop columns.
         let mut droppable = DROP_ORDER.iter().filter(|column| Some(**column) != sorted_by);
-        while taken(&columns, 1) > available {
+        while total_width(&columns, 1) > available {
             if columns[0].1 > NAME_CHARS {
-                columns[0].1 = NAME_CHARS.max(columns[0].1.saturating_sub(taken(&columns, 1) - available));
+                columns[0].1 = NAME_CHARS.max(columns[0].1.saturating_sub(total_width(&columns, 1) - available));
             } else if let Some(dropped) = droppable.next() {
                 columns.retain(|(column, _)| column != dropped);
             } else {

@@ -168,6 +168,7 @@ fn summary_lines(node: &NodeMonitor, row: &NodeRow, area: Rect) -> Vec<String> {
     lines
 }
 
+/// Joins the pieces with two spaces into as few lines of this width as their order allows.
 fn pack_lines(pieces: &[String], width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for piece in pieces {
@@ -212,6 +213,7 @@ fn draw_table(out: &mut LineWriter<'_>, model: &UiState) {
     // If the selected node cannot be polled, show why below the table.
     let note = rows[selected].error.as_ref().map(|why| format!("{}: {why}", rows[selected].name));
     let visible = out.lines_left().saturating_sub(usize::from(note.is_some())).max(1);
+    // Scroll so that the selected row is in the middle, but not past the last row.
     let above = selected.saturating_sub(visible / 2).min(rows.len().saturating_sub(visible));
     for (at, row) in rows.iter().enumerate().skip(above).take(visible) {
         let style = out.state(&row.state);
@@ -248,6 +250,7 @@ fn draw_head(out: &mut LineWriter<'_>, model: &UiState, rows: usize) {
     if rows == 0 {
         return;
     }
+    // The lines that the table leaves free go first to the two sparklines, then to the totals, then to a blank line.
     let above = out.lines_left().saturating_sub(1 + rows.min(ROWS_MIN));
     let pieces = total_labels(&totals);
     let lines = pack_lines(&pieces, out.width()).len();

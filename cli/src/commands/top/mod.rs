@@ -40,9 +40,8 @@ use self::events::TerminalEvent;
 use self::model::{LoopControl, UiState};
 use self::pool::{Completion, QueryPool};
 use self::screen::Screen;
-use crate::output::json;
 use crate::output::outcome::{self, Failure};
-use crate::output::print;
+use crate::output::{json, print};
 use crate::remote::servers::{self, Servers};
 
 /// The valid range of `--interval`. Shorter ones make the terminal flicker and load the nodes; longer ones are useless.

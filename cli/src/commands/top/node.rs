@@ -1,4 +1,8 @@
 //! One node of the table. It combines what the cluster reports about the node with the node's own statistics.
+//!
+//! The cluster reports a state, such as `alive`, `suspect` or `failed`; it is empty for a server without a cluster.
+//! Polling the node directly adds `silent` (no answer in time) and `unreachable` (it runs, but this host cannot use
+//! it).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,8 +66,10 @@ pub(super) struct NodeMonitor {
     /// Whether to query the node as soon as no query is in flight.
     pub(super) is_due: bool,
     pub(super) is_pending: bool,
+    /// Selects one of `addresses()`, modulo their number. Each error advances it.
     address_index: usize,
     reach: Reachability,
+    /// Rates from the node's own statistics. `reported`, from the cluster status, is the fallback.
     direct: RateTracker,
     reported: RateTracker,
     /// The latest reply for each group of statistics.
@@ -158,10 +164,12 @@ impl NodeMonitor {
             _ if reported.is_empty() => return "-",
             _ => return reported,
         };
-        let is_seen = !reported.is_empty()
+        // A lost connection usually means that the node has died, and the cluster has not noticed yet. So trust the
+        // cluster's report only if it has had time to notice, or if this host has never reached the node.
+        let trusts_report = !reported.is_empty()
             && seen_at.is_some_and(|seen_at| !was_reachable || seen_at >= since + FAILURE_DETECTION_TIME);
         match kind {
-            PollErrorKind::Disconnected if !is_seen => "failed",
+            PollErrorKind::Disconnected if !trusts_report => "failed",
             _ if reported == "suspect" => reported,
             PollErrorKind::TimedOut => "silent",
             _ => "unreachable",
@@ -208,12 +216,12 @@ impl NodeMonitor {
     pub(super) fn row(&self, seen_at: Option<Duration>) -> NodeRow {
         let state = self.state(seen_at).to_owned();
         // The last report of a stopped process is obsolete.
-        let runs = self.reach == Reachability::Reachable || !matches!(state.as_str(), "failed" | "restarting");
+        let is_running = self.reach == Reachability::Reachable || !matches!(state.as_str(), "failed" | "restarting");
         let series = if self.direct.last.is_some() { self.direct } else { self.reported };
-        let load = series.last.filter(|_| runs).map(|sample| sample.load);
-        let rates = series.rates.filter(|_| runs);
+        let load = series.last.filter(|_| is_running).map(|sample| sample.load);
+        let rates = series.rates.filter(|_| is_running);
         let disks = load.filter(|load| load.disk_limit_bytes > 0 || load.disks_failing > 0);
-        let latency = self.stats(StatsGroup::Latency).filter(|_| runs);
+        let latency = self.stats(StatsGroup::Latency).filter(|_| is_running);
         NodeRow {
             name: self.member.name.clone(),
             state,

@@ -16,18 +16,20 @@ pub(super) fn draw(map: &HeatMap, ink: ColourRole, to_point: impl Fn(f64, f64) -
     let rows = map.rows_us.len().saturating_sub(1);
     let seconds = |column: usize| (column as u64 * map.column_ms) as f64 / 1000.0;
     let latency = |row: usize| map.rows_us[row.min(rows)] as f64;
+    // Measure one column on the picture, to find how many columns and rows must be merged into each drawn cell.
     let ((left, bottom), (right, top)) = (to_point(0.0, latency(0)), to_point(seconds(1), latency(rows)));
-    let (wide, high) = (merge_factor(right - left), merge_factor((bottom - top) / rows.max(1) as f64));
-    let columns: Vec<Vec<usize>> = map.columns.chunks(wide).map(|columns| levels(columns, rows, high)).collect();
+    let (cell_columns, cell_rows) = (merge_factor(right - left), merge_factor((bottom - top) / rows.max(1) as f64));
+    let columns: Vec<Vec<usize>> =
+        map.columns.chunks(cell_columns).map(|columns| levels(columns, rows, cell_rows)).collect();
     let mut areas = vec![Vec::new(); OPACITIES.len()];
-    for row in 0..rows.div_ceil(high) {
+    for row in 0..rows.div_ceil(cell_rows) {
         let mut begin = 0;
         // Merge adjacent cells of the same level into one rectangle.
         for same in columns.chunk_by(|one, next| one[row] == next[row]) {
             let end = begin + same.len();
             if let Some(level) = same[0][row].checked_sub(1) {
-                let (left, bottom) = to_point(seconds(begin * wide), latency(row * high));
-                let (right, top) = to_point(seconds(end * wide), latency((row + 1) * high));
+                let (left, bottom) = to_point(seconds(begin * cell_columns), latency(row * cell_rows));
+                let (right, top) = to_point(seconds(end * cell_columns), latency((row + 1) * cell_rows));
                 areas[level].push(Area { left, top, right, bottom });
             }
             begin = end;
@@ -42,12 +44,12 @@ fn merge_factor(size: f64) -> usize {
     (CELL_MIN / size.max(0.001)).ceil() as usize
 }
 
-/// Merges the columns, and their rows in groups of `high`. Returns each group's level: 0 if empty, otherwise an index
-/// into `OPACITIES` plus one.
-fn levels(columns: &[Vec<u64>], rows: usize, high: usize) -> Vec<usize> {
-    let mut counts = vec![0; rows.div_ceil(high)];
+/// Merges the columns, and their rows in groups of `cell_rows`. Returns each group's level: 0 if empty, otherwise an
+/// index into `OPACITIES` plus one.
+fn levels(columns: &[Vec<u64>], rows: usize, cell_rows: usize) -> Vec<usize> {
+    let mut counts = vec![0; rows.div_ceil(cell_rows)];
     for column in columns {
-        column.iter().enumerate().for_each(|(row, count)| counts[row / high] += count);
+        column.iter().enumerate().for_each(|(row, count)| counts[row / cell_rows] += count);
     }
     let all = counts.iter().sum::<u64>() as f64;
     let level = |count: u64| match count {

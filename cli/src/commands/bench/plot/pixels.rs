@@ -100,6 +100,7 @@ fn pixel(length: f64) -> usize {
     (length * SCALE as f64).round().max(0.0) as usize
 }
 
+/// Returns the distance from a point to the segment between two `ends`, by projecting the point onto the segment.
 fn distance((x, y): (f64, f64), ends: &[(f64, f64)]) -> f64 {
     let ((x1, y1), (x2, y2)) = (ends[0], ends[1]);
     let (dx, dy) = (x2 - x1, y2 - y1);

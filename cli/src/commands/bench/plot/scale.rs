@@ -24,6 +24,7 @@ pub(super) struct LatencyAxis {
 /// A percentile axis, on which each additional nine takes the same length.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct PercentileAxis {
+    /// The length of the axis in nines: 3 if it ends at 99.9 %.
     nines: f64,
 }
 
@@ -38,8 +39,8 @@ impl LatencyAxis {
     pub(super) fn over(all: impl Iterator<Item = f64> + Clone) -> Self {
         let least = all.clone().fold(f64::INFINITY, f64::min).clamp(1.0, 1e9);
         let greatest = all.fold(least, f64::max).min(1e9);
-        let from = rounds().take_while(|round| *round <= least).last().unwrap_or(1.0);
-        let to = rounds().find(|round| *round >= greatest && *round > from).unwrap_or(1e9);
+        let from = round_latencies().take_while(|round| *round <= least).last().unwrap_or(1.0);
+        let to = round_latencies().find(|round| *round >= greatest && *round > from).unwrap_or(1e9);
         Self { from: from.log10(), to: to.log10() }
     }
 
@@ -51,7 +52,7 @@ impl LatencyAxis {
         let is_fine = self.to - self.from <= FINE_DECADES_MAX;
         let is_within = |us: &f64| (self.from - 1e-9..=self.to + 1e-9).contains(&us.log10());
         let is_tick = |us: &f64| is_fine || (us.log10() - us.log10().round()).abs() < 1e-9;
-        rounds().filter(is_within).filter(is_tick).map(|us| (self.at(us), latency(us))).collect()
+        round_latencies().filter(is_within).filter(is_tick).map(|us| (self.at(us), latency(us))).collect()
     }
 }
 
@@ -63,6 +64,7 @@ impl PercentileAxis {
 
     /// Returns the position of a percentile. 100 % is at the slowest of this many requests.
     pub(super) fn at(&self, percent: f64, requests: u64) -> f64 {
+        // The share of slower requests. Its negative logarithm is the number of nines: 0.01 gives 2.
         let left = (1.0 - percent / 100.0).max(1.0 / requests.max(1) as f64);
         (-left.log10() / self.nines).clamp(0.0, 1.0)
     }
@@ -111,7 +113,7 @@ impl TimeAxis {
 }
 
 /// 1, 2, 5, 10, 20, …: microseconds up to more than an hour.
-fn rounds() -> impl Iterator<Item = f64> + Clone {
+fn round_latencies() -> impl Iterator<Item = f64> + Clone {
     (0..=9).flat_map(|power| [1.0, 2.0, 5.0].map(|digit| digit * 10f64.powi(power)))
 }
 
