@@ -184,7 +184,7 @@ impl MetaCommand {
     }
 }
 
-/// The answer to `mg key v f k c`.
+/// Parses the answer to `mg key v f k c`, whose flags request the value, client flags, key and cas token.
 fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
     Some(Value {
         key: Bytes::copy_from_slice(meta_flag(flags, b'k')?),
@@ -197,7 +197,8 @@ fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
     })
 }
 
-/// Parses the answer to `mg key v c N R`. A placeholder is an empty item whose lease some client has won.
+/// Parses the answer to a read with a lease: the right to load the value. The flag `W` says that this client has won
+/// the lease, and `Z` that another one holds it. For a missing key, the server creates an empty item as a placeholder.
 fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
     let [won, lost] = [b'W', b'Z'].map(|letter| meta_flag(flags, letter).is_some());
     let is_placeholder = value.is_empty() && (won || lost);

@@ -81,7 +81,7 @@ impl BinaryPipeline {
         Ok(())
     }
 
-    /// The binary form of text requests. Parsing them again keeps all cost away from text connections.
+    /// Converts text requests to binary by parsing them again. That way a `Pipeline` stores only its text form.
     pub(crate) fn translate(pipeline: &Pipeline) -> Self {
         let (mut binary, mut rest) = (Self::new(), pipeline.bytes());
         let limits = TextLimits { item_bytes_max: rest.len(), get_line_bytes_max: rest.len() };
@@ -257,11 +257,12 @@ impl<R: AsyncRead + Unpin> Responses<'_, R> {
 }
 
 fn single_answer(expected: &ExpectedResponse, response: BinaryResponse<'_>) -> Answer {
-    let is_unmet = [Status::NotFound, Status::Exists, Status::NotStored].into_iter().any(|status| response.is(status));
+    let condition_failed =
+        [Status::NotFound, Status::Exists, Status::NotStored].into_iter().any(|status| response.is(status));
     match expected {
         ExpectedResponse::Store(StoreVerb::Cas(_)) if response.is(Status::Exists) => Answer::Exists,
         ExpectedResponse::Store(StoreVerb::Cas(_)) if response.is(Status::NotFound) => Answer::NotFound,
-        ExpectedResponse::Store(_) if is_unmet => Answer::NotStored,
+        ExpectedResponse::Store(_) if condition_failed => Answer::NotStored,
         _ if response.is(Status::NotFound) => Answer::NotFound,
         _ if !response.is(Status::Success) => error_answer(response),
         ExpectedResponse::Number => match response.value.try_into() {

@@ -1,6 +1,8 @@
 //! Complete items with value, client flags and TTL, for programs that copy them.
 //!
-//! They are transferred with meta commands, and binary keys in base64.
+//! They are transferred with the meta commands `mg` (get) and `ms` (set), whose options are letters. `v`, `f`, `t` and
+//! `k` request the value, client flags, TTL and key. `u` does not count the read as a use, and `b` marks a key in
+//! base64. `F` and `T` set the flags and exptime, and `ME` stores only if the key has no value.
 
 use std::io::Write;
 
@@ -93,7 +95,8 @@ fn put_key(key: &[u8], is_binary: bool, line: &mut Vec<u8>) -> Result<bool, Erro
     Ok(in_base64)
 }
 
-/// Parses the answer to [`Pipeline::peek`]. A stale value, or the placeholder of a lease, counts as a miss.
+/// Parses the answer to [`Pipeline::peek`]. The outer `None` means malformed, and the inner one a miss. A stale value
+/// (`X`) counts as a miss, and so does the empty placeholder of a value that another client is loading (`Z`).
 pub(crate) fn read(flags: &[u8], value: &[u8]) -> Option<Option<Item>> {
     let has = |letter| meta_flag(flags, letter).is_some();
     if has(b'X') || (has(b'Z') && value.is_empty()) {

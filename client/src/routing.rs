@@ -37,7 +37,8 @@ impl Route {
         let (mut replicas, rotation) = topology.locate(key);
         if replicas.len() > 1 {
             let is_far = |server: &Server| purpose == Purpose::Read && !zone.is_empty() && server.zone != zone;
-            // The sort is stable and keeps the ring's order among equal replicas.
+            // `false` sorts first: replicas with all their data, then those in the client's zone, then the ring's
+            // order.
             replicas.sort_by_key(|replica| {
                 let server = &topology.servers()[*replica];
                 (server.synced_permille < 1000, is_far(server))
@@ -46,7 +47,9 @@ impl Route {
         Self { replicas, rotation, position: 0 }
     }
 
-    /// Returns the next available server: replicas that are up, then other nodes that are up, then the rest.
+    /// Returns the next available server: replicas that are up, then other nodes that are up, then the rest. "Up" is
+    /// the cluster's opinion, and `is_available` this client's. Separate memcached servers (not `is_one_cache`) have no
+    /// fallback.
     pub(crate) fn next(&mut self, topology: &Topology, is_available: impl Fn(usize) -> bool) -> Option<usize> {
         let (replicas, servers) = (self.replicas.len(), topology.servers());
         loop {

@@ -1,7 +1,8 @@
 //! Retries: sends a call to one server after another, until one answers or a retry is unsafe, over budget or too late.
 //!
 //! A request that certainly was not sent can always go to another server. After any other failure, only reads are
-//! retried, and writes for which the caller allows it. Those retries use the retry budget.
+//! retried, and writes for which the caller allows it. Those retries use the *retry budget*, which limits them to a
+//! share of all calls. A *route* is the order in which a key's servers are tried, and a *round* is one pass through it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -70,11 +71,12 @@ impl Client {
         if !self.call_options.names_servers {
             return error;
         }
+        // If no server was even tried, report why the last attempt to connect to one of the key's replicas failed.
         let unreachable = || {
             let replicas = view.topology.replica_indices(key);
             let mut links = replicas.into_iter().filter_map(|replica| view.link(replica));
             let cause = links.find_map(|link| Some(link.unreachable()?.at(link.address())));
-            // This call has sent nothing.
+            // That error is an earlier call's. This call has sent nothing, so its error must not suggest otherwise.
             cause.filter(|cause| !cause.may_have_been_applied())
         };
         match (last_server.and_then(|server| view.link(server)), error) {

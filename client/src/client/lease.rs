@@ -1,7 +1,7 @@
-//! The right to load a key's value, which a server gives to one client at a time.
+//! A *lease*: the right to load a key's value, which a server gives to one client at a time.
 //!
-//! For a missing key the server creates an empty placeholder. The loaded value is stored by cas against the placeholder
-//! or the old value, so a delete or a write during the load wins.
+//! For a missing key the server creates an empty *placeholder* item. The loaded value is stored only if the placeholder
+//! or the old value still has its cas token, so a delete or a write during the load is not overwritten.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -55,6 +55,7 @@ impl Lease {
         }
         let (client, key, cas, ttl_s) = (self.client.clone(), self.key.clone(), self.found.cas, self.ttl_s);
         let (stop, mut stopped) = oneshot::channel();
+        // A TTL can end up to a second early. Refresh it twice within the time that is certain.
         let interval = Duration::from_secs(u64::from(ttl_s.unsigned_abs()) - 1) / 2;
         let task = self.runtime.spawn(async move {
             while timeout(interval, &mut stopped).await.is_err() {
@@ -87,6 +88,7 @@ impl Lease {
                 self.found.won = false;
                 is_stored
             }
+            // The cache has failed, which is no sign of a newer value, so the loaded one still counts as current.
             Err(_) => {
                 self.fail().await;
                 true

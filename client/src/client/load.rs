@@ -1,7 +1,8 @@
 //! Cache-aside in one call: returns the cached value, or runs a loader once for all callers that miss it.
 //!
-//! Within a process, one task requests the key. Across processes, the server gives one client a lease to load it. While
-//! a value is reloaded, everyone else gets the old one. If the cache fails, the loader still provides the value.
+//! Within a process, one task requests the key, and publishes the value to the other tasks. Across processes, the
+//! server gives one client a *lease*, the right to load the value; that client has *won*. While a value is reloaded,
+//! everyone else gets the old one. If the cache fails, the loader still provides the value.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -151,12 +152,15 @@ impl Client {
     ) -> Result<T, E> {
         let key = Bytes::copy_from_slice(key);
         let mut has_waited = false;
+        // Step 1: become the task that handles this key in this process, or return the value that such a task
+        // publishes.
         let guard = loop {
             match self.shared.loads.enter(&key) {
                 Ok(guard) => break guard,
                 Err(mut result) => {
-                    // The wait fails if the loading task has failed or was dropped. An outdated value is acceptable
-                    // only if its load began after this call, which holds for every load but the first.
+                    // The wait fails if the loading task has failed or was dropped. A value whose key was written
+                    // during its load is acceptable only if that load began after this call. The first load that this
+                    // call waits for may have begun earlier, but any later one has not.
                     if let Ok(loaded) = result.wait_for(Option::is_some).await
                         && let Some(loaded) = loaded.as_ref().filter(|loaded| loaded.is_current || has_waited)
                         && let Some(value) = read(&loaded.value)
@@ -169,7 +173,9 @@ impl Client {
         };
         let deadline = Instant::now() + loading.timeout;
         let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
-        // Without a lease nothing is stored, because a delete during the load would go unnoticed.
+        // Step 2: read the key until it has a value, this client wins the lease, or the wait for another client times
+        // out. If the read fails, there is no lease and nothing is stored, because a delete during the load would go
+        // unnoticed.
         let mut lease = loop {
             let Ok(lease) = Lease::acquire(self, &key, seconds(loading.timeout), renew_s).await else { break None };
             match &lease.found {
@@ -187,6 +193,7 @@ impl Client {
                 _ => break Some(lease),
             }
         };
+        // Step 3: give the waiting tasks the old value, if there is one. Then load, store and publish the new one.
         if let Some(lease) = &mut lease {
             if let Some(old) = lease.found.value.as_ref().filter(|old| read(old).is_some()) {
                 guard.publish(old, true);

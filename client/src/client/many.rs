@@ -28,7 +28,7 @@ pub struct ManyError {
     pub source: Error,
 }
 
-/// The keys for one server.
+/// Keys, each as its index in the caller's list and its route: the servers that remain to be tried for it.
 type Group = Vec<(usize, Route)>;
 
 impl Client {
@@ -65,6 +65,7 @@ impl Client {
         while !remaining.is_empty() {
             let (groups, unroutable) = by_server(&view, remaining);
             remaining = Group::new();
+            // Keys that have run out of servers start over once, if the last failure was only a closed connection.
             if !unroutable.is_empty() && !is_second_round && allows_second_round(&failure) {
                 is_second_round = true;
                 remaining.extend(unroutable.into_iter().map(route_of));

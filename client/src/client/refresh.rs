@@ -1,8 +1,9 @@
-//! The background task that refreshes a client's topology: every few seconds, and at once after a failure. It also
-//! sends trial requests to servers whose breaker is open.
+//! The background task that refreshes a client's topology, its list of servers and their keys: every few seconds, and
+//! at once after a failure. It also sends *trial* requests to servers that callers avoid after failures (their circuit
+//! breaker is open), to find out when they are back.
 //!
-//! Each refresh fetches the complete ring and compares it with the current one, because the epoch alone does not show
-//! which nodes are up. The task exits when the last clone of the client is dropped.
+//! Each refresh fetches the complete ring and compares it with the current one, because the ring's version number (its
+//! epoch) does not show which nodes are up. *Seeds* are the servers that the user named.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -59,10 +60,10 @@ fn discovery_params<'a>(seeds: &'a [String], options: &Options, before: Option<&
     DiscoveryParams { seeds, hash: options.hash, before, timeout: options.attempt.min(options.deadline) }
 }
 
-/// Runs as long as the client exists.
+/// Runs until the last clone of the client is dropped. A link sends `refresh_signal` after a failure or a trial.
 pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) {
     let mut round = 0;
-    let mut after_failure = 0;
+    let mut quick_refreshes_left = 0;
     let mut refresh_at = None;
     loop {
         let (wake_at, due) = {
@@ -78,15 +79,15 @@ pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) 
         let Some(shared) = client.upgrade() else { return };
         let now = Instant::now();
         if is_signalled {
-            after_failure = REFRESHES_AFTER_FAILURE;
+            quick_refreshes_left = REFRESHES_AFTER_FAILURE;
             refresh_at = Some(due.min(now + REFRESH_INTERVAL_MIN));
         }
         try_servers(&shared, now);
         if refresh_at.is_some_and(|at| at <= now) {
             refresh(&shared, round).await;
             round += 1;
-            let soon = after_failure > 0;
-            after_failure = after_failure.saturating_sub(1);
+            let soon = quick_refreshes_left > 0;
+            quick_refreshes_left = quick_refreshes_left.saturating_sub(1);
             let next = if soon { shared.options.refresh.min(INTERVAL_AFTER_FAILURE) } else { shared.options.refresh };
             refresh_at = Some(Instant::now() + jittered(next));
         }

@@ -44,7 +44,7 @@ pub(crate) struct Breaker {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum BreakerState {
-    /// Callers use the server.
+    /// Callers use the server. `silent_calls` counts consecutive timeouts, and `since` is when the breaker last closed.
     Closed { silent_calls: u32, since: Option<Instant> },
     /// Callers avoid the server. The next trial is due at `trial_at`.
     Open { trial_at: Instant, succeeded: u32 },

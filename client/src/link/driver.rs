@@ -73,7 +73,7 @@ async fn dial(config: &DriverConfig) -> Result<Stream, Error> {
     let mut stream = Stream::connect(&config.address, &config.access, config.connect_timeout).await?;
     if let Some(login) = &config.access.login {
         let logged_in = timeout(config.connect_timeout, login.on(&mut stream)).await;
-        // Nothing that waits has been sent.
+        // Report a failed login as `Error::Connect`: no queued request has been sent, so all may go to another server.
         let logged_in = logged_in.unwrap_or_else(|_elapsed| Err(Error::Connect(timed_out(config.connect_timeout))));
         let failure = match logged_in.map_err(|error| error.of_server(&config.address)) {
             Ok(_) => return Ok(stream),
@@ -208,7 +208,8 @@ impl<'a> DriverSession<'a> {
         Ok(())
     }
 
-    /// Reads and distributes what has arrived. False at the end of the stream.
+    /// Reads what has arrived, and passes the answers to their callers. Returns `false` if the server has closed the
+    /// stream.
     fn read(&mut self) -> Result<bool, Error> {
         loop {
             let needed = self.dispatch_replies()?;

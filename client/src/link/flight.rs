@@ -26,6 +26,7 @@ enum RequestKind {
 }
 
 impl RequestKind {
+    /// Sends a `result()` to each caller that waits for this request, and returns the number of callers.
     fn answer(self, result: &mut dyn FnMut() -> Result<Answer, Error>) -> usize {
         match self {
             Self::Batch { waiting, .. } => {

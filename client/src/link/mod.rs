@@ -1,4 +1,6 @@
-//! The client's link to one server: several connections, each with a queue and a task, and a circuit breaker.
+//! The client's link to one server: several connections, each with a queue and a task (its *driver*), and a circuit
+//! breaker. The breaker is *closed* while callers may use the server. It opens after failures, and closes again once
+//! *trials*, which are requests sent in the background, succeed.
 //!
 //! ```text
 //! callers ── queue ── driver ── coalesce, flight ── socket          breaker: is the server available?
@@ -55,6 +57,7 @@ pub(crate) struct LinkHealth {
     breaker: Mutex<Breaker>,
     /// Whether the breaker is closed, for callers to read without its lock.
     is_closed: AtomicBool,
+    /// A copy of `Breaker::has_failures`, so that a success on a healthy server takes no lock.
     has_failures: AtomicBool,
     is_trial_running: AtomicBool,
     /// Why the last attempt to connect failed, if it did.

@@ -23,7 +23,7 @@ pub struct Ring {
     current: Arc<Placement>,
     /// Where the copies will be after the move under way.
     next: Option<Arc<Placement>>,
-    /// Each slot's index in the list of members.
+    /// For each slot, the number by which a placement names a member: that member's index in the list of members.
     indices: Vec<Option<u16>>,
 }
 
@@ -91,18 +91,9 @@ impl Ring {
         let replicas = self.current.replicas_of(partition);
         let Some(next) = &self.next else { return replicas.iter().filter_map(|slot| self.index_of(*slot)).collect() };
         let next = next.replicas_of(partition);
-        let (stay, go): (ReplicaIndices, ReplicaIndices) = replicas
-            .iter()
-            .filter_map(|slot| Some((self.index_of(*slot)?, next.contains(slot))))
-            .fold((ReplicaIndices::new(), ReplicaIndices::new()), |(mut stay, mut go), (index, stays)| {
-                if stays {
-                    stay.push(index)
-                } else {
-                    go.push(index)
-                };
-                (stay, go)
-            });
-        stay.into_iter().chain(go).collect()
+        let staying = replicas.iter().filter(|slot| next.contains(slot));
+        let leaving = replicas.iter().filter(|slot| !next.contains(slot));
+        staying.chain(leaving).filter_map(|slot| self.index_of(*slot)).collect()
     }
 
     pub(super) fn servers(&self) -> Vec<Server> {
