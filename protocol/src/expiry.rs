@@ -47,8 +47,7 @@ impl WallOffset {
 /// The longest time, in seconds, that an exptime counts as relative (protocol.txt, "Expiration times").
 pub const RELATIVE_EXPTIME_MAX: i64 = 60 * 60 * 24 * 30;
 
-/// Converts a positive exptime to cluster time. Up to 30 days it is relative to `now`; above that it is a wall-clock
-/// time.
+/// Converts a positive exptime to cluster time. Up to 30 days it is relative to `now`, above that wall-clock time.
 pub fn exptime_to_cluster_time(exptime: u64, now: UnixMillis, offset: WallOffset) -> UnixMillis {
     let millis = exptime.saturating_mul(1000);
     if exptime <= RELATIVE_EXPTIME_MAX as u64 {
@@ -124,6 +123,7 @@ impl Expiry {
     /// unchanged, even on another node's clock. It is negative once the expiry is long past.
     pub fn seconds_left(self, now: UnixMillis) -> Option<i64> {
         self.0.map(|at| match at.get() as i64 - now.0 as i64 {
+            // Adding 999 rounds up. The skew is subtracted so that a slightly slow clock does not report a second more.
             left @ 1.. => ((left + 999 - CLOCK_SKEW_MAX_MS) / 1000).max(1),
             over => (over + 999).div_euclid(1000),
         })

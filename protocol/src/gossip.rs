@@ -31,7 +31,7 @@ use crate::ring::{NodeName, RingId};
 pub struct NodeId {
     /// The node's name on the ring, which survives restarts and changes of address.
     pub name: NodeName,
-    /// When it started, in unix milliseconds; one more for each time it had to refute its own failure.
+    /// When it started, in unix milliseconds, plus one for each time that others wrongly declared it failed.
     pub generation: u64,
     /// Where peers reach it, TCP and UDP.
     pub peer: SocketAddr,
@@ -92,8 +92,7 @@ impl foca::Codec<NodeId> for GossipCodec {
     }
 }
 
-/// The sender of a gossip body and the members that it mentions, parsed without applying it, to decide whether to
-/// refuse it.
+/// The sender of a gossip body and the members that it mentions, parsed to decide whether to refuse the body.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GossipSummary {
     /// The sender.
@@ -194,19 +193,16 @@ impl foca::Invalidates for Rumour {
 pub enum Packet<'a> {
     /// foca's bytes.
     Gossip(&'a [u8]),
-    /// Requests the identity of the node at an address. Sent by a node that knows only addresses, and answered by
-    /// [`Packet::Welcome`].
+    /// Asks who is at an address. Sent by a node that knows only addresses, and answered by [`Packet::Welcome`].
     Hello(NodeId),
     /// Answer to [`Packet::Hello`].
     Welcome {
         /// The answering node.
         from: NodeId,
-        /// The identity that the answering node knows under the receiver's name. The receiver needs a higher
-        /// generation.
+        /// The identity known under the receiver's name. The receiver must use a higher generation.
         known_as: Option<NodeId>,
     },
-    /// Notifies a node that is still sending that it is suspected, so that it refutes this. (Lifeguard's "buddy
-    /// system", Dadgar et al., 2018.)
+    /// Notifies a node that it is suspected, so that it refutes this (the "buddy system" of Lifeguard, 2018).
     Suspicion {
         /// The suspected node.
         of: NodeId,

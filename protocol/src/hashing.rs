@@ -11,13 +11,13 @@ use sha1::block_api::compress;
 use sha1::{Digest, Sha1};
 use wide::u32x4;
 
-/// Keys that are hashed at a time.
+/// The number of keys that are hashed at a time, one in each lane of a SIMD vector.
 pub(crate) const LANES: usize = 4;
 
 /// The longest message that fits one SHA-1 block together with its padding.
 const ONE_BLOCK_BYTES_MAX: usize = 55;
 
-/// FIPS 180-4, 5.3.1.
+/// SHA-1's initial state (FIPS 180-4, 5.3.1).
 const START: [u32; 5] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476, 0xc3d2_e1f0];
 
 /// The constants of twenty rounds each: FIPS 180-4, 4.2.1.
@@ -29,14 +29,14 @@ pub(crate) fn first_bits(message: &[u8]) -> u64 {
         let hash: [u8; 20] = Sha1::digest(message).into();
         return u64::from_be_bytes(hash[..8].try_into().expect("8 bytes of 20"));
     }
-    let block = padded(message);
+    let block = padded_block(message);
     if has_instructions() {
         let mut state = START;
         compress(&mut state, &[block]);
-        return joined(state[0], state[1]);
+        return concat_words(state[0], state[1]);
     }
     let [a, b] = rounds(&schedule(&block));
-    joined(a.0, b.0)
+    concat_words(a.0, b.0)
 }
 
 /// Like [`first_bits`], for four messages at once.
@@ -45,11 +45,12 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
         return messages.map(first_bits);
     }
     // Without `map` on arrays: where the compiler did not inline it, a key took 200 instructions more.
-    let blocks = [padded(messages[0]), padded(messages[1]), padded(messages[2]), padded(messages[3])];
+    let blocks =
+        [padded_block(messages[0]), padded_block(messages[1]), padded_block(messages[2]), padded_block(messages[3])];
     let mut words = [u32x4::ZERO; 80];
     for (at, word) in words[..16].iter_mut().enumerate() {
-        let of = |lane: usize| word_of(&blocks[lane], at);
-        *word = u32x4::from_array([of(0), of(1), of(2), of(3)]);
+        let word_in = |lane: usize| word_of(&blocks[lane], at);
+        *word = u32x4::from_array([word_in(0), word_in(1), word_in(2), word_in(3)]);
     }
     for at in 16..80 {
         words[at] = (words[at - 3] ^ words[at - 8] ^ words[at - 14] ^ words[at - 16]).rotated::<1>();
@@ -59,7 +60,7 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     }
     let [a, b] = rounds(&words);
     let (a, b) = (a.to_array(), b.to_array());
-    [joined(a[0], b[0]), joined(a[1], b[1]), joined(a[2], b[2]), joined(a[3], b[3])]
+    [concat_words(a[0], b[0]), concat_words(a[1], b[1]), concat_words(a[2], b[2]), concat_words(a[3], b[3])]
 }
 
 /// Whether the processor has SHA-1 instructions. On other architectures than x86-64, the `sha1` crate is always used.
@@ -70,12 +71,12 @@ fn has_instructions() -> bool {
     return true;
 }
 
-fn joined(first: u32, second: u32) -> u64 {
+fn concat_words(first: u32, second: u32) -> u64 {
     u64::from(first) << 32 | u64::from(second)
 }
 
-/// FIPS 180-4, 5.1.1.
-fn padded(message: &[u8]) -> [u8; 64] {
+/// Appends the bit 1, zeros, and the length in bits, to fill one block (FIPS 180-4, 5.1.1).
+fn padded_block(message: &[u8]) -> [u8; 64] {
     let mut block = [0; 64];
     block[..message.len()].copy_from_slice(message);
     block[message.len()] = 0x80;
@@ -137,7 +138,8 @@ impl Word for u32x4 {
     }
 }
 
-/// The first two words of the hash: FIPS 180-4, 6.1.2.
+/// Runs the 80 rounds and returns the first two words of the hash (FIPS 180-4, 6.1.2). Each loop does 20 rounds with
+/// one of the standard's functions Ch, Parity, Maj and Parity, written with fewer operations.
 #[inline(always)]
 fn rounds<W: Word>(words: &[W; 80]) -> [W; 2] {
     let mut state = START.map(W::splat);
@@ -201,8 +203,8 @@ mod tests {
     #[test]
     fn the_rounds_computed_here_are_those_of_the_crate() {
         for message in [&b"abc"[..], b"", &[0xff; ONE_BLOCK_BYTES_MAX]] {
-            let [a, b] = rounds(&schedule(&padded(message)));
-            assert_eq!(joined(a.0, b.0), by_the_crate(message));
+            let [a, b] = rounds(&schedule(&padded_block(message)));
+            assert_eq!(concat_words(a.0, b.0), by_the_crate(message));
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::hashing::{self, LANES};
 /// The longest key, in bytes, as in memcached (protocol.txt, "Keys").
 pub const KEY_BYTES_MAX: usize = 250;
 
-/// Number of partitions: equal arcs of the ring, the unit of ownership, digests, transfer and fencing.
+/// The number of partitions: equal arcs of the ring of hashes. Keys are placed and copied by partition.
 pub const PARTITIONS: u16 = 1 << PARTITION_BITS;
 
 /// `partition = token >> (64 - PARTITION_BITS)`.
@@ -151,8 +151,7 @@ impl Key {
         Self::new(Bytes::from_owner(short))
     }
 
-    /// Copies the key into its own allocation. Use this to keep a key for long, because it may be a slice of a larger
-    /// buffer.
+    /// Copies the key into its own allocation, so that keeping it does not keep a larger buffer that it is a slice of.
     #[must_use]
     pub fn detached(&self) -> Self {
         Self { bytes: Bytes::copy_from_slice(&self.bytes), digest: self.digest }

@@ -1,4 +1,7 @@
 //! Size limits of the messages between nodes, each with its reason.
+//!
+//! A *prepare* asks replicas to accept a new leader. A *fetch* copies partitions, one page per reply; a *refetch* and a
+//! *delta request* also list what the sender already has. *Anti-entropy* compares two copies by their digests (hashes).
 
 /// Keys in one read request: a 100-key multi-get of Grafana's clients fits ten times over.
 pub const READ_KEYS_MAX: usize = 1024;
@@ -33,8 +36,7 @@ pub const BUCKET_PARTITIONS_MAX: usize = 64;
 /// Partitions in one anti-entropy query with version lists.
 pub const LISTED_PARTITIONS_MAX: usize = 256;
 
-/// Entries in one anti-entropy query with version lists: about 220 KB, which fits a frame of
-/// [`UNFRAGMENTED_BYTES_MAX`].
+/// Entries in one anti-entropy query with version lists: about 220 KB, which needs no fragments.
 pub const LISTED_ENTRIES_MAX: usize = 8192;
 
 /// Counts in one reply of stats: about twice what a node with disks and 256 namespaces reports.
@@ -58,8 +60,7 @@ pub const FIRST_FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 /// Fragmented messages in progress on one link in one direction. Their first fragments total 2 MiB.
 pub const STREAMS_MAX: usize = 32;
 
-/// Bytes of acknowledgements in one frame. This holds a few thousand, which are all handled before the link's next
-/// frame.
+/// Bytes of acknowledgements in one frame: a few thousand, which are all handled before the link's next frame.
 pub const ACKNOWLEDGEMENTS_BYTES_MAX: usize = 4 * 1024;
 
 /// The largest item size limit (`-I`), for key and value together. It is the same as memcached's.

@@ -37,8 +37,7 @@ pub struct PrefixTable {
     ended: Stamp,
     /// Sorted by prefix. No row covers another, so of the prefixes of a key the longest has the highest stamp.
     rows: Vec<Row>,
-    /// Sorted by prefix. A delayed flush is replaced by a later request for its prefix, or by a later row that covers
-    /// it.
+    /// Sorted by prefix. A later request for the same prefix, or a later row that covers it, replaces a delayed flush.
     delayed: Vec<Delayed>,
 }
 
@@ -82,7 +81,7 @@ impl PrefixTable {
         self.len() == 0
     }
 
-    /// The stamp of the newest pending flush that has happened.
+    /// The highest stamp of a row. Delayed flushes do not count.
     pub fn newest(&self) -> Option<Stamp> {
         self.rows.iter().map(|(_, stamp)| *stamp).max()
     }
@@ -158,7 +157,7 @@ impl PrefixTable {
         table
     }
 
-    /// The flushes of this table that have ended in the other, as pending ones.
+    /// A table of the rows that have ended in `other`. A node applies them until it has removed their entries.
     #[must_use]
     pub fn ended_in(&self, other: &Self) -> Self {
         let rows = self.rows.iter().filter(|(_, stamp)| *stamp <= other.ended).cloned().collect();
@@ -182,6 +181,7 @@ impl PrefixTable {
         Ok(codec::decode_all(bytes.strip_prefix(&[EXPORT_VERSION]).ok_or(PrefixTableError::Version)?)?)
     }
 
+    /// Builds a table in its canonical form: sorted, within the limits, and without ended or covered flushes.
     fn new(ended: Stamp, mut rows: Vec<Row>, mut delayed: Vec<Delayed>) -> Self {
         rows.retain(|(_, stamp)| *stamp > ended);
         let mut rows = without_covered(rows);
@@ -233,8 +233,7 @@ impl TryFrom<Encoded> for PrefixTable {
 /// Sorts the rows, and removes each one that a row with the same or a shorter prefix covers.
 fn without_covered(mut rows: Vec<Row>) -> Vec<Row> {
     rows.sort_by(|one, other| one.0.cmp(&other.0).then(other.1.cmp(&one.1)));
-    // After sorting, a prefix precedes its extensions. This stack holds the kept rows that are prefixes of the current
-    // one.
+    // A prefix sorts before its extensions. This stack holds the kept rows that are prefixes of the current one.
     let mut ancestors: Vec<Row> = Vec::new();
     rows.retain(|row| {
         while ancestors.pop_if(|(prefix, _)| !row.0.starts_with(prefix)).is_some() {}
@@ -250,10 +249,11 @@ fn without_covered(mut rows: Vec<Row>) -> Vec<Row> {
 /// Adds a row that covers the two neighbours with the longest common prefix. This is the last resort for a table that has
 /// overflowed: a cache may lose items, but flushed ones must not return.
 fn widened(mut rows: Vec<Row>) -> Vec<Row> {
-    let common = |pair: &&[Row]| common_len(&pair[0].0, &pair[1].0);
-    let row =
-        rows.windows(2).max_by_key(common).map(|pair| (pair[0].0.slice(..common(&pair)), pair[0].1.max(pair[1].1)));
-    rows.extend(row);
+    let closest_pair = rows.windows(2).max_by_key(|pair| common_len(&pair[0].0, &pair[1].0));
+    if let Some([(prefix, stamp), (next_prefix, next_stamp)]) = closest_pair {
+        let covering_row = (prefix.slice(..common_len(prefix, next_prefix)), Stamp::max(*stamp, *next_stamp));
+        rows.push(covering_row);
+    }
     rows
 }
 

@@ -25,8 +25,8 @@ pub struct RingBallot {
     pub generation: u64,
 }
 
-/// The latest known generation of each member, including the sender. A later start has a higher number. (The crash
-/// vector of Michael et al., "Recovering Shared Objects Without Stable Storage", 2017.)
+/// The latest known generation of each member. It lets a proposer discard the votes of a voter that has restarted
+/// since. (The crash vector of Michael et al., "Recovering Shared Objects Without Stable Storage", 2017.)
 pub type Generations = Vec<(Slot, u64)>;
 
 /// A message about ring membership.
@@ -60,8 +60,7 @@ pub enum RingMessage {
         /// The sender's cluster.
         cluster: String,
     },
-    /// Proposes to found a ring that includes the receiver. Sent by a node without a ring that knows no smaller name
-    /// than its own.
+    /// Proposes to found (create) a ring with the receiver. Of the nodes without a ring, the smallest name sends it.
     FoundProposal {
         /// The sender's cluster name.
         cluster: String,
@@ -72,8 +71,7 @@ pub enum RingMessage {
     FoundConsent {
         /// The id of the proposed ring.
         ring: RingId,
-        /// The consenting generation. Only this one may vote without recovering its state first: see
-        /// [`RingMessage::Founded`].
+        /// The sender's generation. If it restarts later, it may have forgotten votes and must recover them first.
         generation: u64,
         /// The sender's zone and weight.
         share: Share,
@@ -101,8 +99,7 @@ pub enum RingMessage {
         /// The sender's `--replicas`.
         replicas: u8,
     },
-    /// A [`RingMessage::Vote`] on cancelling a member's departure. It has a frame kind of its own, which earlier
-    /// releases refuse.
+    /// A [`RingMessage::Vote`] on cancelling a member's departure. It is separate so that earlier releases refuse it.
     CancelVote {
         /// The ring.
         ring: RingId,
@@ -116,9 +113,9 @@ pub enum RingMessage {
 /// The steps of single-decree Paxos for one config, and of recovering a restarted voter's state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum VoteStep {
-    /// Phase 1a.
+    /// Phase 1: asks the voter to promise that it will refuse lower ballots.
     Prepare(RingBallot),
-    /// Phase 1b.
+    /// Answer to [`VoteStep::Prepare`]. The proposer must propose the latest config that any voter has accepted.
     Promise {
         /// The proposal that is promised.
         ballot: RingBallot,
@@ -127,14 +124,14 @@ pub enum VoteStep {
         /// The generations that the voter knows.
         generations: Generations,
     },
-    /// Phase 2a.
+    /// Phase 2: asks the voter to accept this config.
     Accept {
         /// The proposal.
         ballot: RingBallot,
         /// Its value.
         config: RingConfig,
     },
-    /// Phase 2b.
+    /// Answer to [`VoteStep::Accept`]. A config that a majority has accepted is decided.
     Accepted {
         /// The proposal that was accepted.
         ballot: RingBallot,

@@ -171,9 +171,9 @@ impl EvictionMark {
 
     /// Whether this version, or a newer one, may have been evicted.
     ///
-    /// The evicted version itself is covered too. After a majority has evicted it, a client may be told that the key is
-    /// absent. A late message may still bring that version to another replica, but it must never again count as the
-    /// newest.
+    /// A version that equals the mark is covered too. Once a majority has evicted it, a client may have been told that
+    /// the key is absent. If a late message then brings that version to another replica, it must not become the key's
+    /// value again.
     #[inline]
     pub fn covers(self, version: Version) -> bool {
         self.stamp > Stamp::ZERO && (self.stamp >= version.stamp || self.ballot > version.ballot)

@@ -67,10 +67,10 @@ impl BinaryRequest<'_> {
         match self {
             Self::Get { key, exptime: None } => put_request(GET, &[], key, &[], 0, out),
             Self::Get { key, exptime: Some(exptime) } => {
-                put_request(GET_AND_TOUCH, &seconds(exptime), key, &[], 0, out)
+                put_request(GET_AND_TOUCH, &exptime_bytes(exptime), key, &[], 0, out)
             }
             Self::Store { verb, key, flags, exptime, value } => {
-                let extras = [flags.to_be_bytes(), seconds(exptime)];
+                let extras = [flags.to_be_bytes(), exptime_bytes(exptime)];
                 let (opcode, extras, cas) = match verb {
                     StoreVerb::Set => (SET, extras.as_flattened(), 0),
                     StoreVerb::Add => (ADD, extras.as_flattened(), 0),
@@ -89,9 +89,11 @@ impl BinaryRequest<'_> {
                 let opcode = if direction == Direction::Increase { INCREMENT } else { DECREMENT };
                 put_request(opcode, &extras, key, &[], 0, out);
             }
-            Self::Touch { key, exptime } => put_request(TOUCH, &seconds(exptime), key, &[], 0, out),
+            Self::Touch { key, exptime } => put_request(TOUCH, &exptime_bytes(exptime), key, &[], 0, out),
             Self::Delete { key } => put_request(DELETE, &[], key, &[], 0, out),
-            Self::Flush { exptime } => put_request(FLUSH, &seconds(exptime.unwrap_or(0).max(0)), &[], &[], 0, out),
+            Self::Flush { exptime } => {
+                put_request(FLUSH, &exptime_bytes(exptime.unwrap_or(0).max(0)), &[], &[], 0, out)
+            }
             Self::Version => put_request(VERSION, &[], &[], &[], 0, out),
             Self::Stats { arguments } => put_request(STAT, &[], arguments, &[], 0, out),
             Self::SaslList => put_request(SASL_LIST, &[], &[], &[], 0, out),
@@ -102,7 +104,7 @@ impl BinaryRequest<'_> {
     }
 }
 
-fn seconds(exptime: i64) -> [u8; 4] {
+fn exptime_bytes(exptime: i64) -> [u8; 4] {
     if exptime < 0 { EXPIRED } else { u32::try_from(exptime).unwrap_or(u32::MAX) }.to_be_bytes()
 }
 
@@ -140,6 +142,7 @@ impl<'a> BinaryResponse<'a> {
         let Some(header) = buffer.first_chunk::<BINARY_HEADER_BYTES>() else {
             return BinaryResponseStep::Incomplete(BINARY_HEADER_BYTES);
         };
+        // The bytes named k, s and b are the key's length, the status and the body's length.
         let [_, _, k0, k1, extras_len, _, s0, s1, b0, b1, b2, b3, _, _, _, _, cas @ ..] = *header;
         let (extras_len, key_len) = (usize::from(extras_len), usize::from(u16::from_be_bytes([k0, k1])));
         let body_len = u32::from_be_bytes([b0, b1, b2, b3]) as usize;

@@ -1,4 +1,7 @@
 //! Encodes the text protocol's [`Response`] as a binary response.
+//!
+//! Most opcodes have a *quiet* form, for which the expected outcome is not sent: the miss of a get, or the success of
+//! any other request.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,7 +14,7 @@ use crate::text::{Response, meta_flag};
 /// Encodes the response to one binary request, and keeps the parts of the request that it needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BinaryResponder {
-    number: u8,
+    opcode_byte: u8,
     opcode: Option<Opcode>,
     is_quiet: bool,
     opaque: [u8; 4],
@@ -29,12 +32,12 @@ impl BinaryResponder {
         let key_at = super::BINARY_HEADER_BYTES + header.extras_len;
         let key = buffer.get(key_at..key_at + header.key_len).filter(|_| echoes_key);
         let key = key.map(Bytes::copy_from_slice).unwrap_or_default();
-        Some(Self { number: header.opcode, opcode, is_quiet, opaque: header.opaque, key })
+        Some(Self { opcode_byte: header.opcode, opcode, is_quiet, opaque: header.opaque, key })
     }
 
     fn header(&self, status: Status) -> ResponseHeader {
-        let (number, opaque) = (self.number, self.opaque);
-        ResponseHeader { opcode: number, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }
+        let (opcode, opaque) = (self.opcode_byte, self.opaque);
+        ResponseHeader { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }
     }
 
     /// Appends a response with a status and its default text.
@@ -82,10 +85,10 @@ impl BinaryResponder {
                 self.put_stat(b"detailed", lines, out);
                 self.put_stat(b"", b"", out);
             }
-            // All other responses mean success.
             Response::NotFound => self.put_status(Status::NotFound, out),
             Response::Exists => self.put_status(Status::Exists, out),
             Response::NotStored => self.put_status(Status::NotStored, out),
+            // All other responses mean success.
             _ => self.put_done(0, out),
         }
     }
@@ -136,7 +139,8 @@ impl BinaryResponder {
         }
     }
 
-    /// Translates a meta command's reply line, which has a code and may have the cas token among its flags.
+    /// Translates a meta command's reply line: a code (`NF` not found, `EX` other cas token, `NS` not stored), then
+    /// flags, of which `c` is the cas token. Only an increment or decrement has a `value`: the new number.
     fn put_meta(&self, line: &[u8], value: Option<&Bytes>, out: &mut BytesMut) {
         let line = line.trim_ascii_end();
         let (code, flags) = line.split_at(line.len().min(2));

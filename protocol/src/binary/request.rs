@@ -1,4 +1,13 @@
 //! Translates a binary request to the equivalent command of the text protocol.
+//!
+//! A request is a header, *extras* (numeric arguments whose layout depends on the opcode), a key and a value. Stores,
+//! deletes and arithmetic become memcached's meta commands, whose options are flags of one letter:
+//!
+//! ```text
+//! c  return the item's cas token     C<n>  only if the item has cas token n     F<n>  client flags     T<n>  exptime
+//! v  return the value                D<n>  amount to add or subtract
+//! N<n>  create a missing item with exptime n     J<n>  the initial number of that item
+//! ```
 
 use smallvec::SmallVec;
 
@@ -32,7 +41,7 @@ pub enum BinaryStep<'a> {
         swallow: usize,
         /// The key.
         key: MetaKey<'a>,
-        /// Whether the key's old value must be removed.
+        /// Whether the key's old value must be removed, so that a failed set leaves no outdated value to be read.
         removes: bool,
     },
     /// A request that is answered with an error.
@@ -63,36 +72,36 @@ pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits, flags: &'a mut MetaFlagB
         HeaderStep::Incomplete => return BinaryStep::Incomplete { needed: BINARY_HEADER_BYTES },
         HeaderStep::Invalid => return BinaryStep::Close,
     };
-    let before_value = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
-    let Some(front) = buffer.get(..before_value) else { return BinaryStep::Incomplete { needed: before_value } };
+    let value_start = BINARY_HEADER_BYTES + header.extras_len + header.key_len;
+    let Some(front) = buffer.get(..value_start) else { return BinaryStep::Incomplete { needed: value_start } };
     if let Some(error) = length_error(&header) {
-        return BinaryStep::Refused { consumed: before_value, swallow: 0, error, closes: true };
+        return BinaryStep::Refused { consumed: value_start, swallow: 0, error, closes: true };
     }
-    let key = &front[before_value - header.key_len..];
+    let key = &front[value_start - header.key_len..];
     let opcode = match Opcode::of_number(header.opcode) {
         Some((opcode, _)) if has_command(opcode, key) => opcode,
         _ => {
             let (swallow, error) = (header.value_len(), ErrorReply::Unknown);
-            return BinaryStep::Refused { consumed: before_value, swallow, error, closes: false };
+            return BinaryStep::Refused { consumed: value_start, swallow, error, closes: false };
         }
     };
+    let extras = &front[BINARY_HEADER_BYTES..value_start - header.key_len];
     if let Some(mode) = store_mode(opcode) {
         let value_len = header.value_len();
         if key.len() + value_len > limits.item_bytes_max {
             let (key, removes) = (MetaKey::binary(key), opcode == Opcode::Set);
-            return BinaryStep::TooLarge { consumed: before_value, swallow: value_len, key, removes };
+            return BinaryStep::TooLarge { consumed: value_start, swallow: value_len, key, removes };
         }
-        let consumed = before_value + value_len;
-        let Some(value) = buffer.get(before_value..consumed) else {
+        let consumed = value_start + value_len;
+        let Some(value) = buffer.get(value_start..consumed) else {
             return BinaryStep::Incomplete { needed: consumed };
         };
-        let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
         let request = store_request(&header, extras, key, flags);
+        // With a cas token, add and replace act as a set that compares the token, as in memcached.
         let mode = if header.cas == 0 || is_concatenation(mode) { mode } else { StoreMode::Set };
         return BinaryStep::Command { consumed, command: Command::MetaSet { request, mode, value } };
     }
-    let extras = &front[BINARY_HEADER_BYTES..before_value - header.key_len];
-    BinaryStep::Command { consumed: before_value, command: command(opcode, &header, extras, key, flags) }
+    BinaryStep::Command { consumed: value_start, command: command(opcode, &header, extras, key, flags) }
 }
 
 /// Describes the value that [`BinaryStep::Incomplete`] waits for, if `buffer` starts with a storage request.
@@ -165,8 +174,8 @@ fn store_request<'a>(
 ) -> MetaRequest<'a> {
     flags.push(b'c');
     if let Some((client_flags, exptime)) = extras.split_first_chunk::<4>() {
-        put(flags, b'F', u32::from_be_bytes(*client_flags).into());
-        put(flags, b'T', seconds(exptime));
+        put_numeric_flag(flags, b'F', u32::from_be_bytes(*client_flags).into());
+        put_numeric_flag(flags, b'T', seconds(exptime));
     }
     put_cas_flag(flags, header);
     MetaRequest::from_flags(MetaKey::binary(key), flags)
@@ -190,8 +199,7 @@ fn command<'a>(
         Opcode::Increment | Opcode::Decrement => {
             put_arithmetic_flags(flags, extras);
             put_cas_flag(flags, header);
-            let up = opcode == Opcode::Increment;
-            let direction = if up { Direction::Increase } else { Direction::Decrease };
+            let direction = if opcode == Opcode::Increment { Direction::Increase } else { Direction::Decrease };
             Command::MetaArithmetic { request: MetaRequest::from_flags(MetaKey::binary(key), flags), direction }
         }
         Opcode::Flush => {
@@ -202,6 +210,7 @@ fn command<'a>(
         Opcode::Stat => Command::Stats { arguments: key },
         Opcode::Quit => Command::Quit,
         Opcode::ConfigGet => Command::ConfigGetCluster,
+        // Only `Get` and `GetK` are left: `parse` has dealt with stores and logins.
         _ => Command::Get { keys: Keys::one(key), with_cas: true },
     }
 }
@@ -211,21 +220,20 @@ fn put_arithmetic_flags(flags: &mut MetaFlagBuffer, extras: &[u8]) {
     let Some((delta, rest)) = extras.split_first_chunk::<8>() else { return };
     let Some((initial, exptime)) = rest.split_first_chunk::<8>() else { return };
     flags.extend_from_slice(b"c v");
-    put(flags, b'D', u64::from_be_bytes(*delta));
+    put_numeric_flag(flags, b'D', u64::from_be_bytes(*delta));
     if exptime != NEVER_CREATE {
-        put(flags, b'J', u64::from_be_bytes(*initial));
-        put(flags, b'N', seconds(exptime));
+        put_numeric_flag(flags, b'J', u64::from_be_bytes(*initial));
+        put_numeric_flag(flags, b'N', seconds(exptime));
     }
 }
 
 fn put_cas_flag(flags: &mut MetaFlagBuffer, header: &RequestHeader) {
     if header.cas != 0 {
-        put(flags, b'C', header.cas);
+        put_numeric_flag(flags, b'C', header.cas);
     }
 }
 
-/// Writes a flag with its number.
-fn put(flags: &mut MetaFlagBuffer, letter: u8, number: u64) {
+fn put_numeric_flag(flags: &mut MetaFlagBuffer, letter: u8, number: u64) {
     flags.extend_from_slice(&[b' ', letter]);
     flags.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }

@@ -28,8 +28,7 @@ pub enum Status {
     UnknownCommand = 0x81,
     /// No memory.
     OutOfMemory = 0x82,
-    /// Too few replicas answered, or a rate limit is reached. memcached never sends this status, but its clients know
-    /// it.
+    /// Too few replicas answered, or a rate limit is reached. memcached never sends this, but its clients know it.
     TemporaryFailure = 0x86,
 }
 

@@ -1,4 +1,4 @@
-//! Encodes and decodes anti-entropy messages with `codec`, and checks the lengths of their lists.
+//! Encodes and decodes anti-entropy messages, by which two replicas compare their copies, and limits their lists.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

@@ -1,4 +1,4 @@
-//! Encodes and decodes control messages with `codec`, and checks the lengths of their lists.
+//! Encodes and decodes control messages (pings, votes, statistics) with bincode, and checks the lengths of their lists.
 //!
 //! In a frame with millisecond precision, a pong is followed by the sender's wall clock: a u64 in unix milliseconds, or
 //! 0 if unknown. The digest of the table of prefix flushes (u64) may follow that.

@@ -24,12 +24,13 @@ const VERSION_BYTES: usize = 8 + 8;
 /// Bytes of a tombstone: the shortest entry.
 pub(super) const ENTRY_BYTES_MIN: usize = VERSION_BYTES + 1;
 
-/// The size of an item's fields without the value, with the expiry in milliseconds (the longer form).
+/// The size of an item's flags, cas token, expiry (in milliseconds, the longer form), marks and value length.
 const ITEM_FIELDS_BYTES: usize = 4 + 8 + 8 + 1 + 4;
 
 pub(super) const TOMBSTONE: u8 = 1;
 pub(super) const ITEM: u8 = 2;
 
+// Tags of `Refusal`.
 pub(super) const RECOVERING: u8 = 1;
 pub(super) const EPOCH: u8 = 2;
 pub(super) const NOT_REPLICA: u8 = 3;

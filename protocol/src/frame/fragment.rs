@@ -55,6 +55,7 @@ pub enum SendCredit {
 pub struct FragmentedMessage {
     kind: FrameKind,
     id: RequestId,
+    /// The unsent part of the body, in order: encoded fields, alternating with large values.
     pieces: VecDeque<Bytes>,
     body_len: usize,
     sent: usize,
@@ -112,12 +113,11 @@ impl FragmentedMessage {
         head.put_u32_le(self.sent as u32);
         let mut fragment = Fragment::new();
         fragment.push(head.freeze());
-        self.take(length, &mut fragment);
+        self.move_bytes_into(length, &mut fragment);
         fragment
     }
 
-    /// Returns the message as a single frame, for a peer that does not support fragments. Fails if it is too long for
-    /// that.
+    /// Returns the message as one frame, for a peer that does not support fragments. Fails if it is too long.
     pub fn into_frame(mut self) -> Result<Fragment, FrameError> {
         let length = self.unsent_bytes();
         if length > FRAME_BYTES_MAX {
@@ -128,12 +128,11 @@ impl FragmentedMessage {
         head[..4].copy_from_slice(&(length as u32).to_le_bytes());
         let mut frame = Fragment::new();
         frame.push(head.freeze());
-        self.take(length, &mut frame);
+        self.move_bytes_into(length, &mut frame);
         Ok(frame)
     }
 
-    /// The reply to substitute if this message cannot be delivered: a `Busy` refusal, which means that nothing was
-    /// done.
+    /// The reply to substitute if this message cannot be delivered: `Busy`, which means that nothing was done.
     pub fn refusal(&self) -> Message {
         Message::Reply(
             self.id,
@@ -147,13 +146,13 @@ impl FragmentedMessage {
         )
     }
 
-    fn take(&mut self, length: usize, fragment: &mut Fragment) {
-        let mut missing = length;
-        while missing > 0
+    fn move_bytes_into(&mut self, length: usize, fragment: &mut Fragment) {
+        let mut bytes_left = length;
+        while bytes_left > 0
             && let Some(piece) = self.pieces.front_mut()
         {
-            let part = piece.split_to(piece.len().min(missing));
-            missing -= part.len();
+            let part = piece.split_to(piece.len().min(bytes_left));
+            bytes_left -= part.len();
             if piece.is_empty() {
                 self.pieces.pop_front();
             }

@@ -35,8 +35,7 @@ pub(super) const ACKNOWLEDGEMENTS_KIND: u8 = 0x88;
 /// Replies have this bit, requests do not.
 const REPLY_BIT: u8 = 0x80;
 
-/// Set in the millisecond variant of a kind: expiry times are in milliseconds, and a pong includes the sender's wall
-/// clock.
+/// Set in the variant of a kind whose expiry times are in milliseconds, and whose pongs include the wall clock.
 const MILLIS_BIT: u8 = 0x40;
 
 /// Flags that a receiver may ignore. The others change how the body is decoded.
@@ -62,8 +61,7 @@ pub(super) enum FrameKind {
     RecoveryRequest = 0x13,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// A control request for another number of replicas. It has its own kind for the same reason as
-    /// `CancelVoteRequest`.
+    /// A control request for another number of replicas. It has its own kind for the same reason as a cancel vote.
     WantsReplicasRequest = 0x1c,
     WriteRequestMs = 0x42,
     ReplicateMs = 0x43,

@@ -20,11 +20,11 @@
 //! - An unknown request kind is consumed and reported as [`FrameError::UnknownRequest`], so that the server can refuse
 //!   that one request and continue. An unknown reply kind closes the link, because nobody requested it.
 //! - A write with an unknown mutation is consumed and refused too: see [`FrameError::UnknownMutation`]. Releases up to
-//!   b9dcb62 close the link instead.
+//!   commit b9dcb62 close the link instead.
 //! - Some requests are sent to any peer, and older peers refuse them. After a refused anti-entropy query, the peer's
 //!   copies are not compared. After a refused recovery request, refetch or touch, the peer gets a fetch or the complete
 //!   entry. A peer that refuses a key report is listed as unable to answer.
-//! - Votes on cancelling a drain have their own kind, so that a node that does not know this move refuses them.
+//! - Votes on cancelling a member's departure have their own kind, so that an older node refuses only them.
 //! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
 //! - A new field in a hot-path body needs a new kind, announced by a feature bit in the [`Preamble`].
 //! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments.
@@ -240,6 +240,7 @@ fn encode_or_fragment_body(
     if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
     }
+    // The body has failed or needs fragments. Either way, take it out of `out` again before an error is returned.
     let written = out.split_off(start);
     body?;
     let message =

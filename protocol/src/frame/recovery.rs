@@ -1,4 +1,7 @@
-//! Encodes and decodes recovery requests with `codec`, and checks the lengths of their lists.
+//! Encodes and decodes recovery requests with bincode, and checks the lengths of their lists.
+//!
+//! A replica asks for the entries that it lacks (the delta). It describes what it holds by hashes: a digest per group
+//! of keys (bucket), or a fingerprint per entry. Both kinds of hash count towards one limit.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

@@ -1,10 +1,11 @@
-//! Bodies of the two requests that avoid sending values. A refetch copies partitions without the values that the sender
-//! already has. A touch changes an item's expiry and its version, `from` one `to` another. `codec:` marks bincode.
+//! Encodes and decodes the two requests between nodes that avoid sending values.
 //!
-//! ```text
-//! refetch  codec: RefetchRequest
-//! touch    key, codec: (epoch, from, to, an option of the expiry in unix milliseconds)
-//! ```
+//! A *refetch* asks for the entries of some partitions, and lists the entries whose values the sender already has. Its
+//! body is the request in bincode, which `codec` writes.
+//!
+//! A *touch* gives an item a new expiry. Its body is the key, followed by a bincode tuple: the number of the sender's
+//! ring config (`epoch`), the item's version before (`from`) and after (`to`), and the expiry in unix milliseconds,
+//! which is `None` for never.
 
 use super::FrameError;
 use super::fields::{Writer, check_count};

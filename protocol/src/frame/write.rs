@@ -1,22 +1,20 @@
-//! Encodes and decodes the bodies of write requests and replies.
+//! Encodes and decodes the bodies of write requests and their replies.
+//!
+//! The node that a client talks to sends each write to the *leader*, the replica that orders the key's writes. A
+//! request has these fields, in this order:
 //!
 //! ```text
-//! request    epoch u64, copies u8, options u8 (1 takeover, 2 background), above u64, upto u64, timeout u32, key, mutation
-//! mutation   1 store: mode u8 (1 set | 2 add | 3 replace | 4 append | 5 prepend), compare?, accept older u8, token?,
-//!            create u8, new | 2 arithmetic: step, compare?, token?, expiry?, create? (number u64, expiry)
-//!            | 3 meta get: expiry?, recache? (expiry), recache after touch u8, create? (expiry), token?, is peek u8
-//!            | 4 touch: expiry | 5 remove: compare?, invalidate? (stale u8, empty? (flags u32), expiry?, token?)
-//!            | 6 confirm | 7 get and touch: expiry
-//! step       1 up: u64 | 2 down: u64
-//! new        flags u32, expiry u32 (0 never), binary key u8, value
-//! reply      1 done: outcome | 2 redirect: slot u16 | 3 refused: refusal | 4 in doubt: acknowledged u8, needed u8
-//!            | 5 deposed: slot u16
-//! outcome    1 stored: token u64, bytes u32 | 2 not stored | 3 exists | 4 not found | 5 deleted | 6 touched
-//!            | 7 number: u64, token u64, before, expiry | 8 item: item, access info, before (expiry), won u8, created u8
-//!            | 9 miss | 10 not numeric | 11 too large | 12 out of memory
+//! epoch       u64  the number of the sender's ring config
+//! copies      u8   how many replicas must store the result
+//! options     u8   the bits TAKEOVER and BACKGROUND
+//! above, upto u64  the range of leaders' terms (ballots) in which the write may be applied; this makes retries safe
+//! timeout_ms  u32  how long the sender waits
+//! key, then the mutation: the change to apply
 //! ```
 //!
-//! `x?` is an option. `compare` and `token` are cas tokens (u64).
+//! An enum is one of the tag bytes below, followed by the variant's fields in the order in which its `put_` function
+//! writes them. An option is a byte 0, or 1 and the value. `compare` is the cas token that the item must have, and
+//! `token` is the cas token that it gets.
 
 use super::FrameError;
 use super::fields::{Writer, invalid_value};
@@ -29,6 +27,7 @@ use crate::message::{
 use crate::ring::Epoch;
 use crate::version::Ballot;
 
+// Tags of `Mutation`.
 const STORE: u8 = 1;
 const ARITHMETIC: u8 = 2;
 const META_GET: u8 = 3;
@@ -37,6 +36,7 @@ const REMOVE: u8 = 5;
 const CONFIRM: u8 = 6;
 const GET_AND_TOUCH: u8 = 7;
 
+// Tags of `StoreMode`.
 const SET: u8 = 1;
 const ADD: u8 = 2;
 const REPLACE: u8 = 3;
@@ -46,12 +46,14 @@ const PREPEND: u8 = 5;
 const UP: u8 = 1;
 const DOWN: u8 = 2;
 
+// Tags of `WriteReply`.
 const DONE: u8 = 1;
 const REDIRECT: u8 = 2;
 const REFUSED: u8 = 3;
 const IN_DOUBT: u8 = 4;
 const DEPOSED: u8 = 5;
 
+// Tags of `MutationOutcome`.
 const STORED: u8 = 1;
 const NOT_STORED: u8 = 2;
 const EXISTS: u8 = 3;
@@ -65,7 +67,9 @@ const NON_NUMERIC: u8 = 10;
 const TOO_LARGE: u8 = 11;
 const OUT_OF_MEMORY: u8 = 12;
 
+/// The receiver is to become the leader, because the sender cannot reach the present one.
 const TAKEOVER: u8 = 1;
+/// The write is background work, such as an export.
 const BACKGROUND: u8 = 2;
 
 pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {

@@ -39,8 +39,7 @@ pub enum AntiEntropyQuery {
     /// By entry: at most [`crate::limits::LISTED_PARTITIONS_MAX`] lists, with
     /// [`crate::limits::LISTED_ENTRIES_MAX`] entries in all.
     Lists(Vec<VersionList>),
-    /// Makes the receiver start comparing these partitions with the sender. At most
-    /// [`crate::limits::DIGEST_PARTITIONS_MAX`].
+    /// Makes the receiver compare these partitions with the sender: at most [`crate::limits::DIGEST_PARTITIONS_MAX`].
     Start(Vec<Partition>),
 }
 
@@ -70,7 +69,8 @@ pub struct VersionList {
     pub evicted: Stamp,
     /// Newer entries may still be in flight, and are not compared.
     pub upto: Stamp,
-    /// Whether to send an entry even if another replica wrote it, and will most likely send it too.
+    /// Whether to send all differing entries. If false, an entry that a third replica wrote is left for that one to
+    /// send.
     pub all: bool,
     /// The token and version of each entry, except expired and flushed ones.
     pub entries: Vec<(u64, Version)>,
@@ -103,7 +103,7 @@ pub enum AntiEntropyResult {
 pub struct CopyDigest {
     /// The digest over all entries.
     pub digest: u64,
-    /// Identifies the copy. It changes whenever the copy is rebuilt.
+    /// Changes whenever the copy is rebuilt from scratch. The other replica then forgets what the two had agreed on.
     pub copy_id: u64,
 }
 

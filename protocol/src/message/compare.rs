@@ -1,5 +1,4 @@
-//! The compare request, a shortcut for multi-gets: one replica has the values, and another only confirms their
-//! versions.
+//! The compare request, a shortcut for multi-gets: one replica has the values, and another confirms their versions.
 
 use std::fmt;
 

@@ -71,8 +71,8 @@ pub struct PartitionState {
     pub promised: Ballot,
     /// Digest of the entries it holds.
     pub digest: u64,
-    /// Tombstones up to this stamp were dropped before all replicas were known to have them. A replica that was down
-    /// must therefore not trust entries that are older than this reply.
+    /// Tombstones (records of deletions) up to this stamp were dropped before all replicas were known to have them. A
+    /// replica that was down may still hold the deleted items, so it must not trust its entries from before this reply.
     pub dropped: Stamp,
     /// What this replica has evicted from the partition.
     #[serde(skip)]

@@ -81,7 +81,7 @@ pub enum Request {
     Touch(Box<TouchRequest>),
     /// Finds the differences between the sender's and the receiver's copies.
     AntiEntropy(AntiEntropyRequest),
-    /// Reports items that clients read on the sender, so that the receiver does not evict them as unread. Answered by
+    /// Names items that clients read on the sender, so that the receiver keeps them. Answered by
     /// [`ControlReply::Done`].
     Popular(PopularItems),
     /// Requests a report on a key, and changes nothing.
@@ -122,9 +122,9 @@ pub enum ReadMode {
     Value,
     /// The version alone: a digest read (Cassandra's term).
     Digest,
-    /// Version and value, after promising this ballot. A leader sends this quorum lookup for a key that it has not seen
-    /// in its term. The promise refuses writes of earlier terms that are still in flight, so none can be applied after
-    /// the lookup.
+    /// Version and value, after promising this ballot. A new leader asks a majority in this way for the newest entry of
+    /// a key that it has not seen yet. Because of the promise, a write of an earlier term that is still in flight is
+    /// refused, and cannot change the key after the answer.
     Lookup(Ballot),
 }
 
@@ -169,7 +169,7 @@ pub enum Refusal {
     Epoch(Epoch),
     /// It is not a replica of the partition.
     NotReplica,
-    /// Its queues are full.
+    /// It cannot answer at the moment, for example because its queues are full. The sender may try again.
     Busy,
     /// It has promised this higher ballot.
     Fenced(Ballot),
@@ -236,8 +236,8 @@ pub struct Replicate {
     pub fence: Option<Ballot>,
     /// The key.
     pub key: Key,
-    /// The entry to store. With `None`, the receiver only confirms the term, which a leader needs for writes that
-    /// change nothing.
+    /// The entry to store. With `None`, the receiver only checks `fence`: a leader whose write changes nothing must
+    /// still learn that it has not been replaced.
     pub entry: Option<Entry>,
     /// Set if the entry is not a new write.
     pub resend: Option<Resend>,
@@ -306,10 +306,9 @@ pub enum ControlRequest {
         /// The proposed ballot for each partition.
         proposals: Vec<(Partition, Ballot)>,
     },
-    /// First round of flush_all: requests the highest stamp that the receiver has issued or seen. Answered by
-    /// [`ControlReply::FlushStamp`].
+    /// First round of flush_all: requests the receiver's highest stamp. Answered by [`ControlReply::FlushStamp`].
     FlushProbe,
-    /// Second round of flush_all. Answered by [`ControlReply::Done`].
+    /// Second round of flush_all: invalidates all entries up to the highest stamp. Answered by [`ControlReply::Done`].
     FlushCommit(FlushState),
     /// A message about ring membership (see `ring_message`). Answered at once by [`ControlReply::Done`]; any real
     /// response is a separate request.
@@ -352,8 +351,7 @@ pub enum PromiseReply {
     Promised {
         /// Whether the replica's copy is complete, so that its promise counts in the current replica set.
         synced: bool,
-        /// The digest of the replica's copy. If the digests are equal, the new leader needs no quorum lookup for each
-        /// key.
+        /// A hash of the replica's copy. If it equals the new leader's, the leader need not look up each key.
         digest: u64,
         /// The highest stamp that the replica has issued or seen. The new leader's clock advances past it.
         stamp: Stamp,

@@ -1,5 +1,7 @@
-//! The changes that can be applied to a key, and their outcomes. These are the write commands of the text protocol,
-//! with relative times made absolute.
+//! The changes that can be applied to a key, and their outcomes: the write commands of the text protocol.
+//!
+//! `mg`, `ms`, `md` and `ma` are memcached's meta commands for get, set, delete and arithmetic. A *lease* makes one
+//! client responsible for reloading a missing or stale value. A *stamp* is the logical time of a write.
 
 use bytes::Bytes;
 
@@ -34,8 +36,7 @@ pub struct StoreMutation {
     pub new: NewValue,
     /// Store only if the item has this cas token. Set and replace then need an existing item; add ignores it.
     pub compare: Option<u64>,
-    /// Also accept a cas token older than the item's. The item then gets the value, keeps its expiry, and is marked
-    /// stale.
+    /// Also accept an older cas token. The item then gets the value, keeps its expiry, and is marked stale.
     pub accept_older: bool,
     /// The new cas token; the new version's stamp if `None`.
     pub token: Option<u64>,

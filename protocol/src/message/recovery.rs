@@ -37,14 +37,17 @@ pub struct DeltaRequest {
     pub queries: Vec<(Partition, DeltaQuery)>,
 }
 
-/// Where saved copies come from, and the time in which they took part in their ring. Times are cluster time.
+/// Where saved copies come from, and the period in which they received their ring's writes, in cluster time.
+///
+/// Two replicas compare these periods. If one's copy became complete only after the other's period had ended, it was
+/// rebuilt without the other, and the older copy must be discarded (see [`DeltaResult::Rebuilt`]).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Provenance {
     /// The ring.
     pub ring: RingId,
     /// The copies have been complete, without a break, since this time.
     pub complete_since: UnixMillis,
-    /// Up to this time, no other replica can have given the copies up as lost.
+    /// The end of the period: when the node last saw a majority of its ring, plus a margin for clock skew.
     pub counted_until: UnixMillis,
 }
 
@@ -63,7 +66,7 @@ pub enum DeltaQuery {
 /// What the sender holds in some buckets of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct HeldEntries {
-    /// A bit for each bucket that is left out.
+    /// A bit for each bucket whose digests were equal. The list leaves out the entries of those buckets.
     pub equal_buckets: u64,
     /// The token at which the list begins: [`super::FetchedPartition::cursor`] of the previous page.
     pub first: u64,
@@ -71,7 +74,7 @@ pub struct HeldEntries {
     pub until: Option<u64>,
     /// The fingerprint of each entry, made from its token and version.
     pub fingerprints: Vec<u64>,
-    /// Ballot and stamp of the sender's eviction mark. It would refuse entries that the mark covers.
+    /// The sender's eviction mark. The sender would refuse entries up to this mark, so they are not sent.
     pub evicted: Version,
 }
 

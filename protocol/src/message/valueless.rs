@@ -16,8 +16,8 @@ use crate::version::Version;
 pub struct RefetchRequest {
     /// The partitions to send.
     pub fetch: FetchRequest,
-    /// Token and version of entries whose values the sender has, in order; at most [`crate::limits::KNOWN_ENTRIES_MAX`].
-    /// These come with empty values.
+    /// The key hash (token) and version of each entry whose value the sender has, in order; at most
+    /// [`crate::limits::KNOWN_ENTRIES_MAX`]. The reply has these entries with empty values.
     pub known: Vec<(u64, Version)>,
     /// The list leaves out this token and the rest of its partition: the page is to end before it.
     pub until: Option<u64>,

@@ -126,11 +126,11 @@ struct RingWalk {
     /// Number of the zone of each owner; an owner without a zone is a zone of its own.
     zone_of: Vec<usize>,
     zones: usize,
-    /// The number of the walk that last visited each owner, and that last used each zone. So nothing needs clearing
-    /// between walks.
-    visited: Vec<u32>,
-    taken: Vec<u32>,
-    walk: u32,
+    /// Per owner and per zone: the `walk_number` of its last visit. Older numbers count as unvisited, so nothing needs
+    /// clearing between walks.
+    owner_visits: Vec<u32>,
+    zone_visits: Vec<u32>,
+    walk_number: u32,
     replicas: Vec<usize>,
     /// The owners that were skipped because their zone already has a replica, in ring order.
     skipped: Vec<usize>,
@@ -152,13 +152,14 @@ impl RingWalk {
                 })
             })
             .collect();
-        let (visited, taken) = (vec![0; owners.len()], vec![0; zones]);
-        Self { replica_count, zone_of, zones, visited, taken, walk: 0, replicas: Vec::new(), skipped: Vec::new() }
+        let (owner_visits, zone_visits) = (vec![0; owners.len()], vec![0; zones]);
+        let (replicas, skipped) = (Vec::new(), Vec::new());
+        Self { replica_count, zone_of, zones, owner_visits, zone_visits, walk_number: 0, replicas, skipped }
     }
 
     /// Returns the first distinct owners clockwise, preferring those in a zone without a replica yet.
     fn preference_list<'a>(&mut self, clockwise: impl Iterator<Item = &'a Point>) -> &[usize] {
-        self.walk += 1;
+        self.walk_number += 1;
         self.replicas.clear();
         self.skipped.clear();
         let zones_wanted = self.zones.min(self.replica_count);
@@ -169,11 +170,11 @@ impl RingWalk {
             if found >= self.replica_count {
                 break;
             }
-            if std::mem::replace(&mut self.visited[point.owner], self.walk) == self.walk {
+            if std::mem::replace(&mut self.owner_visits[point.owner], self.walk_number) == self.walk_number {
                 continue;
             }
             let zone = self.zone_of[point.owner];
-            if std::mem::replace(&mut self.taken[zone], self.walk) == self.walk {
+            if std::mem::replace(&mut self.zone_visits[zone], self.walk_number) == self.walk_number {
                 self.skipped.push(point.owner);
             } else {
                 zones_taken += 1;

@@ -68,8 +68,7 @@ pub(super) fn cache_memlimit(mut arguments: Tokens<'_>, quiet: bool) -> Fallible
     }
 }
 
-/// `lru tune <hot share> <warm share> <hot factor> <warm factor>`; `lru mode` and `lru temp_ttl` are unknown where the
-/// LRU is not kept in parts.
+/// `lru tune <hot share> <warm share> <hot factor> <warm factor>`. It is validated as in memcached, and has no effect.
 pub(super) fn lru(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let (Some(b"tune"), Some(hot), Some(warm), Some(hot_factor), Some(warm_factor)) =
         (arguments.next(), arguments.next(), arguments.next(), arguments.next(), arguments.next())
@@ -118,8 +117,7 @@ fn automove(mut arguments: Tokens<'_>) -> Fallible<()> {
     }
 }
 
-/// `lru_crawler <subcommand> [<argument>]`. A trailing noreply counts as an extra argument, and suppresses the
-/// resulting error.
+/// `lru_crawler <subcommand> [<argument>]`. A trailing noreply counts as an argument, and silences the resulting error.
 pub(super) fn lru_crawler(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let (part, argument) = (arguments.next(), arguments.next());
     if arguments.next().is_some() {
@@ -164,7 +162,7 @@ pub(super) fn watch(arguments: Tokens<'_>) -> Fallible<Command<'_>> {
     Ok(Command::Watch(kinds.unwrap_or(WatchKinds::FETCHERS)))
 }
 
-/// `stats explain <key> [b]` names a key, which rights and prefixes apply to. The node reads the arguments of any other `stats`.
+/// Only `stats explain <key> [b]` is parsed here, because access rights and prefixes apply to its key (`b`: in base64).
 #[cold]
 pub(super) fn stats(arguments: &[u8]) -> Fallible<Command<'_>> {
     let mut words = tokens(arguments);

@@ -128,8 +128,7 @@ pub enum Command<'a> {
     },
     /// `mn`: answers `MN`, so that a client knows that all before it has been answered.
     MetaNoop,
-    /// A command that has no effect in memring and is answered `OK`, such as verbosity, lru tune, slabs automove and
-    /// lru_crawler sleep.
+    /// A command that has no effect in memring and is answered `OK`, such as verbosity, lru tune and slabs automove.
     Accepted {
         /// Whether `noreply` suppresses the reply.
         quiet: bool,

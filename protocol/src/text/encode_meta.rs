@@ -1,7 +1,10 @@
-//! Encodes meta commands, for clients. Calls with their own level use them, because only meta commands have the flag
-//! `L`.
+//! Encodes memcached's meta commands, for clients. Only these can carry a consistency level, in the flag `L`.
 //!
-//! As in `encode`, the caller must check the keys.
+//! Other flags: `v`, `f`, `k` and `c` return the value, client flags, key and cas token. `T`, `F` and `D` give the
+//! exptime, client flags and delta, `C` the cas token to compare, and `M` the mode. The replies are `VA` (a value),
+//! `HD` (done), `EN` (miss), `NF` (not found), `NS` (not stored) and `EX` (another cas token).
+//!
+//! The caller must check with `is_sendable_key` that each key is *sendable*: it cannot inject a command.
 
 use std::fmt::Write as _;
 
@@ -90,8 +93,8 @@ pub fn encode_meta_delete(key: &[u8], level: Option<Level>, out: &mut BytesMut) 
     end_line(level, out);
 }
 
-/// `mg` of a sendable key that gives one client the lease to load the value, if it is missing or has less than `renew`
-/// seconds to live. Answered by `VA` with the flag `c`, and `W` or `Z`.
+/// `mg` of a sendable key that gives one client the lease to load the value, if it is missing (`N`) or has less than
+/// `renew` seconds to live (`R`). Answered by `VA` with `W` (this client has won) or `Z` (another one has).
 pub fn encode_meta_lease(key: &[u8], lease: i32, renew: Option<i32>, level: Option<Level>, out: &mut BytesMut) {
     out.put_slice(names::META_GET);
     put_key(key, out);

@@ -111,8 +111,7 @@ fn split_block<'a>(rest: &'a [u8], key: &[u8], len: u32, item_bytes_max: usize) 
     Some((value, tail.strip_prefix(b"\r\n")?))
 }
 
-/// Returns the key of the first command if it is a get, set, mg or ms, so that the caller can look it up before
-/// parsing.
+/// Returns the key of the first command if it is a get, set, mg or ms, so that the caller can look it up early.
 pub fn peek_key(buffer: &[u8]) -> Option<&[u8]> {
     let rest = match buffer {
         [b'g' | b's', b'e', b't', b' ', rest @ ..] | [b'm', b'g' | b's', b' ', rest @ ..] => rest,
@@ -132,8 +131,8 @@ fn split_key(rest: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut len = 0;
     for chunk in chunks {
         let word = u64::from_le_bytes(*chunk);
-        // Sets the high bit of each byte that is at most a space. Borrows corrupt only the bytes after the first such
-        // one.
+        // Subtracting `ABOVE` sets the high bit of each byte that is at most a space. `!word` excludes bytes whose high
+        // bit was set before. A borrow may mark later bytes wrongly, so only the first mark is used.
         let below = word.wrapping_sub(ABOVE) & !word & HIGH_BITS;
         if below != 0 {
             len += below.trailing_zeros() as usize / 8;

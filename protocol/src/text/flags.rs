@@ -1,4 +1,8 @@
-//! Validates the flags of meta commands (protocol.txt, "Meta Commands").
+//! Validates the flags of memcached's meta commands (protocol.txt, "Meta Commands").
+//!
+//! A flag is a word of one letter and perhaps an argument, as `v` and `T30` in `mg key v T30`. A set of flags is a
+//! `u64` with one bit per letter. Clients match on error lines, so an invalid line gets the same error as from
+//! memcached.
 
 use super::error_reply::ErrorReply;
 use super::keys::tokens;
@@ -15,7 +19,7 @@ const WORDS_SEEN: usize = 23;
 /// The flags that have no argument and do not change the key.
 pub(super) const WITHOUT_ARGUMENT: u64 = letters(b"kstcfhlvquxI");
 
-/// The flags whose argument must be a number.
+/// The flags whose argument must be a number: exptimes (TNR), cas tokens (CE), initial value, delta and client flags.
 const NUMBERED: u64 = letters(b"TNRCEJDF");
 
 /// The flags that are returned in the reply, or that change what later flags return.
@@ -60,7 +64,7 @@ impl FlagError {
 ///
 /// A valid line takes one pass. Only an invalid one is examined again to find the error.
 pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> Result<MetaRequest<'a>, FlagError> {
-    let mut sent = 0;
+    let mut seen_letters = 0;
     if key.len() > KEY_BYTES_MAX {
         return Err(diagnose(key, line, words_before));
     }
@@ -73,8 +77,8 @@ pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> R
         }
         words += 1;
         let letter = bit(*first);
-        let is_new_and_known = KNOWN & letter & !sent != 0;
-        sent |= letter;
+        let is_new_and_known = KNOWN & letter & !seen_letters != 0;
+        seen_letters |= letter;
         let argument_len = tail.iter().position(|&byte| byte == b' ').unwrap_or(tail.len());
         let (argument, tail) = tail.split_at(argument_len);
         if !is_new_and_known || (NUMBERED & letter != 0 && !is_number(*first, argument)) {
@@ -82,9 +86,9 @@ pub(super) fn parse<'a>(key: &'a [u8], line: &'a [u8], words_before: usize) -> R
         }
         rest = tail;
     }
-    let key_as_sent = if sent & bit(b'b') != 0 { MetaKey::base64(key) } else { Some(MetaKey::plain(key)) };
+    let key_as_sent = if seen_letters & bit(b'b') != 0 { MetaKey::base64(key) } else { Some(MetaKey::plain(key)) };
     match key_as_sent {
-        Some(key) if words <= WORDS_MAX => Ok(MetaRequest::of_checked(key, line, sent)),
+        Some(key) if words <= WORDS_MAX => Ok(MetaRequest::of_checked(key, line, seen_letters)),
         _ => Err(diagnose(key, line, words_before)),
     }
 }
@@ -115,18 +119,18 @@ fn diagnose(key: &[u8], line: &[u8], words_before: usize) -> FlagError {
     if tokens(line).count() + words_before > WORDS_MAX {
         return FlagError::Invalid(ErrorReply::OptionsTooLong);
     }
-    let mut sent = 0;
+    let mut seen_letters = 0;
     // An invalid number is reported only if no later flag is unknown or duplicated. The last one decides the error.
     let mut error = None;
     for word in tokens(line) {
         let letter = bit(word[0]);
-        if sent & letter != 0 {
+        if seen_letters & letter != 0 {
             return FlagError::Invalid(ErrorReply::DuplicateFlag);
         }
         if KNOWN & letter == 0 {
             return FlagError::Invalid(ErrorReply::InvalidFlag);
         }
-        sent |= letter;
+        seen_letters |= letter;
         let is_invalid = match word[0] {
             b'b' => MetaKey::base64(key).is_none(),
             letter => NUMBERED & bit(letter) != 0 && !is_number(letter, &word[1..]),

@@ -1,7 +1,8 @@
-//! Parses one command line, without its line end: the name, the arguments and noreply, or the error to send.
+//! Parses one command line, without its line end, into a command or into the error to send.
 //!
-//! `parse` finds the lines and data blocks in the stream. `flags` validates the flags of meta commands, and `admin`
-//! parses the administrative commands.
+//! The order of the checks decides which error a client sees, and follows memcached. A command is `quiet` if it ends in
+//! `noreply`, which suppresses its reply. "Token" means a word of the line. Meta commands are `mg`, `ms`, `md`, `ma`,
+//! `me` and `mn`.
 
 use super::command::{Command, Direction, StoreVerb};
 use super::error_reply::ErrorReply;
@@ -74,6 +75,7 @@ pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
         names::REPLACE => return store(StoreVerb::Replace, rest),
         names::APPEND => return store(StoreVerb::Append, rest),
         names::PREPEND => return store(StoreVerb::Prepend, rest),
+        // `store` replaces the 0 with the cas token from the line.
         names::CAS => return store(StoreVerb::Cas(0), rest),
         names::INCR => return with_two_arguments(rest, |words, quiet| arithmetic(Direction::Increase, words, quiet)),
         names::DECR => return with_two_arguments(rest, |words, quiet| arithmetic(Direction::Decrease, words, quiet)),
@@ -313,10 +315,10 @@ fn delete(rest: &[u8]) -> ParsedLine<'_> {
 
 fn flush_all(mut arguments: Tokens<'_>, quiet: bool) -> Fallible<Command<'_>> {
     let first = arguments.next();
-    // Whether the first word is also the last one, and so the noreply itself.
-    let is_bare = first.is_none() || (quiet && arguments.next().is_none());
+    // There is no exptime if there is no argument, or if the only one is `noreply`.
+    let lacks_exptime = first.is_none() || (quiet && arguments.next().is_none());
     let exptime = match first {
-        Some(word) if !is_bare => Some(strict_exptime(word).ok_or(ErrorReply::InvalidExptime)?),
+        Some(word) if !lacks_exptime => Some(strict_exptime(word).ok_or(ErrorReply::InvalidExptime)?),
         Some(_) | None => None,
     };
     Ok(Command::FlushAll { exptime, quiet })

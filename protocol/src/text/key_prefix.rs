@@ -1,5 +1,4 @@
-//! Key prefixes for clients that are confined to one: adds the prefix to each key of a command, and strips it from each
-//! key of the response.
+//! Confines a client to a key prefix: adds it to each key of a command, and strips it from each key of the response.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -148,8 +147,7 @@ fn line_without(line: &[u8], prefix: &[u8]) -> MetaLine {
     shorter
 }
 
-/// Strips the prefix from `ME <key> …`, or returns `None` for any other text. A key that does not start with the prefix
-/// is in base64.
+/// Strips the prefix from `ME <key> …`, or returns `None` for other text. A key without the prefix is in base64.
 fn debug_line_without(line: &[u8], prefix: &[u8]) -> Option<Bytes> {
     let rest = line.strip_prefix(b"ME ")?;
     let (key, fields) = rest.split_at(memchr::memchr(b' ', rest)?);

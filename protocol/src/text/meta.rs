@@ -1,4 +1,7 @@
-//! The key and flags of a meta command, and which flags are returned in the reply (protocol.txt, "Meta Commands").
+//! The key and flags of a memcached meta command: `mg` (get), `ms` (set), `md` (delete) or `ma` (arithmetic).
+//!
+//! A flag is a letter with an optional argument, as in `mg key v T30`. The *opaque token* (`O`) is a client's own text
+//! that the reply repeats. A *lease* makes one client responsible for reloading a missing or stale value.
 
 use std::fmt;
 
@@ -103,36 +106,36 @@ pub struct MetaRequest<'a> {
     /// The flags as sent.
     line: &'a [u8],
     /// Which letters were sent: bit 0 is `A`.
-    sent: u64,
+    letters: u64,
 }
 
-/// A pseudo-flag in `sent`: the client has read-only access. No real flag uses this bit.
+/// A pseudo-flag in `letters`: the client has read-only access. No real flag uses this bit.
 const ONLY_READS: u64 = 1 << 63;
 
 impl<'a> MetaRequest<'a> {
     /// A request without flags so far. The caller has checked the key's length.
     pub(super) fn plain(key: &'a [u8]) -> Self {
-        Self { key: MetaKey::plain(key), line: &[], sent: 0 }
+        Self { key: MetaKey::plain(key), line: &[], letters: 0 }
     }
 
     /// Records a flag without an argument. Returns false if the letter is not such a flag, or is a duplicate.
     #[inline]
     pub(super) fn add_flag(&mut self, letter: u8) -> bool {
         let letter = bit(letter);
-        let is_new = WITHOUT_ARGUMENT & !self.sent & letter != 0;
-        self.sent |= letter;
+        let is_new = WITHOUT_ARGUMENT & !self.letters & letter != 0;
+        self.letters |= letter;
         is_new
     }
 
     /// Creates a request from flags that the caller has generated.
     pub(crate) fn from_flags(key: MetaKey<'a>, line: &'a [u8]) -> Self {
-        let sent = tokens(line).fold(0, |sent, word| sent | bit(word[0]));
-        Self { key, line, sent }
+        let letters = tokens(line).fold(0, |letters, word| letters | bit(word[0]));
+        Self { key, line, letters }
     }
 
-    /// Creates a request from flags that the caller has validated. `sent` has the bits of their letters.
-    pub(super) fn of_checked(key: MetaKey<'a>, line: &'a [u8], sent: u64) -> Self {
-        Self { key, line, sent }
+    /// Creates a request from flags that the caller has validated. `letters` has a bit for each of them.
+    pub(super) fn of_checked(key: MetaKey<'a>, line: &'a [u8], letters: u64) -> Self {
+        Self { key, line, letters }
     }
 
     pub(super) fn with_line(self, line: &'a [u8]) -> Self {
@@ -230,12 +233,12 @@ impl<'a> MetaRequest<'a> {
 
     /// Marks the request as coming from a read-only client.
     pub fn only_reading(self) -> Self {
-        Self { sent: self.sent | ONLY_READS, ..self }
+        Self { letters: self.letters | ONLY_READS, ..self }
     }
 
     /// Whether the client is read-only, and so cannot win a lease.
     pub fn only_reads(&self) -> bool {
-        self.sent & ONLY_READS != 0
+        self.letters & ONLY_READS != 0
     }
 
     /// Whether one of these letters was sent.
@@ -265,7 +268,7 @@ impl<'a> MetaRequest<'a> {
     }
 
     fn has(&self, letter: u8) -> bool {
-        self.sent & bit(letter) != 0
+        self.letters & bit(letter) != 0
     }
 
     /// The argument of a flag, or `None` if the flag was not sent.

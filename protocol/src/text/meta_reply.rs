@@ -87,6 +87,7 @@ fn encode<'a>(
         line(b" ");
         line(number.format(bytes).as_bytes());
     }
+    // memcached applies flags from left to right, so a `t` reports the TTL that a preceding `T` or `N` has set.
     let mut ttl = fields.ttl;
     for word in echoed {
         let mut put = |text: Option<&str>| {
@@ -105,6 +106,7 @@ fn encode<'a>(
             b'l' => put(fields.idle.map(|idle| number.format(idle))),
             b'h' => put(fields.fetched.map(|fetched| if fetched { "1" } else { "0" })),
             b'k' => put_key(fields.key, fields.binary_key.unwrap_or(is_base64), &mut line),
+            // The opaque token (`O`) is returned as it was sent.
             _ => {
                 line(b" ");
                 line(word);

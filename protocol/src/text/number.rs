@@ -1,4 +1,7 @@
-//! Parses the decimal numbers of the text protocol. Each argument is as strict about its form as in memcached.
+//! Parses the decimal numbers of the text protocol.
+//!
+//! memcached has two parsers, and each argument here accepts what it does there. *Strict* numbers are digits of a
+//! limited length. The flags and exptime of a storage line (`set` and the like) are *lenient*, like C's `strtol`.
 
 /// The largest `<bytes>` of a data block: with the CR LF, the length still fits a signed 32-bit number.
 const BLOCK_BYTES_MAX: i32 = 2_147_483_645;
@@ -28,7 +31,7 @@ pub(super) fn strict_u64(token: &[u8]) -> Option<u64> {
     if token.len() > STRICT_64_BYTES_MAX { None } else { digits(token) }
 }
 
-/// `F`, and numbers of the rare commands: digits only.
+/// The meta flag `F`, and the numbers of administrative commands: digits only.
 pub(super) fn strict_u32(token: &[u8]) -> Option<u32> {
     if token.len() > STRICT_32_BYTES_MAX { None } else { u32::try_from(digits(token)?).ok() }
 }
@@ -48,7 +51,7 @@ pub(super) fn strict_i32(token: &[u8]) -> Option<i32> {
 /// The flags of a storage line, of which 32 bits are kept.
 pub(super) fn flags(token: &[u8]) -> Option<u32> {
     let (is_negative, magnitude) = lenient(token)?;
-    // Wraps below 0 as strtoul does; what looks negative even then is refused.
+    // As in memcached, a negative number wraps around, and is refused if the result still has its top bit set.
     let number = if is_negative { magnitude.wrapping_neg() } else { magnitude };
     (!is_negative || number <= i64::MAX as u64).then_some(number as u32)
 }
@@ -88,7 +91,7 @@ pub(super) fn fraction(token: &[u8]) -> Option<f64> {
     const BYTES_MAX: usize = 31;
     let text = std::str::from_utf8(token).ok().filter(|text| text.len() <= BYTES_MAX)?;
     let number: f64 = text.parse().ok()?;
-    // Too large is refused, "inf" is a number.
+    // Digits that overflow to infinity are refused, but the words "inf" and "nan" are accepted.
     (number.is_finite() || !token.iter().any(u8::is_ascii_digit)).then_some(number)
 }
 

@@ -14,7 +14,7 @@ use crate::entry::StoreMode;
 /// The shortest line, including its end. Shorter ones are always refused.
 const LINE_BYTES_MIN: usize = 4;
 
-/// Bytes that may be waiting for their line end, except for get and gets: what memcached waits for.
+/// The most bytes that may wait for their line end, as in memcached. Only get and gets may have more.
 pub(super) const UNFINISHED_LINE_BYTES_MAX: usize = 2048;
 
 /// The longest line, its end included, except for get and gets: memcached's read buffer. A line above
@@ -168,9 +168,9 @@ impl LineScanner {
     pub(super) fn parse_general<'a>(&mut self, buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
         let scanned = std::mem::take(&mut self.scanned).min(buffer.len());
         match memchr::memchr(b'\n', &buffer[scanned..]) {
-            Some(at) => finished(buffer, scanned + at + 1, limits),
+            Some(at) => parse_complete_line(buffer, scanned + at + 1, limits),
             None => {
-                let step = unfinished(buffer, limits);
+                let step = on_incomplete_line(buffer, limits);
                 if matches!(step, ParseStep::Incomplete { .. }) {
                     self.scanned = buffer.len();
                 }
@@ -181,8 +181,8 @@ impl LineScanner {
 }
 
 /// The buffer holds no line end.
-fn unfinished<'a>(buffer: &[u8], limits: &TextLimits) -> ParseStep<'a> {
-    // Decided by length first: nobody looks at the words of a short line.
+fn on_incomplete_line<'a>(buffer: &[u8], limits: &TextLimits) -> ParseStep<'a> {
+    // The length is checked first, so that a short line is not scanned for its command name.
     if buffer.len() > UNFINISHED_LINE_BYTES_MAX && (!may_be_long(buffer) || buffer.len() > limits.get_line_bytes_max) {
         return ParseStep::Close;
     }
@@ -190,7 +190,7 @@ fn unfinished<'a>(buffer: &[u8], limits: &TextLimits) -> ParseStep<'a> {
 }
 
 /// The buffer's first line is `buffer[..line_end]`, its LF included.
-fn finished<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> ParseStep<'a> {
+fn parse_complete_line<'a>(buffer: &'a [u8], line_end: usize, limits: &TextLimits) -> ParseStep<'a> {
     if line_end < LINE_BYTES_MIN {
         return ParseStep::Reject { consumed: line_end, swallow: 0, error: ErrorReply::BadLineFormat, quiet: false };
     }
