@@ -1,4 +1,4 @@
-//! Names the key and signature algorithms that OpenSSL can produce and ring does not support.
+//! Names the key and signature algorithms that OpenSSL can produce and the `ring` crate does not support.
 //!
 //! This is only for error messages: rustls and webpki decide what is accepted.
 
@@ -115,7 +115,8 @@ fn unsupported_curve(curve: Element<'_>) -> Option<String> {
 /// The longest object identifier that is shown: it comes from the other side, and goes into the log.
 const OBJECT_ID_BYTES_MAX: usize = 32;
 
-/// An object identifier as specifications write it (X.690, 8.19).
+/// Formats an object identifier like `1.2.840` (X.690, 8.19). Each number is in base 128, and its last byte is below
+/// 0x80. The first number packs two: `40 * root + second`, where the root is at most 2.
 fn dotted(id: Element<'_>) -> String {
     let bytes = &id.content[..id.content.len().min(OBJECT_ID_BYTES_MAX)];
     let number = |bytes: &[u8]| bytes.iter().fold(0_u64, |number, byte| number << 7 | u64::from(byte & 0x7f));

@@ -1,5 +1,4 @@
-//! Parses the fields of an X.509 certificate (RFC 5280, 4.1), including its names and expiry. Nothing is validated
-//! here.
+//! Parses the fields of an X.509 certificate (RFC 5280, 4.1), including its names and expiry. Nothing is validated.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -91,8 +90,8 @@ impl<'a> CertificateFields<'a> {
         let mut inner = signed.children();
         let version = inner.next_of(VERSION);
         let from_serial = inner.0;
-        inner.next_of(INTEGER)?;
-        inner.next_of(SEQUENCE)?;
+        inner.next_of(INTEGER)?; // The serial number.
+        inner.next_of(SEQUENCE)?; // The signature algorithm again.
         let (issuer, validity) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
         let (subject, public_key) = (inner.next_of(SEQUENCE)?, inner.next_of(SEQUENCE)?);
         (input.is_empty() && outer.is_empty()).then(|| Self {
@@ -144,6 +143,7 @@ fn seconds(kind: u8, text: &[u8]) -> Option<i64> {
     let digits = text.strip_suffix(b"Z").filter(|digits| digits.iter().all(u8::is_ascii_digit))?;
     let number = |digits: &[u8]| digits.iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
     let (year, rest) = match (kind, digits.len()) {
+        // Two digits mean a year from 1950 to 2049.
         (UTC_TIME, 12) => (1950 + (number(&digits[..2]) + 50) % 100, &digits[2..]),
         (GENERALIZED_TIME, 14) => (number(&digits[..4]), &digits[4..]),
         _ => return None,
@@ -154,6 +154,7 @@ fn seconds(kind: u8, text: &[u8]) -> Option<i64> {
 }
 
 /// Returns the days from 1970 to a date. Years are counted from March, so that the leap day is the last of its year.
+/// `(153 * month + 2) / 5` is the number of days in the months before, and 1970 begins on day 719,468.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let leap_days = year / 4 - year / 100 + year / 400;

@@ -1,5 +1,4 @@
-//! Reads and writes the elements of DER (X.690, 8.1), the encoding of certificates and keys. Every length is
-//! bounds-checked.
+//! Reads and writes the elements of DER (X.690, 8.1), the encoding of certificates and keys, with bounds checks.
 
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
@@ -46,7 +45,7 @@ impl<'a> Iterator for Elements<'a> {
         let (&first, rest) = rest.split_first()?;
         let (length, rest) = match first {
             0..=0x7f => (usize::from(first), rest),
-            // No certificate has a length of more than three bytes.
+            // The long form: the low bits count the bytes of the length. No certificate needs more than three.
             0x81..=0x83 => {
                 let (bytes, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
                 (bytes.iter().fold(0, |length, &byte| length << 8 | usize::from(byte)), rest)

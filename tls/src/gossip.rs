@@ -1,9 +1,13 @@
-//! Seals gossip packets: only holders of a cluster key can write or read them, and a replayed packet is rejected.
+//! Seals (encrypts and authenticates) gossip packets: only holders of a cluster key can write or read them, and a
+//! recorded packet that is sent again is rejected.
 //!
 //! Each process encrypts with its own key, derived from the cluster key and its random sender id, and numbers its
-//! packets. A receiver keeps a sliding window of those numbers for each sender. An unknown sender must first answer a
-//! challenge, so packets recorded earlier are useless, without any reliance on clocks. No reply is longer than the
-//! packet that caused it, which prevents amplification.
+//! packets. A receiver remembers the recent numbers of each sender, and rejects one that it has seen.
+//!
+//! The first packet of an unknown sender could be a recording. So the receiver *holds* it and replies with a
+//! *challenge*, 8 unpredictable bytes. Only a live sender can seal these bytes into a *response*. The receiver then
+//! delivers the held packet, and accepts all later ones. This needs no synchronized clocks. No reply is longer than the
+//! packet that caused it, so a forged source address cannot amplify traffic.
 //!
 //! ```text
 //! "MRS" 1 | key name (4) | sender id (16) | sequence number (8) | encrypted: kind (1), body | tag (16)
@@ -38,7 +42,7 @@ const HELD_MAX: usize = 64;
 const CHALLENGE_PERIOD_S: u64 = 30;
 
 /// The length of a challenge and of its response, shorter than any gossip packet.
-const PROOF_BYTES: usize = 8;
+const CHALLENGE_BYTES: usize = 8;
 
 /// A held packet is accepted only if its sender has sent at most this many since. An older one may be a replay.
 const SINCE_HELD_MAX: u64 = 16;
@@ -80,7 +84,7 @@ pub enum OpenedPacket {
 pub struct GossipSeal {
     cluster: String,
     keys: Keyring,
-    own: SenderId,
+    own_id: SenderId,
     sequence: u64,
     /// The key from which challenges are derived.
     secret: hmac::Key,
@@ -96,6 +100,7 @@ pub struct GossipSeal {
 struct ReplayWindow {
     highest: u64,
     bitmap: u64,
+    /// The value of `GossipSeal::received` at this sender's latest packet.
     last_used: u64,
 }
 
@@ -104,6 +109,7 @@ impl ReplayWindow {
     fn admit(&mut self, sequence: u64) -> bool {
         if sequence > self.highest {
             let ahead = sequence - self.highest;
+            // Bit n stands for `highest - 1 - n`. The old `highest` enters as bit 0, and the rest of the gap is zeros.
             self.bitmap = if ahead > 64 { 0 } else { (self.bitmap << 1 | 1) << (ahead - 1) };
             self.highest = sequence;
             return true;
@@ -128,11 +134,10 @@ impl GossipSeal {
         Self {
             cluster: cluster.to_owned(),
             keys,
-            own: sender,
+            own_id: sender,
             sequence: 0,
             secret: hmac::Key::new(hmac::HMAC_SHA256, secret),
-            // A process also receives its own packets: membership probes its own address for a second process. Each
-            // counts once.
+            // A process receives its own packets when it probes its address for a rival, so it is known from the start.
             senders: BTreeMap::from([(sender, ReplayWindow::default())]),
             received: 0,
             held: BTreeMap::new(),
@@ -172,7 +177,7 @@ impl GossipSeal {
         };
         match kind {
             // The challenger need not be known: the response reveals nothing that it could not have recorded.
-            CHALLENGE if payload.len() == PROOF_BYTES => Ok(OpenedPacket::Reply(self.seal_as(RESPONSE, payload))),
+            CHALLENGE if payload.len() == CHALLENGE_BYTES => Ok(OpenedPacket::Reply(self.seal_as(RESPONSE, payload))),
             RESPONSE => self.on_response(now_s, from, sender, sequence, payload),
             GOSSIP => self.on_gossip(now_s, from, sender, sequence, payload),
             _ => Err(OpenError::Forged),
@@ -196,7 +201,7 @@ impl GossipSeal {
                 Err(OpenError::Replayed)
             };
         }
-        if payload.len() < PROOF_BYTES {
+        if payload.len() < CHALLENGE_BYTES {
             // The challenge would be longer than this packet.
             return Err(OpenError::Forged);
         }
@@ -205,8 +210,8 @@ impl GossipSeal {
             self.held.clear();
         }
         self.held.insert(sender, (sequence, payload.to_vec()));
-        let proof = self.proof(now_s / CHALLENGE_PERIOD_S, from, &sender);
-        Ok(OpenedPacket::Reply(self.seal_as(CHALLENGE, &proof)))
+        let challenge = self.challenge_for(now_s / CHALLENGE_PERIOD_S, from, &sender);
+        Ok(OpenedPacket::Reply(self.seal_as(CHALLENGE, &challenge)))
     }
 
     fn on_response(
@@ -219,7 +224,7 @@ impl GossipSeal {
     ) -> Result<OpenedPacket, OpenError> {
         let period = now_s / CHALLENGE_PERIOD_S;
         // The sender has a cluster key, so a comparison that is not constant-time reveals nothing to it.
-        let is_right = |period| self.proof(period, from, &sender) == *payload;
+        let is_right = |period| self.challenge_for(period, from, &sender) == *payload;
         if !is_right(period) && !is_right(period.wrapping_sub(1)) {
             return Err(OpenError::Replayed);
         }
@@ -247,12 +252,12 @@ impl GossipSeal {
         let mut packet = Vec::with_capacity(ENVELOPE_BYTES + payload.len());
         packet.extend_from_slice(&MAGIC);
         packet.extend_from_slice(&key.name());
-        packet.extend_from_slice(&self.own);
+        packet.extend_from_slice(&self.own_id);
         packet.extend_from_slice(&self.sequence.to_be_bytes());
         let mut body = Vec::with_capacity(1 + payload.len() + TAG_BYTES);
         body.push(kind);
         body.extend_from_slice(payload);
-        let sealed = self.sender_key(&key, &self.own).seal_in_place_append_tag(
+        let sealed = self.sender_key(&key, &self.own_id).seal_in_place_append_tag(
             nonce(self.sequence),
             self.associated_data(&packet),
             &mut body,
@@ -277,12 +282,12 @@ impl GossipSeal {
     }
 
     /// The challenge for a sender. It is derived and not stored, so the response is checked by deriving it again.
-    fn proof(&self, period: u64, from: SocketAddr, sender: &SenderId) -> [u8; PROOF_BYTES] {
+    fn challenge_for(&self, period: u64, from: SocketAddr, sender: &SenderId) -> [u8; CHALLENGE_BYTES] {
         let mut input = [&period.to_be_bytes()[..], sender].concat();
         input.extend_from_slice(from.to_string().as_bytes());
-        let mut proof = [0; PROOF_BYTES];
-        proof.copy_from_slice(&hmac::sign(&self.secret, &input).as_ref()[..PROOF_BYTES]);
-        proof
+        let mut challenge = [0; CHALLENGE_BYTES];
+        challenge.copy_from_slice(&hmac::sign(&self.secret, &input).as_ref()[..CHALLENGE_BYTES]);
+        challenge
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Reads both files, and checks that they belong together. rustls's own check of that refuses version 1.
+    /// Reads both files, and checks that they belong together. rustls's own check refuses X.509 version 1.
     pub(crate) fn read(cert: &Path, key: &Path) -> Result<Self, TlsError> {
         let (chain, private_key) = (files::certificates(cert)?, files::private_key(key)?);
         let unsupported = unsupported_private_key(&private_key);

@@ -45,18 +45,19 @@ pub(crate) struct Leaf<'a> {
 }
 
 impl<'a> Leaf<'a> {
-    /// `is_trusted` says that this very certificate is trusted, which lets it be marked as a CA.
+    /// `is_trusted` says that this certificate is itself in the trust store. Only then may it be marked as a CA.
     pub(crate) fn new(certificate: &'a [u8], usage: CertificateUsage, is_trusted: bool) -> Result<Self, Error> {
         let fields = CertificateFields::parse(certificate).ok_or(CertificateError::BadEncoding)?;
+        // Version 1 has no version field. With extensions it would be malformed, and is left for webpki to refuse.
         let needs_copy = match fields.version {
             None => fields.optional.is_empty(),
             Some(version) => is_trusted && version.content == VERSION_3,
         };
-        let encoded = if needs_copy { Cow::Owned(copy(&fields, usage)) } else { Cow::Borrowed(certificate) };
+        let encoded = if needs_copy { Cow::Owned(reencode_as_v3(&fields, usage)) } else { Cow::Borrowed(certificate) };
         Ok(Self { encoded, signed: fields.signed.encoded, usage })
     }
 
-    /// Prepares a certificate with its key and its alternative names unchanged.
+    /// Prepares a certificate without adding its common name as an alternative name, which only server usage does.
     pub(crate) fn as_issued(certificate: &'a [u8]) -> Result<Self, Error> {
         Self::new(certificate, CertificateUsage::Client, false)
     }
@@ -120,7 +121,7 @@ pub(crate) fn verify_tls13(
 
 /// The certificate as version 3 without basic constraints. A server without alternative names gets its common name as one, as
 /// in OpenSSL. That also puts it under the name constraints of its CAs.
-fn copy(fields: &CertificateFields<'_>, usage: CertificateUsage) -> Vec<u8> {
+fn reencode_as_v3(fields: &CertificateFields<'_>, usage: CertificateUsage) -> Vec<u8> {
     let needs_name =
         usage == CertificateUsage::Server && !fields.extensions().any(|found| has_id(found, SUBJECT_ALT_NAME));
     let name = fields.common_name().filter(|_| needs_name).and_then(alt_name_extension).unwrap_or_default();
@@ -145,9 +146,10 @@ fn alt_name_extension(host: &str) -> Option<Vec<u8>> {
     Some(encode(SEQUENCE, &[&encode(OBJECT_ID, &[SUBJECT_ALT_NAME]), &value]))
 }
 
-/// An algorithm that checks the signature against the original certificate when webpki passes the copy.
+/// Wraps a signature algorithm. When webpki asks to verify the copy, it verifies the original, which is what was
+/// signed.
 ///
-/// This does not let a copy serve as an intermediate CA, because it has no basic constraints.
+/// A copy cannot be abused as an intermediate CA, because it lacks the basic constraints that mark a CA.
 #[derive(Debug)]
 struct OriginalSignature<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,

@@ -110,8 +110,7 @@ impl ServerCredentials {
         Ok(Arc::new(config))
     }
 
-    /// Returns why clients would refuse the certificate now. Their CAs are not known here, so the issuer is not
-    /// checked.
+    /// Returns why clients would refuse the certificate now. Their CAs are unknown here, so the issuer is not checked.
     pub fn refusal(&self) -> Option<TlsError> {
         self.identity.refusal_by_clients()
     }

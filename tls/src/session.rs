@@ -37,7 +37,7 @@ pub struct Session {
     /// Decrypted bytes. Those from `taken` on have not been read yet.
     plaintext: Vec<u8>,
     taken: usize,
-    /// The end offsets of the records in `plaintext`, if they are read [one by one](Self::by_record).
+    /// The end offsets of the records (TLS's units of encryption) in `plaintext`, if they are read one by one.
     record_ends: Option<VecDeque<usize>>,
     /// Ciphertext that must be sent before anything else, such as handshake messages.
     outgoing: Vec<u8>,
@@ -68,7 +68,7 @@ enum DriveState {
 struct PlaintextSink<'a> {
     buffer: &'a mut [u8],
     filled: usize,
-    rest: &'a mut Vec<u8>,
+    overflow: &'a mut Vec<u8>,
     record_ends: Option<&'a mut VecDeque<usize>>,
 }
 
@@ -121,7 +121,8 @@ impl Session {
             return if ciphertext.is_empty() { Ok(0) } else { Err(TlsError::clone(failure)) };
         }
         let Self { endpoint, partial, plaintext, record_ends, outgoing, .. } = self;
-        let mut sink = PlaintextSink { buffer, filled: 0, rest: plaintext, record_ends: record_ends.as_mut() };
+        let mut sink = PlaintextSink { buffer, filled: 0, overflow: plaintext, record_ends: record_ends.as_mut() };
+        // Decrypt in place if possible. Only the rest of an incomplete record needs a copy.
         let outcome = if partial.is_empty() {
             let outcome = endpoint.process(ciphertext, outgoing, &mut sink);
             partial.extend_from_slice(&ciphertext[outcome.consumed..]);
@@ -134,7 +135,7 @@ impl Session {
         };
         let filled = sink.filled;
         if partial.is_empty() {
-            *partial = Vec::new();
+            *partial = Vec::new(); // Frees the allocation.
         }
         match outcome.step.inspect_err(|error| self.failure = Some(Box::new(error.clone())))? {
             DriveState::Established => self.is_established = true,
@@ -258,13 +259,14 @@ impl Session {
 
 impl PlaintextSink<'_> {
     fn put(&mut self, plain: &[u8]) {
-        let is_next = self.rest.is_empty() && (self.filled == 0 || self.record_ends.is_none());
-        let count = if is_next { plain.len().min(self.buffer.len() - self.filled) } else { 0 };
+        // Bytes go straight to the caller only if none wait before them. When reading by record, only one record does.
+        let goes_to_caller = self.overflow.is_empty() && (self.filled == 0 || self.record_ends.is_none());
+        let count = if goes_to_caller { plain.len().min(self.buffer.len() - self.filled) } else { 0 };
         self.buffer[self.filled..self.filled + count].copy_from_slice(&plain[..count]);
         self.filled += count;
         if count < plain.len() {
-            self.rest.extend_from_slice(&plain[count..]);
-            self.record_ends.iter_mut().for_each(|ends| ends.push_back(self.rest.len()));
+            self.overflow.extend_from_slice(&plain[count..]);
+            self.record_ends.iter_mut().for_each(|ends| ends.push_back(self.overflow.len()));
         }
     }
 }

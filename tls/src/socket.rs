@@ -20,8 +20,7 @@ impl Session {
             self.flush_to(&mut send)?;
             let is_taken = CIPHERTEXT.with_borrow_mut(|ciphertext| -> io::Result<bool> {
                 let Some(count) = self.encrypt(plain, ciphertext)? else {
-                    // TLS's own messages must be sent first. If there are none, the handshake is waiting for the other
-                    // side.
+                    // TLS's own messages must go first. If there are none, the handshake waits for the other side.
                     return if self.outgoing().is_empty() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(false) };
                 };
                 let sent = match send(&ciphertext[..count]) {

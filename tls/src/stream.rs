@@ -41,8 +41,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> SecureStream<S> {
             if count == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed during the TLS handshake"));
             }
-            // Plaintext would be mistaken for a record header, and the handshake would wait for the rest of that
-            // record.
+            // Plaintext would be mistaken for a record header, and the handshake would wait for the rest of it.
             if std::mem::take(&mut is_first) && ciphertext[0] != TLS_HANDSHAKE && !is_alert(&ciphertext[..count]) {
                 // The alert shows the other side that this port uses TLS.
                 let _ = stream.write_all(&NOT_TLS).await;

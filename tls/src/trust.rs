@@ -79,6 +79,7 @@ impl TrustStore {
         let leaf = Leaf::new(certificate, usage, is_trusted)?;
         match leaf.verify(&self.roots.roots, intermediates, now) {
             Ok(()) => Ok(leaf),
+            // A self-signed certificate that is not in the store: the real fault is that nobody trusts it.
             Err(webpki::Error::CaUsedAsEndEntity) if fields.is_self_issued() => {
                 Err(CertificateError::UnknownIssuer.into())
             }

@@ -1,5 +1,4 @@
-//! Verifies server certificates: of configured servers, of the nodes that those advertise, and of the node beside this
-//! process.
+//! Verifies the certificates of configured servers, of the nodes that those advertise, and of the local node.
 
 use std::sync::Arc;
 

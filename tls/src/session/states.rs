@@ -80,8 +80,7 @@ fn process(
         match step {
             Ok(DriveState::Continue) => {}
             Err(error) => {
-                // Collect any alert for the other side, but stop there: rustls would otherwise read the bad record
-                // again.
+                // Collect only the alert for the other side. Going on would make rustls read the bad record again.
                 while connection.has_message() {
                     let UnbufferedStatus { state: Ok(state), .. } = connection.next(&mut ciphertext[consumed..]) else {
                         break;
@@ -157,6 +156,7 @@ fn handle_control<Data>(state: ConnectionState<'_, '_, Data>, outgoing: &mut Vec
     match state {
         ConnectionState::EncodeTlsData(mut data) => {
             let start = outgoing.len();
+            // The first attempt has no space, and only learns the required size.
             let mut size = 0;
             loop {
                 outgoing.resize(start + size, 0);
