@@ -11,8 +11,7 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The buffer sizes that are pooled. The allocator itself caches smaller ones, and the store adopts larger ones as they
-/// are.
+/// The pooled buffer sizes. The allocator itself caches smaller ones, and the store adopts larger ones as they are.
 pub const POOLED_BYTES: Range<usize> = 32 << 10..256 << 10;
 
 /// The most bytes that one thread keeps: some buffers of each size.
@@ -61,7 +60,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
     if let Some(shared) = shared_for(bytes) {
         let nearest = take_nearest(&mut shared.lock(), bytes);
         if let Some(mut buffer) = nearest {
-            // The store may keep it, and counts its length.
+            // The store may keep this buffer, and accounts only for its length, so it must have no spare capacity.
             buffer.shrink_to(bytes);
             return Some(buffer);
         }

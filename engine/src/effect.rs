@@ -30,8 +30,7 @@ pub type Receivers = SmallVec<[(SocketAddr, RequestId); 2]>;
 /// One action for the server or the simulator.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
-    /// Answer a client's request. There is exactly one for each ticket, in any order. The connection restores the
-    /// order.
+    /// Answer a client's request. Each ticket gets exactly one, in any order; the connection restores the order.
     Respond(Ticket, Response),
     /// Send a request over this thread's own link to the node with this peer address, and dial if needed. If that
     /// fails, or the link ends before the reply, report the peer as lost.
@@ -51,7 +50,7 @@ pub enum Effect {
     HintDisk(HintDiskCall),
     /// Exit the process with this reason, because another process has the node's name. Control thread only.
     Exit(String),
-    /// Read this from a disk, and report the result once, within a second: as late if the disk does not answer.
+    /// Read this from a disk, and report the result once, within a second. If the disk is silent, report a timeout.
     ReadDisk(DiskRead),
     /// Use this cluster time on all threads from now on. Control thread only.
     Time(ClusterTime),

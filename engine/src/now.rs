@@ -45,7 +45,7 @@ pub struct LocalClock {
 /// it runs at half speed until the cluster has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterTime {
-    /// Its value at the monotonic clock's zero, if it runs at full speed.
+    /// The *base*: cluster time minus monotonic time, in milliseconds. During a slowdown, the base to reach.
     base_ms: u64,
     slowed: Option<Slowdown>,
 }

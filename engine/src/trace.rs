@@ -1,8 +1,7 @@
 //! Trace logging of requests: one line for each input and each effect of a node.
 //!
-//! A line names a key by its token, which is the same on all nodes, so one search follows a request through the
-//! cluster. While tracing is off, it costs one comparison. Lines never show values, and show keys only if that is
-//! enabled.
+//! A line names a key by its token (hash), which is the same on all nodes, so one search follows a request through the
+//! cluster. While tracing is off, it costs one comparison. Lines never show values, and keys only if enabled.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;

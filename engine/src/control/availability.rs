@@ -23,6 +23,7 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(super) struct AvailabilityTracker {
     due_at: Mono,
+    /// The ring config and the write level for which the availability was last computed.
     config: Option<(RingId, Epoch, Level)>,
     presence: BTreeMap<Slot, Presence>,
     /// When this node first saw each member in the ring.
@@ -98,15 +99,10 @@ impl AvailabilityTracker {
     }
 }
 
-fn presence(
-    shared: &Shared,
-    layout: &Layout,
-    member: &RingMember,
-    view: Option<&MemberView>,
-    is_new: bool,
-) -> Presence {
+/// Classifies a member by gossip's `view` of it. `is_new` means that gossip may not have discovered it yet.
+fn presence(shared: &Shared, ring: &Layout, member: &RingMember, view: Option<&MemberView>, is_new: bool) -> Presence {
     let is_me = member.name == shared.settings().name;
-    let is_synced = if is_me { shared.is_synced() } else { shared.has_synced(member, layout) };
+    let is_synced = if is_me { shared.is_synced() } else { shared.has_synced(member, ring) };
     match view.map(|view| (view.state, view.is_stopping)) {
         Some((MemberState::Restarting, _)) => Presence::Stopped,
         Some((MemberState::Failed, _)) => Presence::Down,

@@ -1,13 +1,12 @@
-//! Keeps this node on *cluster time*, the time that all nodes agree on for stamps, expiry and flushes.
+//! Keeps this node on *cluster time*, the time that all nodes agree on for stamps (times of writes), expiry and flush.
 //!
 //! Each clock is represented by its *base*: the unix milliseconds that it would have shown when this process's
-//! monotonic clock was zero. A base stays constant while its clock runs evenly, so samples from different moments are
+//! monotonic clock was zero. A base is constant while its clock runs evenly, so samples from different moments are
 //! comparable.
 //!
 //! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
-//! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it follows the ring's time,
-//! whatever its own clock shows. A wall clock that is corrected later does not move cluster time, only the meaning of
-//! clients' Unix times.
+//! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it is *synchronized*: it
+//! follows the ring's time. A later correction of a wall clock changes only the meaning of clients' Unix times.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,7 +43,7 @@ pub(super) struct TimeSync {
     /// Whether the node has neither `--join` nor saved copies, and so no other clocks to wait for.
     is_standalone: bool,
     clocks: PeerClocks,
-    /// The base of this node's own wall clock, and the time that the node uses; `None` before the first timer.
+    /// The base of this machine's wall clock (called `own` below), and the time in use. `None` before the first timer.
     own: Option<(u64, ClusterTime)>,
     /// The machine's suspensions that the node's time has already made up for.
     suspended: Duration,
@@ -81,9 +80,12 @@ impl TimeSync {
 
     /// Synchronizes or adjusts cluster time. Runs at each tick, and before anything else at the start.
     pub(super) fn on_tick(&mut self, now: Now, shared: &Shared, keeper: &mut RingKeeper, effects: &mut Vec<Effect>) {
+        // Before the first tick, `now.cluster` is this machine's wall clock. `Mono` counts microseconds.
         let reading = now.cluster.0.saturating_sub(now.mono.0 / 1000);
         let (own, time) = *self.own.get_or_insert((reading, ClusterTime::of_base(reading)));
         if self.is_synchronized {
+            // Time never steps back: it runs slower until it meets its target. End such a slowdown if it has, and then
+            // move towards the peers' time if that differs.
             let time = time.caught_up(now.mono);
             let base = self.clocks.follow(now.mono, time.base(now.mono));
             self.set_time(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
@@ -98,7 +100,7 @@ impl TimeSync {
             StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held_config.is_some() => {
                 self.synchronize(now, shared, base, effects);
             }
-            // The clocks agreed when the ring was founded.
+            // A ring exists, so it is too late to refuse founding. No clock is known to be right: use our own.
             StartupDecision::Skewed(_) if self.held_config.is_some() => self.synchronize(now, shared, own, effects),
             StartupDecision::Skewed(reason)
                 if self.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) =>
@@ -174,7 +176,8 @@ impl TimeSync {
         }
     }
 
-    /// Finds the wall clock that clients' times refer to, and how far off this node's own is.
+    /// Publishes two offsets: `ahead`, by which the members' median wall clock (which clients' Unix times refer to) is
+    /// ahead of cluster time, and `offset`, by which that median is ahead of this machine's wall clock.
     fn update_wall_offset(&mut self, now: Now, shared: &Shared) {
         let Some((own, time)) = self.own else { return };
         let base = time.base(now.mono);
@@ -206,8 +209,7 @@ impl TimeSync {
         self.clocks.record(&status.name, &reading, sent, now.mono);
     }
 
-    /// Chooses the nodes whose clocks count, and returns their addresses. A new one must be sampled before a ring is
-    /// founded.
+    /// Chooses the nodes whose clocks count, and returns their addresses. Founding waits for a sample of each new one.
     pub(super) fn update_sources(
         &mut self,
         now: Now,

@@ -6,14 +6,15 @@
 //! 1. The node fetches *pages* of entries from the other replicas, its *sources*. A page also has the source's
 //!    *promise* (the lowest leader ballot that it still accepts) and its *eviction mark* (a bound on the versions that
 //!    it has evicted). This copy takes over both.
-//! 2. `cluster::recovery` waits for so many sources that one of them has stored each acknowledged write.
-//! 3. That source may have evicted the write, while another sends an older version. So an entry is kept only if enough
-//!    sources are its *witnesses*: they cannot have stored a newer version. Then the copy is synced.
+//! 2. `cluster::recovery` waits for so many sources that one of them has stored each acknowledged write. If too few are
+//!    left for good, the partition is *re-founded*: what they hold becomes the truth, and writes may be lost.
+//! 3. That one source may have evicted the write, while another sends an older version. So an entry is kept only if
+//!    enough sources are its *witnesses*: they hold its key, or have evicted nothing newer. Then the copy is synced.
 //!
-//! A *saved copy* was loaded from this node's last planned stop, and fetches only the differences (*deltas*).
-//!
-//! A source reports if it had to drop tombstones early for lack of memory. A replica that was absent meanwhile might
-//! bring deleted items back, so it empties such a copy and fetches all of it.
+//! A *token* here is a key's 64-bit hash. A *delta* request describes what this node holds, and the source sends only
+//! the differences. A *saved copy* was loaded from this node's last planned stop. It is kept if enough replicas (its
+//! *cover*) send it deltas, and emptied otherwise. After a crash, values on disk are *unverified* until a source names
+//! their key and version. *Single copies* means that one replica alone may have acknowledged a write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,12 +47,14 @@ use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};
 use crate::store::{DiskRead, KnownEntries, LoadOutcome};
 
-/// How many unverified values (left on disk by an earlier run) one tick drops: a few milliseconds of work.
+/// How many unverified values one tick drops: a few milliseconds of work.
 const DROPPED_PER_TICK: usize = 50_000;
 
-/// The allowance for the skew between two nodes in the times of a saved copy. It must stay well below
-/// `--refound-after`.
+/// The allowance for clock skew in the times of a saved copy. It must stay well below `--refound-after`.
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
+
+/// The link and the id of a peer's request, which address the reply.
+type ReplyTo = (LinkId, RequestId);
 
 /// Recovers this node's copies, and serves the fetches of other replicas that recover theirs.
 pub(super) struct LocalCopies {
@@ -60,16 +63,17 @@ pub(super) struct LocalCopies {
     fetcher: Fetcher,
     saved: SavedCopyTracker,
     log: CopyLog,
+    /// Pages for other replicas that wait for values from this node's disk.
     pages: PendingPages,
     /// By partition: whether this node is a replica, in the current or the next placement.
     owned: Vec<bool>,
-    /// By partition: whether the copy was complete at some time, and has not been emptied since.
-    was_complete: Vec<bool>,
-    /// Whether recovery has changed since the last check for complete copies.
+    /// By partition: whether the copy was synced at some time, and has not been emptied since.
+    was_synced: Vec<bool>,
+    /// Whether recovery has changed since the last check in `poll_synced`.
     has_progress: bool,
-    /// The statuses of the sources at the last check for complete copies.
+    /// The statuses of the sources (reachable, down or lost) at that check.
     last_statuses: BTreeMap<Slot, SourceStatus>,
-    /// The last epoch (ring config number) for which this node has reported that all its copies are complete.
+    /// The last epoch (ring config number) for which this node has reported that all its copies are synced.
     reported_epoch: Epoch,
 }
 
@@ -82,7 +86,7 @@ impl LocalCopies {
             log: CopyLog::default(),
             pages: PendingPages::default(),
             owned: vec![false; usize::from(PARTITIONS)],
-            was_complete: vec![false; usize::from(PARTITIONS)],
+            was_synced: vec![false; usize::from(PARTITIONS)],
             has_progress: false,
             last_statuses: BTreeMap::new(),
             reported_epoch: Epoch(0),
@@ -94,7 +98,8 @@ impl LocalCopies {
         !self.recovery.is_empty()
     }
 
-    /// Starts to recover the partitions that a new layout gives this node, and drops those that it takes away.
+    /// Starts to recover the partitions that a new layout (the assignment of partitions to members) gives this node,
+    /// and drops those that it takes away. `me` is this node's member number, if it is a member.
     pub(super) fn set_layout(&mut self, layout: &Layout, me: Option<Slot>) {
         for partition in Partition::all() {
             let owned = me.is_some_and(|me| layout.all_replicas(partition).contains(&me));
@@ -117,24 +122,24 @@ impl LocalCopies {
             self.shared.store.clear_partition(partition);
         }
         self.owned.fill(false);
-        self.was_complete.fill(false);
+        self.was_synced.fill(false);
         self.last_statuses.clear();
         (self.recovery, self.reported_epoch) = (Recovery::default(), Epoch(0));
     }
 
     /// Drops the copy of a partition that this node does not own, and starts to recover an incomplete one that it does.
     fn set_ownership(&mut self, layout: &Layout, partition: Partition, owned: bool) {
-        let before = std::mem::replace(&mut self.owned[partition.index()], owned);
+        let was_owned = std::mem::replace(&mut self.owned[partition.index()], owned);
         let roles = &self.shared.roles;
         if !owned {
             self.recovery.forget(partition);
             self.saved.forget(partition);
-            if before {
+            if was_owned {
                 roles.set_synced(partition, false);
                 // The promises go with the copy. If the partition comes back, its old term must not go on.
                 roles.forget(partition);
                 self.shared.store.clear_partition(partition);
-                self.was_complete[partition.index()] = false;
+                self.was_synced[partition.index()] = false;
             }
             return;
         }
@@ -146,12 +151,13 @@ impl LocalCopies {
         if shrinks || !is_complete {
             let me = self.shared.topology().me();
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
-            // This node's own complete copy counts too. So nobody waits for a leaving member that dies.
-            let needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
+            // A synced local copy replaces one source. So recovery can end even if the leaving member dies meanwhile.
+            let sources_needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
+            // An incoming node becomes a replica only when the current ring change ends.
             let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
-            self.recovery.begin(partition, &sources, needed, is_incoming);
-            // A copy that was complete once is a witness already. It must only make up for a replica that leaves.
-            let witnesses = match (self.was_complete[partition.index()], shrinks) {
+            self.recovery.begin(partition, &sources, sources_needed, is_incoming);
+            // A copy that was synced once has vetted its entries. It needs witnesses only if a replica is leaving.
+            let witnesses = match (self.was_synced[partition.index()], shrinks) {
                 (true, false) => 0,
                 (true, true) => witnesses_needed(replicas.len()) - 1,
                 (false, _) => witnesses_to_copy(replicas.len()),
@@ -176,21 +182,21 @@ impl LocalCopies {
                 self.recovery.mark_stale(partition);
             }
         }
-        self.count_synced();
+        self.publish_synced_share();
         self.has_progress = true;
     }
 
-    /// Publishes the share of this node's copies that are complete.
-    pub(super) fn count_synced(&self) {
+    /// Publishes the share of copies that are synced. Until all are, reads are counted to prioritize recovery.
+    pub(super) fn publish_synced_share(&self) {
         let owned = self.owned.iter().filter(|owned| **owned).count();
         debug_assert!(self.recovery.len() <= owned, "only owned partitions are recovered");
-        let copied = owned.saturating_sub(self.recovery.len());
-        self.shared.demand.set_counting(copied < owned);
-        let permille = (copied * 1000).checked_div(owned).unwrap_or(1000);
+        let synced = owned.saturating_sub(self.recovery.len());
+        self.shared.demand.set_counting(synced < owned);
+        let permille = (synced * 1000).checked_div(owned).unwrap_or(1000);
         self.shared.cluster.synced_permille.store(permille as u16, Ordering::Relaxed);
     }
 
-    pub(super) fn fetch(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+    pub(super) fn send_fetches(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         self.fetcher.send(now, &mut self.recovery, &self.saved, calls, effects);
     }
 
@@ -204,26 +210,29 @@ impl LocalCopies {
         self.recovery.on_lost(now.mono, from);
     }
 
-    /// Extends the timeout of a fetch, because a part of its page has arrived.
     pub(super) fn on_fetch_progress(&mut self, now: Now, from: Slot) {
         self.recovery.on_progress(now.mono, from);
     }
 
-    /// Stores a fetched page. Versions alone decide between entries, because this copy does not count yet.
+    /// Stores a fetched page. An entry replaces a local one if its version is higher; promises are not checked. The
+    /// steps below set a partition's state to `Refusal::Busy` to make recovery ignore the result and request it again.
     pub(super) fn on_page(&mut self, now: Now, from: Slot, mut page: FetchReply, fetch: &PendingFetch) {
+        // Apply the source's flushes first, so that flushed entries are not stored.
         self.shared.merge_flushes_of(&page);
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetcher.on_page(bytes);
         self.shared.telemetry.counters.control.recovery_bytes.add(bytes as u64);
         self.log.on_page(page.entries.len(), bytes);
         self.refuse_restarted_partitions(&mut page, fetch);
-        let mut tokens = self.tokens_shown(now, &mut page, &fetch.ranges);
+        // Collect the keys that the source holds, whether it sent them or not: it is a witness of those.
+        let mut tokens = self.tokens_held_by_source(now, &mut page, &fetch.ranges);
         tokens.extend(self.apply_delta(from, &page, &fetch.listed));
         tokens.sort_unstable();
         self.confirm_known_values(now, &mut page, &fetch.known);
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
+            // "Cold" means that no client has asked for the value, so it may go straight to a disk.
             self.shared.store.apply_cold(now.cluster, key, None, entry);
             // Raise the popularity now, because storing the rest of the page may evict the item.
             let token = key.digest().token();
@@ -245,11 +254,12 @@ impl LocalCopies {
     ///
     /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that
     /// time. If this copy has changed since, the partition is fetched again.
-    fn tokens_shown(&self, now: Now, page: &mut FetchReply, ranges: &[FetchRange]) -> Vec<Token> {
+    fn tokens_held_by_source(&self, now: Now, page: &mut FetchReply, ranges: &[FetchRange]) -> Vec<Token> {
         let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
         for (fetched, range) in page.partitions.iter_mut().zip(ranges) {
             let (partition, Ok(state)) = (fetched.partition, fetched.state) else { continue };
             let was_skipped = range.cursor == 0 && range.digest == state.digest && state.digest != 0;
+            // A source that has evicted nothing is a witness of every entry, so its tokens are not needed.
             if !was_skipped || state.eviction_mark == EvictionMark::NONE {
                 continue;
             }
@@ -263,8 +273,8 @@ impl LocalCopies {
         tokens
     }
 
-    /// Marks a page as refused for the partitions whose recovery has restarted since the request. The page leaves out
-    /// entries that this node no longer holds, and may come from a saved copy that nothing proves any more.
+    /// Ignores the partitions whose recovery has restarted since the request. The page leaves out entries that this
+    /// node held then and has dropped since. It may also come from a saved copy, which counted only together with ours.
     fn refuse_restarted_partitions(&self, page: &mut FetchReply, fetch: &PendingFetch) {
         for (index, fetched) in page.partitions.iter_mut().enumerate() {
             if fetch.attempts.get(index) != Some(&(fetched.partition, self.recovery.attempt(fetched.partition))) {
@@ -274,7 +284,8 @@ impl LocalCopies {
         }
     }
 
-    /// Applies the per-partition results of a delta request. Returns the tokens that the source holds but did not send.
+    /// Applies the per-partition results of a delta request, which described the `listed` tokens of each partition.
+    /// Returns the tokens that the source holds but did not send.
     fn apply_delta(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
         let Some(delta) = &page.delta else { return Vec::new() };
         self.saved.note_single_copies(delta.acknowledges_single_copies);
@@ -282,10 +293,12 @@ impl LocalCopies {
         for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
             let partition = fetched.partition;
             match result {
+                // The source's copy was made after this node was given up, so it may not know of all deletes since.
                 DeltaResult::Rebuilt => self.discard_saved(partition),
                 _ if fetched.state.is_err() => continue,
+                // Only these *buckets* (ranges of tokens) differ. The next request lists their entries.
                 DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
-                // The source withholds versions that this copy's eviction mark would refuse. Older local ones must go.
+                // For entries below our eviction mark only the version came. An older local entry is outdated.
                 DeltaResult::Compared { withheld, .. } => {
                     for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
                         self.evict_if_contested(token, version);
@@ -302,9 +315,9 @@ impl LocalCopies {
         tokens
     }
 
-    /// Evicts an entry of a saved copy if its ballot and its stamp disagree about the order with `other`. A replica
-    /// that acknowledges writes on its own may have missed a term, so that the later of two writes has the lower
-    /// version. A saved copy then keeps neither.
+    /// Evicts an entry of a saved copy if it is unclear whether it or the source's version `other` was written later.
+    /// Versions are ordered by ballot, then by stamp (time). With single copies, a replica that missed a change of
+    /// leader gives a later write a lower ballot. If the two orders disagree, neither entry is kept.
     fn evict_if_contested(&self, token: Token, other: Version) {
         if self.saved.knows_single_copies() && self.saved.quorum(token.partition()).is_some() {
             let is_contested =
@@ -313,8 +326,8 @@ impl LocalCopies {
         }
     }
 
-    /// Removes the items that came without their values from a page, and confirms their local values. If one is gone
-    /// since it was listed, that part is fetched again.
+    /// Takes the items out of a page that came without values, because the request listed them as `known` (token and
+    /// version), and verifies the local values instead. If such a value is gone by now, its partition is fetched again.
     fn confirm_known_values(&self, now: Now, page: &mut FetchReply, known: &[(u64, Version)]) {
         let valueless = page.entries.extract_if(.., |(key, entry)| {
             matches!(entry.body, Body::Item(_))
@@ -333,8 +346,9 @@ impl LocalCopies {
         }
     }
 
-    /// Empties a copy if a replica had to drop the tombstones of items that were deleted while this node was absent. A
-    /// saved copy is also emptied if the source has not reported whether its own was rebuilt meanwhile.
+    /// Empties copies that might bring deleted items back. That is so if a source had to drop tombstones early, for
+    /// lack of memory, while this node was absent. A saved copy is also emptied if the reply is no delta, because only
+    /// a delta says whether the source's copy is old enough to know of all deletes.
     fn empty_outdated(&mut self, partitions: &[FetchedPartition], is_delta: bool) {
         for fetched in partitions {
             let partition = fetched.partition;
@@ -349,13 +363,8 @@ impl LocalCopies {
         }
     }
 
-    /// Marks the copies that are complete now as synced, at each tick. Returns the epoch once all of its copies are.
-    pub(super) fn finish_recovered(
-        &mut self,
-        now: Now,
-        peers: &mut PeerMonitor,
-        repair: &mut AntiEntropy,
-    ) -> Option<Epoch> {
+    /// Marks recovered copies as synced, at each tick. Returns the current epoch, once, when all copies are synced.
+    pub(super) fn poll_synced(&mut self, now: Now, peers: &mut PeerMonitor, repair: &mut AntiEntropy) -> Option<Epoch> {
         let epoch = self.shared.topology().epoch();
         if self.recovery.is_empty() {
             peers.stop_counting_majority();
@@ -363,17 +372,18 @@ impl LocalCopies {
             let statuses = peers.source_statuses(now);
             // The check scans thousands of partitions, so it runs only if something has changed.
             if std::mem::take(&mut self.has_progress) || statuses != self.last_statuses {
-                // A replica that has left the ring sends nothing. The next config names other sources.
+                // A source without a status has left the ring. Wait for the next config, which names other sources.
                 let status = |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down);
                 let single_copies = self.saved.knows_single_copies();
                 if self.saved.has_candidates() {
-                    self.recovery.uncovered(single_copies, status).into_iter().for_each(|of| self.discard_saved(of));
+                    let without_cover = self.recovery.uncovered(single_copies, status);
+                    without_cover.into_iter().for_each(|partition| self.discard_saved(partition));
                 }
                 let recovered = self.recovery.take_recovered(single_copies, status);
                 recovered.iter().for_each(|recovered| self.mark_synced(now, epoch, recovered, repair));
                 self.last_statuses = statuses;
                 if !recovered.is_empty() {
-                    self.count_synced();
+                    self.publish_synced_share();
                 }
             }
         }
@@ -390,20 +400,22 @@ impl LocalCopies {
         debug_assert!(self.owned[partition.index()], "only owned partitions are recovered");
         let mark = witnesses.eviction_mark();
         if mark != EvictionMark::NONE {
-            self.shared
-                .store
-                .inherit_eviction_mark(partition, mark, &|token, version| witnesses.proves(token, version));
+            // This also evicts the entries that have too few witnesses (step 3).
+            let is_proven = |token: Token, version: Version| witnesses.proves(token, version);
+            self.shared.store.inherit_eviction_mark(partition, mark, &is_proven);
         }
-        self.was_complete[partition.index()] = true;
+        self.was_synced[partition.index()] = true;
         if !self.shared.roles.is_synced(partition) && self.saved.on_complete(now.cluster, partition) {
             self.log.on_kept();
         }
-        // Forget the agreements before the copy gets its new id: a replica that sees the id relies on them.
+        // What earlier comparisons with other replicas established does not hold for the new copy. Forget it before the
+        // copy gets its new id (the latest stamp), by which the others notice the change. `reset_settled` keeps
+        // tombstones until the replicas have compared again.
         repair.on_copy_rebuilt(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
         self.shared.store.reset_settled(partition, latest);
-        // A re-founded copy is synced although too few sources were left. In a new ring that loses nothing.
+        // A new ring (epoch 1) re-founds every partition without a source. That loses nothing, so it is not counted.
         let may_have_lost_writes = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
         self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(may_have_lost_writes));
     }
@@ -415,7 +427,7 @@ impl LocalCopies {
         }
     }
 
-    /// Empties a copy that does not count, and fetches all of it if it is pending.
+    /// Empties a copy that is not synced, but keeps its promise. If it is being recovered, that starts over.
     fn start_empty(&mut self, partition: Partition) {
         let (store, topology) = (&self.shared.store, self.shared.topology());
         let promised = store.promised(partition);
@@ -423,43 +435,39 @@ impl LocalCopies {
         if self.owned[partition.index()] {
             store.raise_promised(partition, promised);
         }
-        self.was_complete[partition.index()] = false;
+        self.was_synced[partition.index()] = false;
         self.saved.forget(partition);
         let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
         self.recovery.restart(partition, witnesses_to_copy(replicas));
     }
 
+    /// Answers another replica's fetch. Entries that it lists as `known` are sent without their values.
     pub(super) fn send_page(
         &mut self,
         now: Now,
-        to: (LinkId, RequestId),
+        to: ReplyTo,
         fetch: &FetchRequest,
         known: KnownEntries<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        let mut page = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
-        // The requester must not start a partition empty while this node's saved copy may yet count.
-        for fetched in &mut page.0.partitions {
+        let (mut page, holes) = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
+        // `Recovering` would let the requester re-found the partition without our saved copy. `Busy` makes it retry.
+        for fetched in &mut page.partitions {
             if fetched.state == Err(Refusal::Recovering) && self.saved.may_keep(fetched.partition) {
                 fetched.state = Err(Refusal::Busy);
             }
         }
-        self.pages.send(to, page, effects);
+        self.pages.send(to, (page, holes), effects);
     }
 
-    pub(super) fn send_delta(
-        &mut self,
-        now: Now,
-        to: (LinkId, RequestId),
-        request: &DeltaRequest,
-        effects: &mut Vec<Effect>,
-    ) {
-        let can_serve = |of| self.saved.check_can_serve(of, self.shared.roles.is_synced(of), request.saved);
-        let mut page = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &can_serve);
-        if let Some(delta) = &mut page.0.delta {
+    pub(super) fn send_delta(&mut self, now: Now, to: ReplyTo, request: &DeltaRequest, effects: &mut Vec<Effect>) {
+        let roles = &self.shared.roles;
+        let can_serve = |partition| self.saved.check_can_serve(partition, roles.is_synced(partition), request.saved);
+        let (mut page, holes) = delta::answer(&self.shared, &self.shared.topology(), now.cluster, request, &can_serve);
+        if let Some(delta) = &mut page.delta {
             delta.acknowledges_single_copies = self.acknowledges_single_copies();
         }
-        self.pages.send(to, page, effects);
+        self.pages.send(to, (page, holes), effects);
     }
 
     pub(super) fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
@@ -481,8 +489,8 @@ impl LocalCopies {
         }
     }
 
-    /// Decides on the saved copies once the founders of a new ring have reported how they last stopped. Returns the
-    /// founders to query now.
+    /// After the whole cluster has stopped, its nodes found a new ring, and ask each other in which ring config they
+    /// stopped. Decides on the saved copies once all have answered. Returns the nodes to ask now.
     pub(super) fn poll_last_stops(&mut self, now: Now) -> Vec<NodeName> {
         if !self.saved.is_querying() {
             return Vec::new();
@@ -498,25 +506,21 @@ impl LocalCopies {
         self.saved.founders_to_query(now.mono)
     }
 
+    /// Empties the saved copies that the ring gives this node no use for. The others stay until recovery decides.
     fn apply_verdict(&mut self, verdict: SavedCopyVerdict) {
-        let dropped = match verdict {
+        let dropped: Vec<Partition> = match verdict {
             SavedCopyVerdict::Keep(saved) => {
-                // The saved flushes apply only now: they must not reach another ring, and a delayed one needs cluster
-                // time.
+                // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
                 self.shared.merge_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
-                let mut partitions = saved.partitions;
-                partitions.retain(|partition| self.saved.quorum(*partition).is_none());
-                partitions
+                saved.partitions.into_iter().filter(|partition| self.saved.quorum(*partition).is_none()).collect()
             }
             SavedCopyVerdict::Drop(partitions, reason) => {
                 tracing::warn!("dropping the saved items of {} partitions: {reason}", partitions.len());
                 partitions
             }
         };
-        for partition in dropped {
-            self.start_empty(partition);
-        }
+        dropped.into_iter().for_each(|partition| self.start_empty(partition));
     }
 
     fn discard_saved(&mut self, partition: Partition) {
@@ -526,8 +530,7 @@ impl LocalCopies {
         }
     }
 
-    /// Whether this node's settings let one replica acknowledge a write, or did so before a stop whose copies are still
-    /// candidates.
+    /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.
     fn acknowledges_single_copies(&self) -> bool {
         self.shared.has_allowed_single_copies() || (self.saved.has_candidates() && self.saved.knows_single_copies())
     }
@@ -536,20 +539,16 @@ impl LocalCopies {
     pub(super) fn to_saved(&self, now: Now, majority_seen_at: Mono) -> Option<SavedCopies> {
         let topology = Arc::clone(&self.shared.topology());
         let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
-        let partitions: Vec<_> = Partition::all().filter(|of| self.shared.roles.is_synced(*of)).collect();
+        let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
         let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
-        let isolated = now.mono.since(majority_seen_at);
-        let provenance = Provenance {
-            ring: layout.config.ring_id,
-            complete_since: partitions.iter().map(|of| self.saved.complete_since(*of)).max().unwrap_or_default(),
-            counted_until: UnixMillis(
-                (now.cluster.0 + margin.as_millis() as u64).saturating_sub(isolated.as_millis() as u64),
-            ),
-        };
+        // The others may give a cut-off node up, so its copies surely counted only until it last saw a majority.
+        let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
+        let counted_until = UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms));
+        let complete_since = partitions.iter().map(|saved| self.saved.complete_since(*saved)).max().unwrap_or_default();
         Some(SavedCopies {
             name: self.shared.settings().name.clone(),
             config: (*layout.config).clone(),
-            provenance,
+            provenance: Provenance { ring: layout.config.ring_id, complete_since, counted_until },
             single_copies: self.acknowledges_single_copies(),
             at: now.cluster,
             wall_ahead_ms: self.shared.wall_ahead().0,

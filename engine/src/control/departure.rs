@@ -1,17 +1,17 @@
-//! This node's own departure: the process must stop, or the node leaves the ring for good.
+//! This node's own departure: the process must stop, or the node leaves the ring for good (a *drain*).
 //!
 //! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's
-//! votes. If a member is absent, that takes its return or its removal, which this node proposes. Nodes that stop at the
-//! same time exit in the order of their names, each as if the earlier ones had exited. If all stop, none waits.
+//! votes. If a member is absent, that takes its return or its removal, which this node proposes to the *keeper* (the
+//! agreement on the ring's members). Nodes that stop at the same time exit in the order of their names, and each relies
+//! only on the members that *outlast* it: those that stay, or exit later. If all stop, none waits.
 //!
-//! If it has the only copy (N is 1), or the other member of a ring of two would be left without a majority, it leaves
-//! the ring and joins again at its next start: the others copy its share while it serves. That costs four ring configs
-//! for a restart, but needs no mechanism besides moves. If `--stop-wait` ends first, the move continues without this
-//! node, and what was not copied is lost.
+//! If it has the only copy of its keys, or the other member of a ring of two would be left without a majority, it
+//! *hands over*: it leaves the ring, serves while the others copy its share (a *move*), and joins again at its next
+//! start. That costs four ring configs, but needs no mechanism besides moves. If `--stop-wait` ends first, the move
+//! continues without this node, and what was not copied is lost.
 //!
-//! Other replicas are checked with an anti-entropy query without entries: a replica answers it only if its copy is
-//! complete, and every release supports it. `cluster::departure` decides which copies are needed, and the server ends
-//! the process.
+//! To learn whether another replica's copy is complete, it sends an empty anti-entropy (copy comparison) query: only a
+//! complete copy answers that, and every release supports it. `cluster::departure` decides which copies are needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,8 +36,7 @@ use crate::state::{DrainState, Layout, Shared, Topology};
 /// How often this node announces that it is stopping, because packets get lost.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a stopping node listens for others that stop at the same time. Meanwhile it announces its own stop at each
-/// tick.
+/// How long a stopping node listens for others that stop at the same time. Meanwhile it announces at each tick.
 const ANNOUNCE_FOR: Duration = Duration::from_millis(300);
 
 /// How often a node that has to wait checks its partitions again. That takes a millisecond.
@@ -49,7 +48,7 @@ const FAULT_TOLERANT_MEMBERS: usize = 3;
 /// How long a node that has left the ring still answers. From its refusals others learn that its keys have moved.
 const LINGER: Duration = Duration::from_millis(300);
 
-/// How a departing member gets out of the ring that `topology` shows.
+/// What one check has found out about the ring, and whether this node hands its share over.
 pub(super) struct DeparturePlan<'a> {
     /// Whether the keeper must request this node's removal now.
     pub(super) starts_leave: bool,
@@ -61,14 +60,13 @@ pub(super) struct DeparturePlan<'a> {
     hands_over: bool,
 }
 
-/// The other members, as a departing node sees them.
 struct OtherMembers {
     /// The members that are up, and neither stop nor leave.
     staying: BTreeSet<Slot>,
-    /// The staying members that have answered, and those that wait for this node before they stop.
+    /// The staying members heard from since the stop began, and the stopping members whose names sort after ours.
     outlasting: BTreeSet<Slot>,
-    /// Whether nobody stays. If some members seem to have failed, a majority must be stopping with this node, or it may
-    /// merely be cut off.
+    /// Whether the whole cluster is stopping. If some members seem to have failed, this node may merely be cut off from
+    /// them, so it believes in a shutdown only if a majority is stopping with it.
     is_shutdown: bool,
 }
 
@@ -81,8 +79,7 @@ pub(super) struct Departure {
     give_up_at: Option<Mono>,
     copies: OtherCopies,
     announce_at: Mono,
-    /// When the stop was requested.
-    requested_at: Mono,
+    stop_began: Mono,
     /// The members that have been up at some time since the departure began.
     seen_up: BTreeSet<Slot>,
     /// When it next checks all partitions unprompted.
@@ -93,13 +90,13 @@ pub(super) struct Departure {
     is_leaving: bool,
     /// Since when it is no member.
     out_since: Option<Mono>,
-    total: usize,
-    left: usize,
+    /// How many partitions need copies on other nodes, and how many of those still lack them.
+    partitions_total: usize,
+    partitions_left: usize,
     may_stop: bool,
 }
 
 impl Departure {
-    /// Whether the node is stopping or draining.
     pub(super) fn is_active(&self) -> bool {
         self.is_stopping() || self.is_leaving
     }
@@ -110,7 +107,7 @@ impl Departure {
 
     /// Begins a stop that waits for the others for at most `wait`.
     pub(super) fn begin_stop(&mut self, now: Now, wait: Duration) {
-        (self.requested_at, self.give_up_at) = (now.mono, Some(now.mono.after(wait)));
+        (self.stop_began, self.give_up_at) = (now.mono, Some(now.mono.after(wait)));
     }
 
     pub(super) fn begin_drain(&mut self) {
@@ -139,7 +136,7 @@ impl Departure {
     }
 
     fn is_announcing(&self, now: Now) -> bool {
-        now.mono.since(self.requested_at) < ANNOUNCE_FOR
+        now.mono.since(self.stop_began) < ANNOUNCE_FOR
     }
 
     /// Begins a check, and decides whether this node must leave the ring. `None` if it is no member.
@@ -153,7 +150,7 @@ impl Departure {
         self.check_at = now.mono.after(CHECK_EVERY);
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else {
             let since = *self.out_since.get_or_insert(now.mono);
-            self.left = 0;
+            self.partitions_left = 0;
             self.may_stop = !self.is_leaving || now.mono.since(since) >= LINGER;
             return None;
         };
@@ -162,6 +159,7 @@ impl Departure {
         let must_leave =
             layout.replica_count() == 1 || (!self.is_announcing(now) && leaves_ring_of_two(shared, layout, me));
         let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());
+        // The ring makes one move at a time, so wait for another member's move to end.
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
         let starts_leave = hands_over && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
         if starts_leave {
@@ -193,17 +191,17 @@ impl Departure {
             let holds_all = layout.config.member(*slot).is_some_and(|member| shared.has_synced(member, layout));
             self.copies.set_all_complete(*slot, holds_all);
         }
-        (self.total, self.left) = (requirements.len(), self.copies.unmet(&requirements));
-        // A node that hands its share over is safe to stop once it is no member.
-        let has_successors = !hands_over && self.left == 0 && keeps_majority(layout, me, &others.outlasting);
-        let is_safe = others.is_shutdown || (has_successors && !self.is_announcing(now) && layout.replica_count() > 1);
+        (self.partitions_total, self.partitions_left) = (requirements.len(), self.copies.unmet(&requirements));
+        // A node that hands its share over does not stop here: `plan` lets it once it is no member.
+        let others_suffice = !hands_over && self.partitions_left == 0 && keeps_majority(layout, me, &others.outlasting);
+        let is_safe = others.is_shutdown || (others_suffice && !self.is_announcing(now) && layout.replica_count() > 1);
+        // A node that is still joining has no vote, and nobody depends on its copies.
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
         self.decide_stop(now, shared, is_safe || is_joiner, plan, keeper);
         self.query_copies(now, shared, topology, &requirements, calls, effects);
     }
 
-    /// Lets a stopping node exit if that is safe or its time is over. Until then it has absent members removed where
-    /// that helps.
+    /// Lets a stopping node exit if that is safe or `--stop-wait` is over. Until then it has absent members removed.
     fn decide_stop(
         &mut self,
         now: Now,
@@ -213,24 +211,24 @@ impl Departure {
         keeper: &mut RingKeeper,
     ) {
         let Some(give_up_at) = self.give_up_at else { return };
-        let (waited, time_left) = (now.mono.since(self.requested_at), give_up_at.since(now.mono));
-        let Self { left, total, .. } = *self;
-        let lack = || match left {
+        let (waited, time_left) = (now.mono.since(self.stop_began), give_up_at.since(now.mono));
+        let Self { partitions_left: left, partitions_total: total, .. } = *self;
+        let reason = || match left {
             0 => "the other nodes are not enough for a majority of the ring".to_owned(),
             _ => format!("{left} of {total} partitions have too few copies on other nodes"),
         };
         let is_late = time_left.is_zero();
         if !is_safe && is_late && !self.may_stop {
-            tracing::warn!("{}: stopping anyway", lack());
+            tracing::warn!("{}: stopping anyway", reason());
         } else if !is_safe && waited >= ANNOUNCE_EVERY && !std::mem::replace(&mut self.has_logged_wait, true) {
             let seconds = time_left.as_secs();
-            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", lack());
+            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", reason());
         }
         self.may_stop |= is_late || is_safe;
         let remaining = 1 + plan.others.outlasting.len();
         let are_enough = remaining >= usize::from(plan.layout.config.replicas).max(FAULT_TOLERANT_MEMBERS);
-        // A ring with fewer copies is better than one without a majority. But nodes that keep their items are expected
-        // back.
+        // Absent members are removed if enough members remain. After half of the wait they are removed anyway, since
+        // fewer copies are better than no majority, unless nodes keep their items on disk and so are expected back.
         let is_last_resort = waited >= time_left && !shared.settings().keeps_items;
         keeper.replace_absent(!self.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
     }
@@ -242,11 +240,10 @@ impl Departure {
             (true, None) => DrainState::Draining,
             (true, Some(_)) => DrainState::Drained,
         };
-        shared.note_departure(state, (self.left, self.total), self.may_stop);
+        shared.note_departure(state, (self.partitions_left, self.partitions_total), self.may_stop);
     }
 
-    /// Classifies the other members. One that had stopped before this departure does not count as stopping with this
-    /// node.
+    /// Classifies the other members. One that stopped before this departure began is not stopping with this node.
     fn others(
         &mut self,
         shared: &Shared,
@@ -258,30 +255,30 @@ impl Departure {
         let stopping: BTreeSet<_> =
             membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         // A member that has been silent since this stop began may be stopping too, and be counting on this node.
-        let is_silent = |member: &MemberView| self.is_stopping() && member.heard_at < Some(self.requested_at);
+        let is_silent = |member: &MemberView| self.is_stopping() && member.heard_at < Some(self.stop_began);
         let silent: BTreeSet<_> = membership.members().filter(is_silent).map(|member| member.id.name).collect();
-        let (mut staying, mut outlasting, mut going, mut has_failed) = (BTreeSet::new(), BTreeSet::new(), 1, false);
-        for RingMember { name, slot, standing: status, .. } in
-            layout.config.members.iter().filter(|member| member.slot != me)
-        {
+        let (mut staying, mut outlasting) = (BTreeSet::new(), BTreeSet::new());
+        let (mut departing, mut has_failed) = (1, false); // The 1 is this node.
+        let other_members = layout.config.members.iter().filter(|member| member.slot != me);
+        for RingMember { name, slot, standing: status, .. } in other_members {
             if shared.is_down(topology, *slot) {
                 let has_stopped = topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting);
                 has_failed |= !has_stopped;
-                going += usize::from(has_stopped && self.seen_up.contains(slot));
+                departing += usize::from(has_stopped && self.seen_up.contains(slot));
                 continue;
             }
             self.seen_up.insert(*slot);
             if *status == MemberStatus::Leaving {
-                going += 1;
+                departing += 1;
             } else if stopping.contains(name) {
-                going += 1;
+                departing += 1;
                 outlasting.extend(Some(*slot).filter(|_| *name > shared.settings().name));
             } else {
                 staying.insert(*slot);
                 outlasting.extend(Some(*slot).filter(|_| !silent.contains(name)));
             }
         }
-        let is_shutdown = staying.is_empty() && (!has_failed || going >= majority(layout.config.members.len()));
+        let is_shutdown = staying.is_empty() && (!has_failed || departing >= majority(layout.config.members.len()));
         OtherMembers { staying, outlasting, is_shutdown }
     }
 
@@ -308,8 +305,7 @@ impl Departure {
         }
     }
 
-    /// Records a replica's reply, which is `None` if it is lost or of the wrong kind. Returns whether to check the
-    /// departure again.
+    /// Records a replica's reply (`None` if lost or of the wrong kind). Returns whether to check the departure again.
     pub(super) fn on_reply(&mut self, now: Now, shared: &Shared, from: Slot, reply: Option<AntiEntropyReply>) -> bool {
         let Some((epoch, partitions)) = self.queries.remove(&from).filter(|_| self.is_active()) else { return false };
         let Some(AntiEntropyReply { latest, result: AntiEntropyResult::Lists(found) }) = reply else {
@@ -317,7 +313,7 @@ impl Departure {
             return false;
         };
         shared.clock.observe(latest);
-        // Only a replica with a complete copy can be busy.
+        // A replica checks that its copy is complete before it can answer `Busy`, so that answer proves it too.
         let holds = |result: &Result<_, Refusal>| matches!(result, Ok(_) | Err(Refusal::Busy));
         let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
         self.copies.on_reply(now.mono, epoch, from, &answers);
@@ -356,7 +352,7 @@ fn requirements(
                 let successors = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
                 Some(CopyRequirement::for_leave(partition, successors))
             }
-            // The move has not begun, or another member's move is under way.
+            // This node's move has not begun. One copy out of no replicas cannot be met, so the partition is left.
             None => Some(CopyRequirement { partition, others: Slots::new(), needed: 1 }),
         }
     };
@@ -369,7 +365,6 @@ fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> boo
     remaining.count() >= needed_to_stop(layout.config.voters().count())
 }
 
-/// A list that has no entries and requests none.
 fn empty_list(partition: Partition) -> VersionList {
     let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
     VersionList { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }

@@ -7,8 +7,7 @@
 //! - A *refetch* lists tokens and versions, and these entries come without their values. It is for *unverified* values,
 //!   which a crash has left on disk without their keys. Such a value is served only after a source has sent its key and
 //!   version, so nothing comes back that was overwritten, deleted or flushed.
-//! - A *plain fetch* has one digest per partition. If that differs, all entries are sent. Every release knows this
-//!   kind.
+//! - A *plain fetch*, which every release knows, has one digest per partition. If that differs, all entries are sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,10 @@
 //! The control thread's state machine: membership, the ring, liveness, recovery and repair.
 //!
-//! It turns gossip and ring configs into the topology that all threads use, pings its peers, copies what this node
-//! lacks, and compares what it has. It never handles a client's request.
+//! It turns gossip (who is alive) and ring configs (the agreed list of members) into the topology that all threads use,
+//! pings its peers, fetches the partitions that this node lacks (*recovery*), and compares the others with their
+//! replicas (*repair*). It also moves *hints*, the notes of writes that a replica has missed, to and from disk.
 //!
-//! [`Control`] passes each input to the part that it concerns. The parts keep their state private.
+//! [`Control`] passes each input to the part that it concerns. It never handles a client's request.
 //!
 //! ```text
 //! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
@@ -94,6 +95,7 @@ pub struct Control {
     availability: AvailabilityTracker,
     /// `None` before the first timer.
     last_tick: Option<Mono>,
+    /// Whether the last tick found no work, so that the next is due after [`RESTING_TICK`].
     is_resting: bool,
     members_changed: bool,
     /// Whether all input is ignored, because the node's copies are being saved: see [`Control::seal`].
@@ -191,6 +193,7 @@ impl Control {
             self.tracer().request(link, id, &request);
         }
         let reply = match request {
+            // The request has a time that is far in the future. `Busy` is the general "not now" refusal.
             request if !is_plausible_request(now.cluster, &request) => {
                 Reply::Control(ControlReply::Refused(Refusal::Busy))
             }
@@ -250,6 +253,7 @@ impl Control {
         if trace::is_on() {
             self.tracer().reply(from, id, &reply);
         }
+        // A reply with a time far in the future becomes `None`, like a lost one.
         let Some(call) = self.calls.close(from, id) else { return };
         let reply = Some(reply).filter(|reply| is_plausible_reply(self.time.reference_time(now, reply), reply));
         match (call, reply) {
@@ -265,7 +269,7 @@ impl Control {
             }
             (CallKind::Fetch(slot, fetch), Some(Reply::Fetch(page))) => {
                 self.copies.on_page(now, slot, page, &fetch);
-                self.copies.fetch(now, &mut self.calls, effects);
+                self.copies.send_fetches(now, &mut self.calls, effects);
             }
             (CallKind::Fetch(slot, fetch), _) => self.copies.on_fetch_refused(now, slot, &fetch),
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
@@ -273,9 +277,9 @@ impl Control {
             }
             (CallKind::LastStop(name), _) => self.copies.on_last_stop(name, LastStop::Unknown),
             (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
-                self.on_copies(now, slot, Some(reply), effects);
+                self.on_departure_reply(now, slot, Some(reply), effects);
             }
-            (CallKind::Copies(slot), _) => self.on_copies(now, slot, None, effects),
+            (CallKind::Copies(slot), _) => self.on_departure_reply(now, slot, None, effects),
             (CallKind::AntiEntropy(slot), Some(Reply::AntiEntropy(reply))) => {
                 self.repair.on_reply(now, slot, Some(reply), &mut self.calls, effects);
             }
@@ -286,7 +290,7 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    fn on_copies(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
+    fn on_departure_reply(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
         if self.departure.on_reply(now, &self.shared, from, reply) {
             self.advance_departure(now, effects);
         }
@@ -305,7 +309,7 @@ impl Control {
             match call {
                 CallKind::Fetch(slot, _) => self.copies.on_fetch_lost(now, slot),
                 CallKind::AntiEntropy(slot) => self.repair.on_lost(now, slot),
-                CallKind::Copies(slot) => self.on_copies(now, slot, None, effects),
+                CallKind::Copies(slot) => self.on_departure_reply(now, slot, None, effects),
                 CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::LastStop(_) | CallKind::Notification => {}
             }
         }
@@ -371,7 +375,7 @@ impl Control {
         }
         self.availability.on_tick(now.mono, &self.shared, &self.membership);
         self.calls.expire(now.mono);
-        // A wrong clock would expire saved items.
+        // Remove expired items, but only on cluster time: a wrong local clock would expire items restored from disk.
         if self.time.is_synchronized() && self.shared.crawler.is_enabled() {
             let ticks = if since >= RESTING_TICK { 2 } else { 1 };
             self.shared.store.maintain(now.cluster, ticks * SWEEP_BYTES);
@@ -399,8 +403,8 @@ impl Control {
                 self.calls.send(now, peer, CallKind::LastStop(name), request, effects);
             }
         }
-        self.copies.fetch(now, &mut self.calls, effects);
-        if let Some(epoch) = self.copies.finish_recovered(now, &mut self.peers, &mut self.repair) {
+        self.copies.send_fetches(now, &mut self.calls, effects);
+        if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair) {
             self.with_keeper(now, effects, |keeper, out| keeper.on_synced(now.mono, epoch, out));
         }
         self.copies.drop_unverified();
@@ -456,9 +460,8 @@ impl Control {
         self.with_membership(effects, |membership, out| membership.leave(now.mono, out));
     }
 
-    /// Returns what a member of a ring with other members must save beside its items, and then ignores all input: its
-    /// copies and its ring config must stay as they are saved. Call it at a planned stop, after the workers have
-    /// exited.
+    /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
+    /// its ring config must stay as they are saved. Call it at a planned stop, after the workers have exited.
     pub fn seal(&mut self, now: Now) -> Option<SavedCopies> {
         let saved = self.copies.to_saved(now, self.peers.majority_seen_at())?;
         self.is_sealed = true;
@@ -482,8 +485,7 @@ impl Control {
 }
 
 fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
-    // A node without `--join` would found a ring alone at once, and so lose its saved copies. It first listens for the
-    // others.
+    // A node without `--join` would found a ring alone at once, and lose its saved copies. So it listens first.
     let awaits_others = has_saved_copies && !settings.joining;
     let keeper = KeeperConfig {
         name: settings.name.clone(),

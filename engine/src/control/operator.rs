@@ -108,9 +108,8 @@ impl Control {
         Ok(plan)
     }
 
-    /// Begins a planned stop. The process may exit when [`Shared::may_stop`](crate::state::Shared::may_stop) says so,
-    /// after `wait` at the latest, and serves until then. A node with the only copies leaves the ring, and joins again
-    /// at its next start.
+    /// Begins a planned stop. The node serves until [`Shared::may_stop`](crate::state::Shared::may_stop), at most for
+    /// `wait`. A node with the only copies leaves the ring, and joins again at its next start.
     pub fn depart(&mut self, now: Now, wait: Duration, effects: &mut Vec<Effect>) {
         self.departure.begin_stop(now, wait);
         self.keeper.want_replicas(None);

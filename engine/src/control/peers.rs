@@ -51,10 +51,11 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 struct PeerRecord {
     health: PeerHealth,
-    /// The number of replies and their total time at the end of the last window.
+    /// The workers' count of replies, and their total microseconds, when the last latency window ended.
     replies_before: (u64, u64),
-    /// The number of answered pings in this window, and their total time in microseconds.
-    pongs: (u64, u64),
+    /// The number of pings answered in the current latency window, and their total round-trip time.
+    pong_count: u64,
+    pong_micros: u64,
     /// When the last answered ping was sent.
     answered_at: Option<Mono>,
     /// The version of this node's status that the peer has received.
@@ -63,7 +64,6 @@ struct PeerRecord {
     has_status: bool,
 }
 
-/// Pings the peers, and publishes their health and liveness to the workers.
 pub(super) struct PeerMonitor {
     shared: Arc<Shared>,
     peers: BTreeMap<SocketAddr, PeerRecord>,
@@ -113,7 +113,7 @@ impl PeerMonitor {
             now: now.cluster,
             is_cluster_time: time.is_synchronized(),
             wall: time.own_wall(now),
-            // Read before the flush state, which then covers what the table has dropped for it.
+            // A full flush removes older prefix flushes from their table. Read it second, so that neither is missed.
             prefix_digest: Some(self.shared.store.prefixes().digest()),
             flush: self.shared.store.flush(),
         }
@@ -146,6 +146,7 @@ impl PeerMonitor {
         is_busy
     }
 
+    /// Returns the members to ping now, and whether any member needs more than the idle rate.
     fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
         self.update_status_version();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
@@ -154,16 +155,18 @@ impl PeerMonitor {
         let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
         let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));
-        let count_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
+        // A proof of a majority needs answers younger than a round. Renew each one when it is half as old.
+        let fresh_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
         let pinged = up.map(|(slot, peer)| {
             let peer = peer.address;
-            let is_counted = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= count_since);
+            let is_fresh = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= fresh_since);
             PingCandidate {
                 peer,
                 last_ping: self.last_ping(peer),
                 is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
+                // Doubted: a ping is unanswered, or the peer has failed to answer before and is not trusted again yet.
                 is_doubted: self.is_awaited(peer) || self.shared.peers.trust_of(peer) != Trust::Trusted,
-                is_urgent: !self.is_up_to_date(peer) || !is_counted(),
+                is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
             }
         });
         let pinged: Vec<PingCandidate<SocketAddr>> = pinged.collect();
@@ -185,8 +188,7 @@ impl PeerMonitor {
         self.status_version += u64::from(self.advertised.replace(current) != Some(current));
     }
 
-    /// Records a peer's ping, which gets a pong. If gossip has not named the peer yet, its status cannot be stored, and
-    /// this node pings it later.
+    /// Records a peer's ping. If gossip has not named the peer yet, its status is not stored, and it is pinged later.
     pub(super) fn on_ping(&mut self, status: &NodeStatus, time: &TimeSync) {
         self.record_status(status, time);
         let topology = self.shared.topology();
@@ -202,8 +204,8 @@ impl PeerMonitor {
         self.update(from, |record| {
             record.health.on_pong(now.mono, sent);
             record.answered_at = record.answered_at.max(Some(sent));
-            record.pongs.0 += 1;
-            record.pongs.1 += now.mono.since(sent).as_micros() as u64;
+            record.pong_count += 1;
+            record.pong_micros += now.mono.since(sent).as_micros() as u64;
         });
     }
 
@@ -251,13 +253,14 @@ impl PeerMonitor {
         }
     }
 
+    /// Ends a latency window: records each peer's mean reply time, and publishes which peers are slow.
     fn evaluate_latency(&mut self, slots: &BTreeMap<SocketAddr, Slot>) {
         let Self { peers, slow_peers, .. } = self;
         for (peer, record) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
             let (took, sums) = self.shared.latency_since(*slot, record.replies_before, REPLIES_MIN);
             record.replies_before = sums;
-            let (count, took_us) = std::mem::take(&mut record.pongs);
+            let (count, took_us) = (std::mem::take(&mut record.pong_count), std::mem::take(&mut record.pong_micros));
             let pinged = (count > 0).then(|| Duration::from_micros(took_us / count.max(1)));
             if let Some(took) = took.or(pinged) {
                 slow_peers.record(*peer, took);
@@ -277,13 +280,13 @@ impl PeerMonitor {
         members.iter().filter_map(|member| address(member.slot)).collect()
     }
 
-    /// Updates the state of a peer, and notifies the workers if they must treat it differently.
+    /// Changes a peer's record, and publishes its trust level and how often its circuit breaker has opened (`trips`).
     fn update<T>(&mut self, peer: SocketAddr, change: impl FnOnce(&mut PeerRecord) -> T) {
         let record = self.peers.entry(peer).or_default();
         let before = (record.health.trips(), record.health.trust());
         change(record);
         let (trips, trust) = (record.health.trips(), record.health.trust());
-        // Only on a change: a worker may have lost its link since.
+        // Publish only changes. A worker lowers the trust itself when it loses a link, and that must not be undone.
         if (trips, trust) != before {
             tracing::debug!(%peer, ?trust, "peer judged by its answers");
             self.shared.peers.set_trust(peer, trust);
@@ -329,11 +332,9 @@ impl PeerMonitor {
                 let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
                 self.shared.cluster.ping_reports.insert(member.id.name.to_string(), report);
             }
-            let Some(slot) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) else {
-                continue;
-            };
+            let in_ring = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name));
             let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
-            peers.push((slot.slot, peer));
+            peers.extend(in_ring.map(|in_ring| (in_ring.slot, peer)));
         }
         let refreshed = topology.with_peers(&peers);
         drop(topology);
@@ -365,7 +366,8 @@ impl PeerMonitor {
         self.absent_since.clear();
     }
 
-    /// Publishes to the workers whether all members have recently reported their flushes.
+    /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged
+    /// flush before it orders a write, and while this holds it need not check each partition's replicas.
     pub(super) fn publish_flush_sync(&self) {
         let topology = self.shared.topology();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
@@ -373,8 +375,9 @@ impl PeerMonitor {
         self.shared.flush_sync.update_all(others);
     }
 
-    /// Detects a long pause of this process, at each tick. Its copies count again once a majority of the ring has
-    /// answered it. If nobody answers, it is cut off, and is treated like any node that is.
+    /// Detects a long pause of this process, at each tick. The others may have continued without it meanwhile, so its
+    /// copies do not count until a majority of the ring has answered it. If too few answer within [`RESUME_TIMEOUT`],
+    /// the pause ends anyway, and the node is treated like any that is cut off.
     pub(super) fn check_pause(&mut self, now: Now) {
         if !self.shared.has_run_recently(now.mono) {
             self.shared.note_pause();
@@ -408,7 +411,7 @@ impl PeerMonitor {
         1 + count >= majority(members.len())
     }
 
-    /// How long a round of fast pings takes. In a very large ring some peers wait for the next round.
+    /// How long it may take to ping all members once: a fixed part, plus one ping interval for each member.
     fn round_time(&self) -> Duration {
         let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
         (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
@@ -428,8 +431,8 @@ impl PeerMonitor {
         if !self.is_majority(|peer| self.is_responsive(peer)) {
             return false;
         }
-        // The time counts from the last contact. A stopped process notices its absence only when it runs again, and a
-        // node that is cut off needs a round to notice.
+        // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
+        // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
         let alone = now.mono.since(std::mem::replace(&mut self.majority_seen_at, now.mono));
         alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after
     }

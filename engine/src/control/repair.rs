@@ -1,13 +1,12 @@
 //! Anti-entropy: compares this node's copies with other replicas', in the background and after a possibly missed write.
 //!
 //! In each *pair* of replicas, the one with the lower slot (member number) sends the queries. They narrow a difference
-//! down in three steps: digests of partitions, digests of a partition's *buckets* (token ranges), and lists of the
-//! versions in differing buckets. The result is an *agreement*: a stamp (logical time) up to which both have been
+//! down in three steps: digests of partitions, digests of a partition's *buckets* (ranges of key hashes), and lists of
+//! the versions in differing buckets. The result is an *agreement*: a stamp (logical time) up to which both have been
 //! offered every entry. The lowest agreement of a partition is its *settled* stamp, below which tombstones may go.
 //!
-//! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. A worker
-//! sends the missing entries as it replays hints. A node without anti-entropy refuses the queries and is retried later,
-//! so they need no feature bit.
+//! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. Missing
+//! entries go into a queue that a worker sends. A release without anti-entropy refuses queries, and is retried later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +31,6 @@ enum PendingQuery {
     Lists(Vec<SentList>),
 }
 
-/// Sends the anti-entropy queries of this node, and queues the entries that other replicas lack.
 pub(super) struct AntiEntropy {
     shared: Arc<Shared>,
     scheduler: RepairScheduler,
@@ -42,13 +40,13 @@ pub(super) struct AntiEntropy {
     comparable: BTreeSet<Slot>,
     /// Replicas that send the queries in their pair with this node, and that missed a write while they were down. They
     /// must compare everything when they are back.
-    suspected_absent: BTreeSet<Slot>,
+    to_notify_on_return: BTreeSet<Slot>,
 }
 
 impl AntiEntropy {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let (scheduler, queries, comparable, suspected_absent) = Default::default();
-        Self { shared, scheduler, queries, comparable, suspected_absent }
+        let (scheduler, queries, comparable, to_notify_on_return) = Default::default();
+        Self { shared, scheduler, queries, comparable, to_notify_on_return }
     }
 
     /// Forgets all agreements on a partition, because this node's copy was rebuilt.
@@ -63,6 +61,7 @@ impl AntiEntropy {
         let usable: BTreeSet<Slot> =
             self.scheduler.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
         for slot in &usable {
+            // A replica that was unusable at the last tick may have missed any write.
             if let (false, Some(pair)) = (self.comparable.contains(slot), self.scheduler.pair(*slot)) {
                 pair.mark_all();
             }
@@ -79,6 +78,7 @@ impl AntiEntropy {
         let mut by_replica: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
         let mut agreements = self.shared.repair.agreements.lock();
         for partition in Partition::all() {
+            // Agreements are needed with the replicas both before and after a ring change. Queries go to current ones.
             let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
             self.shared.store.set_settled(partition, agreements.set_replicas(partition, others));
@@ -136,7 +136,7 @@ impl AntiEntropy {
         pair.on_reply(now.mono, latest);
         let store = &self.shared.store;
         let counters = &self.shared.telemetry.counters.control;
-        let agree = |pair: &ReplicaPair, partition| {
+        let publish_agreement = |pair: &ReplicaPair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
         match (pending, result) {
@@ -144,7 +144,7 @@ impl AntiEntropy {
                 counters.partitions_compared.add(digests.iter().flatten().count() as u64);
                 for (partition, theirs) in partitions.into_iter().zip(digests) {
                     pair.on_digest(now.mono, partition, store.digest(partition), theirs);
-                    agree(pair, partition);
+                    publish_agreement(pair, partition);
                 }
             }
             (PendingQuery::Buckets(partitions), AntiEntropyResult::Buckets(buckets)) => {
@@ -153,16 +153,18 @@ impl AntiEntropy {
                     let theirs = theirs.map(|theirs| <[u64; BUCKETS]>::try_from(theirs).unwrap_or([0; BUCKETS]));
                     let differs = pair.on_buckets(partition, &mine, theirs);
                     counters.partitions_differing.add(u64::from(differs));
-                    agree(pair, partition);
+                    publish_agreement(pair, partition);
                 }
             }
             (PendingQuery::Lists(listed), AntiEntropyResult::Lists(differences)) => {
                 let topology = self.shared.topology();
                 for (SentList { partition, next, all }, difference) in listed.into_iter().zip(differences) {
+                    // Queue what the replica lacks. `next` is the key hash at which the next list begins. Unless `all`
+                    // is set, entries that a third replica wrote are left for that one to send.
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
                     let queued = queue_repairs(&self.shared, &topology, from, partition, lacks, all);
                     pair.on_difference(now.mono, partition, next, difference, queued);
-                    agree(pair, partition);
+                    publish_agreement(pair, partition);
                 }
             }
             _ => {}
@@ -181,25 +183,25 @@ impl AntiEntropy {
     /// the queries of the pair, it is asked to start.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
-        let mut others: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
+        let mut to_notify: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
         for (slot, partition) in gaps {
             match self.scheduler.pair(slot) {
                 Some(pair) => pair.mark(partition),
-                None => others.entry(slot).or_default().push(partition),
+                None => to_notify.entry(slot).or_default().push(partition),
             }
         }
         let topology = Arc::clone(&self.shared.topology());
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
-        for slot in self.suspected_absent.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
+        for slot in self.to_notify_on_return.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
             let is_shared =
                 |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
-            others.insert(slot, Partition::all().filter(is_shared).collect());
+            to_notify.insert(slot, Partition::all().filter(is_shared).collect());
         }
-        for (slot, partitions) in others {
+        for (slot, partitions) in to_notify {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
-                // The replica may not know that it was absent: a stopped process does not.
+                // Tell it later: a process that was only frozen does not know that it has missed anything.
                 if layout.config.member(slot).is_some() {
-                    self.suspected_absent.insert(slot);
+                    self.to_notify_on_return.insert(slot);
                 }
                 continue;
             };

@@ -1,9 +1,8 @@
-//! Connects *membership* (gossip: who is alive) and the *keeper* (agreement on the ring config) to the rest of the
-//! node.
+//! Connects *membership* (gossip: who is alive) and the *keeper* (agreement on the ring config) to the rest of a node.
 //!
-//! This file carries out their effects and adopts new configs. It also performs a *merge*: if `--join` leads to a
-//! second ring, the nodes of one ring drop their items and join the other. If clients have written to the abandoned
-//! ring, the other ring may hold values that they have replaced, so it is flushed.
+//! This file carries out their effects and *adopts* new configs: it makes them the topology that all threads use. It
+//! also performs a *merge*: if `--join` leads to a second ring, the nodes of one ring drop their items and join the
+//! other. If clients have written to the abandoned ring, the other may hold outdated values, so it is flushed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ pub(super) struct RingChanges {
     merge: Option<RingMerge>,
     /// Nodes that are still in the ring that this one has replaced. They are offered the new config.
     in_old_ring: Vec<NodeName>,
-    /// The number of clients' writes before this node had its ring.
+    /// The count of write commands when this node got its ring. Only later ones can have stored anything.
     writes_before: u64,
 }
 
@@ -110,11 +109,12 @@ impl Control {
         self.adopt_held(now);
     }
 
-    /// Makes the held ring config the topology, if the node knows the time, and adapts copies and repair to it.
+    /// Adopts the config that was held back until this node knows cluster time, and adapts copies and repair to it.
     pub(super) fn adopt_held(&mut self, now: Now) {
         let Some(config) = self.time.take_config() else { return };
         let before = self.shared.topology().epoch();
         let ring_before = self.shared.topology().layout().map(|layout| layout.config.ring_id);
+        // A sealed node is saving its copies for a stop, and must keep the config that they belong to.
         if self.is_sealed || (ring_before == Some(config.ring_id) && config.epoch <= before) {
             return;
         }
@@ -135,15 +135,17 @@ impl Control {
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
         self.shared.set_topology(topology);
+        // The record of which members have reported their flushes is by member number, so it holds in one ring only.
         if ring_before != Some(layout.config.ring_id) {
             self.shared.flush_sync.forget();
         }
+        // Items that this node saved while it was a ring of one are valid only if it is still alone.
         self.shared.keep_or_drop_restored(me.is_some() && layout.config.members.len() == 1);
         self.peers.publish_flush_sync();
         // Slots may have changed: find the peers' new slots before anyone sends to them.
         self.refresh_members(now);
         if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
-            // The survivors' copies are the truth now, however long they had no majority.
+            // An operator has forced a minority to continue. Its copies are the truth, however long it was cut off.
             self.peers.reset_isolation(now);
         } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
             // A copy made in another ring is worthless in this one.
@@ -151,14 +153,14 @@ impl Control {
         }
         self.copies.set_layout(&layout, me);
         self.repair.set_layout(now, &layout, me);
-        self.copies.count_synced();
+        self.copies.publish_synced_share();
         self.members_changed = true;
     }
 
     /// Publishes gossip's members to all threads, and returns them.
     fn refresh_members(&mut self, now: Now) -> Vec<MemberView> {
         let members: Vec<_> = self.membership.members().collect();
-        // This comes first: before any thread uses the new addresses, and before a new process at one gets a reply.
+        // Links check a peer's name against this table, so update it before the topology shows the new addresses.
         let ids = members.iter().map(|member| &member.id).chain([self.membership.me()]);
         self.shared.addresses().set(ids.map(|id| (id.name.clone(), id.peer)).collect());
         let stopped = members.iter().filter(|member| member.state == MemberState::Restarting);
@@ -200,8 +202,7 @@ impl Control {
         }));
     }
 
-    /// Keeps gossip, links and the keeper in the same ring. Runs after every input, before the resulting messages are
-    /// sent.
+    /// Keeps gossip, links and the keeper in the same ring. Runs after every input, before its messages are sent.
     pub(super) fn align_rings(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(merge) = self.rings.merge.take().filter(|_| !self.departure.is_active()) {
             self.carry_out_merge(now, merge, effects);
@@ -253,7 +254,8 @@ impl Control {
                 "merging into ring {}: clients have written to both rings, so the cache is emptied",
                 merge.into
             );
-            // Pings spread the flush before the other ring admits this node.
+            // Flush everything up to the later of the two rings' times, but distrust a time far ahead of ours. Pings
+            // spread the flush before the other ring admits this node.
             let own_ms = now.cluster.0.max(self.shared.clock.latest().unix_ms());
             let latest_ms = merge.time_ms.clamp(own_ms, own_ms.saturating_add(AHEAD_MAX_MS));
             let floor = Stamp::end_of(latest_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));

@@ -2,18 +2,17 @@
 //!
 //! A *saved copy* has missed the writes since the stop, so no client sees its items until it is *synced* (complete):
 //!
-//! 1. The first ring config decides which saved copies are *candidates*: those whose partitions this node still holds.
-//!    If the whole cluster had stopped, the members of the new ring, its *founders*, first report how they last
-//!    stopped.
+//! 1. The first ring config gives the *verdict*: saved copies of partitions that this node still holds are
+//!    *candidates*. If the whole cluster had stopped, the new ring's members (its *founders*) first report how they
+//!    last stopped.
 //! 2. Recovery compares a candidate with the other replicas, saved or running. It counts once it has its
-//!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and fetched
-//!    anew.
+//!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and refetched.
 //!
 //! A copy's *provenance* says since when it was complete, and until when the others cannot have given it up as lost. If
 //! another copy was rebuilt after that, it may lack the tombstones of items that the saved copy would bring back.
 //!
-//! While a replica has a candidate, it answers ordinary fetches with "busy" instead of "recovering". So no other
-//! replica starts the partition empty, and no item returns after a client has seen a miss.
+//! While a replica has a candidate, it answers ordinary fetches with "busy" (retry) instead of "recovering". So no
+//! other replica starts the partition empty, and no item returns after a client has seen a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,8 +34,7 @@ const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon a founder that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// A new ring starts at the wall clock's time. If that is further behind the old ring's, saved items would expire too
-/// late.
+/// A new ring starts at wall-clock time. If that is further behind the old ring's, saved items would expire too late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
 struct LastStopQuery {
@@ -97,7 +95,7 @@ impl SavedCopyTracker {
     pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first_config {
-            // A later config: the candidates survive only in the same ring, and for one more epoch.
+            // A later config. The candidates' quorums allow for one change of the ring (one epoch), and no more.
             let reason = if ring != config.ring_id {
                 SavedCopyError::OtherRing
             } else if config.epoch.0 > epoch.0 + 1 {
@@ -112,6 +110,7 @@ impl SavedCopyTracker {
         if saved.config.ring_id == config.ring_id {
             return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
         }
+        // Another ring inherits saved copies only if it was just founded (epoch 1), with this node as a founder.
         if config.epoch != Epoch(1) || config.member_named(me).is_none() {
             return self.drop_all(SavedCopyError::OtherRing);
         }
@@ -226,6 +225,7 @@ impl SavedCopyTracker {
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));
         }
+        // Two saved copies may complete each other only if each was already complete while the other still counted.
         match (self.provenance, requester) {
             (Some(own), Some(requester)) if !self.is_querying() => {
                 if own.ring != requester.ring || own.complete_since > requester.counted_until {

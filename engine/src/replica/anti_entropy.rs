@@ -1,8 +1,8 @@
-//! The store's side of anti-entropy: compares this node's copies with another replica's, and queues what that one
-//! lacks.
+//! The store's side of anti-entropy: compares this node's copies with another replica's, and queues what it lacks.
 //!
 //! A comparison narrows down from digests of partitions, to digests of their *buckets* (ranges of key hashes, or
-//! *tokens*), to lists of tokens and versions. `cluster::repair` decides when to compare. Both sides are here.
+//! *tokens*), to lists of tokens and versions. It ends in an *agreed* stamp: a logical time up to which both replicas
+//! have been offered every entry. This file answers queries, and builds the lists for this node's own queries.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -37,20 +37,22 @@ pub(crate) fn answer(
 ) -> AntiEntropyReply {
     shared.clock.observe(request.latest);
     let sender = Sender { slot: request.sender, epoch: request.epoch };
+    let check = |partition: Partition| check_comparable(shared, topology, sender, partition);
+    let bucket_digests = |partition| check(partition).map(|()| shared.store.bucket_digests(now, partition).to_vec());
     let result = match request.query {
         AntiEntropyQuery::Digests(agreements) => AntiEntropyResult::Digests(
             agreements.iter().map(|agreed| digest(shared, topology, sender, agreed)).collect(),
         ),
-        AntiEntropyQuery::Buckets(partitions) => AntiEntropyResult::Buckets(
-            partitions.iter().map(|of| buckets(shared, topology, now, sender, *of)).collect(),
-        ),
+        AntiEntropyQuery::Buckets(partitions) => {
+            AntiEntropyResult::Buckets(partitions.into_iter().map(bucket_digests).collect())
+        }
         AntiEntropyQuery::Lists(lists) => AntiEntropyResult::Lists(
             lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
         ),
+        // The sender asks this node to begin comparing these partitions with it.
         AntiEntropyQuery::Start(partitions) => {
             let mut to_compare = shared.repair.hint_gaps.lock();
-            let shared_partitions =
-                partitions.into_iter().filter(|of| check_comparable(shared, topology, sender, *of).is_ok());
+            let shared_partitions = partitions.into_iter().filter(|partition| check(*partition).is_ok());
             to_compare.extend(shared_partitions.map(|partition| (sender.slot, partition)));
             AntiEntropyResult::Accepted
         }
@@ -73,26 +75,15 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
     check_comparable(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
     if shared.repair.has_queued_for(sender.slot, partition) {
-        // Entries on their way would look missing, and go out twice.
+        // Entries still queued for the sender would look missing, and be sent twice. `Busy` makes it retry.
         return Err(Refusal::Busy);
     }
-    // Read the copy's number first. If the copy is rebuilt in between, the reply has the old number, and the other
-    // replica retries.
+    // Read the id first. If the copy is rebuilt in between, the reply has the old id, and the sender retries.
     let copy_id = shared.roles.copy(partition);
     Ok(CopyDigest { digest: shared.store.digest(partition), copy_id })
 }
 
-fn buckets(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    sender: Sender,
-    partition: Partition,
-) -> Result<Vec<u64>, Refusal> {
-    check_comparable(shared, topology, sender, partition)?;
-    Ok(shared.store.bucket_digests(now, partition).to_vec())
-}
-
+/// Compares the sender's list with the local entries in its range, and queues those that the sender lacks.
 fn compare_list(
     shared: &Shared,
     topology: &Topology,

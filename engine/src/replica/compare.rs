@@ -1,4 +1,4 @@
-//! The replica's side of a compared get: confirms the versions that another node is about to answer with.
+//! Confirms that this replica holds the same versions as a node that is about to answer a get from its own copies.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;

@@ -29,13 +29,13 @@ use crate::store::{EntryPage, KnownEntries, MissingValue, Store, bucket_of, entr
 const ENTRIES_PER_DIGEST: usize = 16;
 
 /// Entries after which a request or a reply takes no further partition: some milliseconds of the control thread.
-const WALKED_MAX: usize = 32 * 1024;
+const SCANNED_MAX: usize = 32 * 1024;
 
 /// Entries that one reply withholds, in some 110 KB. Further ones are sent, and count towards the size of the page.
 const WITHHELD_MAX: usize = 4096;
 
 /// Bytes that an entry takes in a page beside its key and value.
-const ENTRY_BYTES: usize = 64;
+pub(super) const ENTRY_BYTES: usize = 64;
 
 /// The progress of comparing one partition with one source.
 #[derive(Clone, Copy, Debug)]
@@ -60,11 +60,12 @@ pub(crate) fn build_queries(
     positions: impl Iterator<Item = DeltaPosition>,
 ) -> (Vec<(Partition, DeltaQuery)>, Vec<Vec<Token>>) {
     let (mut queries, mut listed) = (Vec::new(), Vec::new());
-    let (mut budget, mut walked) = (FINGERPRINTS_MAX, 0);
+    let (mut budget, mut scanned) = (FINGERPRINTS_MAX, 0);
     for DeltaPosition { partition, cursor, differing } in positions {
-        if budget < BUCKETS || walked >= WALKED_MAX {
+        if budget < BUCKETS || scanned >= SCANNED_MAX {
             break;
         }
+        // A copy that is empty (digest 0) and has evicted nothing simply requests everything.
         if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
             queries.push((partition, DeltaQuery::All));
             listed.push(Vec::new());
@@ -72,12 +73,14 @@ pub(crate) fn build_queries(
         }
         let buckets = differing.unwrap_or(u64::MAX);
         let mut held = store.versions(now, partition, buckets, Token(cursor), usize::MAX).entries;
-        walked += held.len();
+        scanned += held.len();
         let query = if differing.is_none() && cursor == 0 && !held.is_empty() {
+            // Step 1. A power of two divides the buckets evenly among the digests.
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
             budget -= count;
             DeltaQuery::Buckets(digests(&held, count))
         } else {
+            // Step 2. `until` is the first token that does not fit into this request.
             let until = held.get(budget).map(|(token, _)| token.0);
             held.truncate(budget);
             budget -= held.len();
@@ -92,7 +95,7 @@ pub(crate) fn build_queries(
     (queries, listed)
 }
 
-/// The tokens that `result` proves the source to hold besides those in the page. The query covered `listed`.
+/// Which tokens the source holds but did not send: the withheld ones, and those of `listed` that do not differ.
 pub(crate) fn tokens_found(result: &DeltaResult, listed: &[Token]) -> Vec<Token> {
     match result {
         DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
@@ -126,7 +129,7 @@ pub(crate) fn answer(
             Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
             Err(Denial::Rebuilt) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
             Ok(()) => {
-                // Read before the entries: a later write under this ballot also goes to the requesting replica.
+                // Read the promised leader ballot first: later writes under it also go to the requesting replica.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
                 let (cursor, result) = match query {
                     _ if store.digest(partition) == 0 => {
@@ -136,14 +139,14 @@ pub(crate) fn answer(
                     DeltaQuery::Buckets(theirs) => builder.compare_buckets(store, now, partition, theirs),
                     DeltaQuery::Entries(held) => builder.add_entries(store, now, partition, held),
                 };
-                // Read after the entries, so that the mark covers all that the page lacks.
+                // Read the bound on evicted versions last, so that it includes all evictions during the scan.
                 let eviction_mark = store.eviction_mark(partition);
                 (Ok(PartitionState { promised, digest: 0, dropped, eviction_mark }), cursor, result)
             }
         };
         partitions.push(FetchedPartition { partition, state, cursor });
         results.push(result);
-        if builder.bytes >= FETCH_REPLY_BYTES || builder.walked >= WALKED_MAX {
+        if builder.bytes >= FETCH_REPLY_BYTES || builder.scanned >= SCANNED_MAX {
             break;
         }
     }
@@ -154,47 +157,40 @@ pub(crate) fn answer(
     (FetchReply { partitions, entries, flush, popular, prefixes, delta }, disk_reads)
 }
 
+/// The token at which the next query continues (`None` if the partition is done), and the result to send.
+type StepResult = (Option<u64>, DeltaResult);
+
 #[derive(Default)]
 struct DeltaReplyBuilder {
     page: EntryPage,
     bytes: usize,
-    walked: usize,
+    scanned: usize,
     withheld: usize,
 }
 
 impl DeltaReplyBuilder {
-    /// Step 1. Like step 2, it returns the token at which the next query continues, if one is needed.
-    fn compare_buckets(
-        &mut self,
-        store: &Store,
-        now: UnixMillis,
-        partition: Partition,
-        theirs: &[u64],
-    ) -> (Option<u64>, DeltaResult) {
+    /// Step 1: finds the buckets that differ. If there are any, step 2 follows from token 0.
+    fn compare_buckets(&mut self, store: &Store, now: UnixMillis, partition: Partition, theirs: &[u64]) -> StepResult {
         let held = store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
-        self.walked += held.len();
+        self.scanned += held.len();
         let ours = digests(&held, theirs.len());
         let differs = |bucket: &usize| {
-            let run = bucket * theirs.len() / BUCKETS;
-            ours[run] != theirs[run]
+            let digest_index = bucket * theirs.len() / BUCKETS;
+            ours[digest_index] != theirs[digest_index]
         };
         let buckets = (0..BUCKETS).filter(differs).fold(0, |buckets, bucket| buckets | 1 << bucket);
         ((buckets != 0).then_some(0), DeltaResult::Differing(buckets))
     }
 
     /// Step 2: adds the entries that the requester lacks to the page.
-    fn add_entries(
-        &mut self,
-        store: &Store,
-        now: UnixMillis,
-        partition: Partition,
-        held: &HeldEntries,
-    ) -> (Option<u64>, DeltaResult) {
+    fn add_entries(&mut self, store: &Store, now: UnixMillis, partition: Partition, held: &HeldEntries) -> StepResult {
         let indexes: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
+        // The store asks `omits` about each entry. On the way it collects the bitmap of shared fingerprints, the
+        // withheld entries, and the number of entries scanned.
         let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
         let omits = |token: Token, version: Version| {
-            let (shared, withheld, walked) = &mut *found.borrow_mut();
-            *walked += 1;
+            let (shared, withheld, scanned) = &mut *found.borrow_mut();
+            *scanned += 1;
             if held.equal_buckets >> bucket_of(token) & 1 == 1 {
                 return true;
             }
@@ -210,8 +206,8 @@ impl DeltaReplyBuilder {
         let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
         let EntryPage { entries, next, disk_reads: on_disk, popular } =
             store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
-        let (shared, withheld, walked) = found.into_inner();
-        self.walked += walked;
+        let (shared, withheld, scanned) = found.into_inner();
+        self.scanned += scanned;
         self.withheld += withheld.len();
         self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
         self.bytes += on_disk.iter().map(|hole| hole.read.value_len()).sum::<usize>();

@@ -30,11 +30,10 @@ use self::compare::holds_versions;
 use crate::state::{Shared, Topology};
 use crate::store::{ApplyOutcome, EntryPage, ItemLookup, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store};
 
-/// A reply to a read ends after this many bytes of values, and the peer requests the rest again. One value may exceed
-/// it.
+/// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
 
-/// The result for a value that is on disk alone. It is not absent: an older copy elsewhere would then be the newest.
+/// The result for a value that is only on disk: "try again". `Absent` would let an older copy elsewhere win the read.
 pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -157,8 +156,8 @@ pub(crate) fn read_key(
         ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
             ItemLookup::Found((entry, seen)) => ReadResult::Found(entry, seen),
             ItemLookup::Absent if options.want == ReadMode::Value => ReadResult::Absent,
-            // Read after the key, so that the mark covers its removal. It covers flushes too, because the leader may
-            // not know of one yet and hold an outdated version.
+            // A leader's lookup must know whether the key may have been evicted or flushed here. Read the mark after
+            // the key, so that it includes a removal in between.
             ItemLookup::Absent => match shared.store.absence_mark(now, key) {
                 EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
@@ -208,6 +207,7 @@ pub(crate) fn accept_replicate(
     acknowledge(shared, topology, applied, held)
 }
 
+/// Stores an entry that is sent again: by a leader that restores copies, or by repair after a missed write.
 #[cold]
 fn apply_resent(
     store: &Store,
@@ -218,6 +218,7 @@ fn apply_resent(
 ) -> ApplyOutcome {
     let ReplicateRef { key, fence, .. } = *replicate;
     match resend {
+        // The entry was still the newest at `newest_at`, so evictions up to that stamp are no reason to refuse it.
         Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1))),
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {
@@ -231,7 +232,7 @@ fn apply_resent(
     }
 }
 
-/// Stores a touch from the leader, if this copy has what was touched.
+/// Applies the leader's change of an item's expiry. Refuses with `Busy` unless this copy has the version `from`.
 #[cold]
 fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchRequest) -> Acknowledgement {
     let TouchRequest { epoch, key, from, to, expiry } = request;
@@ -284,14 +285,14 @@ pub(crate) fn answer_fetch(
     let mut reply =
         FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes, delta: None };
     let mut budget = FETCH_REPLY_BYTES;
-    for want in &fetch.ranges {
-        let before = (reply.entries.len(), holes.len());
+    for range in &fetch.ranges {
+        let (first_entry, first_hole) = (reply.entries.len(), holes.len());
         let fetched =
-            fetch_partition(shared, topology, now, fetch.epoch, (want, known), budget, (&mut reply, &mut holes));
+            fetch_partition(shared, topology, now, fetch.epoch, (range, known), budget, (&mut reply, &mut holes));
         reply.partitions.push(fetched);
-        let bytes: usize =
-            reply.entries[before.0..].iter().map(|(key, entry)| key.len() + entry.value_len() + 64).sum();
-        let bytes = bytes + holes[before.1..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
+        let added = reply.entries[first_entry..].iter();
+        let bytes: usize = added.map(|(key, entry)| key.len() + entry.value_len() + delta::ENTRY_BYTES).sum();
+        let bytes = bytes + holes[first_hole..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
         budget = budget.saturating_sub(bytes);
         if budget == 0 {
             break;
@@ -306,11 +307,11 @@ fn fetch_partition(
     topology: &Topology,
     now: UnixMillis,
     epoch: Epoch,
-    (want, known): (&FetchRange, KnownEntries<'_>),
+    (range, known): (&FetchRange, KnownEntries<'_>),
     budget: usize,
     (reply, holes): (&mut FetchReply, &mut Vec<MissingValue>),
 ) -> FetchedPartition {
-    let partition = want.partition;
+    let partition = range.partition;
     let refused = |refusal| FetchedPartition { partition, state: Err(refusal), cursor: None };
     if let Err(refusal) = admit(topology, epoch, partition) {
         return refused(refusal);
@@ -324,17 +325,19 @@ fn fetch_partition(
     }
     // Read the promise before the digest: a later write under this ballot also goes to the replica that fetches.
     let promised = shared.store.promised(partition);
+    // `dropped` is the highest stamp of a tombstone that was dropped early, for lack of memory.
     let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
     let mut cursor = None;
-    if want.cursor != 0 || want.digest != digest {
+    // Equal digests at the start of a partition mean equal copies, so no entries need to be sent.
+    if range.cursor != 0 || range.digest != digest {
         let EntryPage { entries, next, disk_reads: on_disk, popular } =
-            shared.store.page_with_disk_reads(now, partition, want.cursor, budget, known);
+            shared.store.page_with_disk_reads(now, partition, range.cursor, budget, known);
         holes.extend(on_disk.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
         reply.entries.extend(entries);
         reply.popular.extend(popular);
         cursor = next;
     }
-    // Read after the entries, so that the mark covers all that the page lacks.
+    // Read the mark after the entries, so that it includes all evictions during the scan.
     let eviction_mark = shared.store.eviction_mark(partition);
     FetchedPartition { partition, state: Ok(PartitionState { promised, digest, dropped, eviction_mark }), cursor }
 }

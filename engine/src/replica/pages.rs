@@ -31,6 +31,7 @@ struct PendingPage {
 #[derive(Default)]
 pub(crate) struct PendingPages {
     pages: BTreeMap<u64, PendingPage>,
+    /// For each disk read under way: the holes that it fills, with the numbers of their pages.
     holes: BTreeMap<DiskRead, Vec<(u64, MissingValue)>>,
     last_page_number: u64,
     timing_out_since: Option<Mono>,
@@ -83,7 +84,7 @@ impl PendingPages {
 }
 
 impl PendingPage {
-    /// Lost values count as evicted: they raise the eviction marks of the page.
+    /// Sends the page without its unreadable values. These count as evicted, so they raise the page's eviction marks.
     fn answer(mut self) -> Effect {
         self.lost.sort_unstable_by_key(|hole| hole.entry);
         for hole in self.lost.iter().rev() {
