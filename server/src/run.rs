@@ -272,7 +272,7 @@ impl Process {
         })
     }
 
-    /// Serves until the node stops or fails. After a planned stop, returns the deadline for saving the items.
+    /// Serves until the node stops or fails. Returns the deadline for saving the items, or `None` to stop at once.
     async fn until_stopped(
         &self,
         config: &Config,
@@ -293,7 +293,6 @@ impl Process {
         }
     }
 
-    /// Sets the shutdown phase, and wakes all workers.
     fn enter_phase(&self, phase: Phase) {
         self.phase.send_replace(phase);
         self.wakers.borrow().iter().for_each(|waker| waker.notify());

@@ -73,7 +73,6 @@ impl BufferRing {
         FilledBuffer { buffer, start: 0, end: bytes }
     }
 
-    /// Returns the unread bytes of a buffer.
     pub(crate) fn bytes(&self, filled: &FilledBuffer) -> &[u8] {
         // SAFETY: it lies within its buffer, which the kernel has filled up to there and leaves alone until it is given back.
         unsafe {

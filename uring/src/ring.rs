@@ -4,7 +4,8 @@
 //! there are buffers. Before Linux 6.13 the kernel then runs all their receives at once, and the last ones fail with
 //! `ENOBUFS`. If these *starved* receives were resubmitted at once they would be last again, and fail in every
 //! iteration. So they wait in a queue, and each wait retries the oldest ones first. A receive thus normally fails once
-//! at most.
+//! at most. Each socket has at most one receive and one send in flight. The caller, its *owner*, names it by an index.
+//! Indexes are reused, so a request's id also holds a *generation*, which counts the sockets that have had the index.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -44,6 +45,7 @@ pub struct Ring {
     // Dropped before the memory that it uses.
     io: IoUring,
     buffers: BufferRing,
+    /// A descriptor, such as an epoll instance, whose readability is reported as `RingEvent::Others`.
     others: RawFd,
     sockets: Vec<SocketState>,
     writes: WriteArena,
@@ -236,6 +238,7 @@ impl Ring {
     /// Submits all requests, and waits at most `wait` for a completion. Returns about how many completions are ready.
     pub fn wait(&mut self, wait: Duration) -> io::Result<usize> {
         self.buffers.publish();
+        // Do not block while requests are left over: the next call must submit them soon.
         let waits = (!self.has_backlog() || self.submit_backlog()) && !wait.is_zero();
         let timespec = Timespec::from(wait);
         let args = SubmitArgs::new().timespec(&timespec);

@@ -53,7 +53,6 @@ impl WriteArena {
         Some(WriteSlice { block: self.current as u32, start, len: bytes.len() as u32 })
     }
 
-    /// The bytes of a write.
     pub(crate) fn bytes(&self, slice: WriteSlice) -> &[u8] {
         &self.blocks[slice.block as usize].bytes[slice.start as usize..][..slice.len as usize]
     }

@@ -20,7 +20,6 @@ use super::Admin;
 use super::live::NodeQuery;
 use crate::net::http::HttpConnection;
 
-/// How long each node has to respond.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The largest response body. With the longest keys, a real one has a few hundred kilobytes.

@@ -37,8 +37,8 @@ pub(crate) fn ready(is_stopping: bool, drain: DrainState, has_ring: bool) -> Res
     Err(why.to_owned())
 }
 
-/// Checks that a rolling restart may continue with the next node: this one holds all its data, or has tried for long. A
-/// node that has not found a ring never counts as started, because the next one would fare no better.
+/// Checks that a rolling restart may continue with the next node: this one is a full member with all its data
+/// (`is_settled`), or has tried for long. A node without a ring never counts as started: the next would fare no better.
 pub(crate) fn started(now: Mono, is_settled: bool, has_ring: bool, waiting: Option<String>) -> Result<(), String> {
     if is_settled || (has_ring && now.since(Mono(0)) >= STARTUP_MAX) {
         return Ok(());

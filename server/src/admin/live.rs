@@ -113,7 +113,6 @@ struct SlowRequestView {
 #[derive(Serialize)]
 struct LiveView {
     cluster: ClusterView,
-    /// Whether the response includes keys.
     shows_keys: bool,
     /// Whether a plain link to this node's profile would work: a browser presents its certificate there, but no token.
     links_profile: bool,

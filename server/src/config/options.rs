@@ -20,14 +20,11 @@ const MIB: u64 = 1024 * 1024;
 /// The most worker threads (`--threads`).
 pub const THREADS_MAX: u16 = 256;
 
-/// The definition of one option.
 pub(super) struct OptionSpec {
     /// The flag without its dashes, which is also the key in the file. The variable is `MEMRING_` and this name in
     /// capitals.
     pub name: &'static str,
-    /// The one-letter flag.
     pub short: Option<char>,
-    /// The kind of value that the flag takes.
     pub arity: Arity,
     /// The default as the help shows it; empty to show none.
     pub default: &'static str,

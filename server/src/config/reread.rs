@@ -50,15 +50,19 @@ pub(crate) fn reread(started: &Config, path: &str) -> Result<Reread, ConfigError
     compare(started, &ConfigFile::read(path.to_owned())?)
 }
 
+/// Applies the file to a copy of the configuration `started`. Options that need a restart are applied to the copy too,
+/// but only to validate them and to see whether they have changed.
 fn compare(started: &Config, file: &ConfigFile) -> Result<Reread, ConfigError> {
     let sources = &started.sources;
     let mut table = parse_file(file)?;
     let mut config = started.clone();
+    // The default levels are `None`, which no text can set. So clear them, in case the file no longer names them.
     (config.engine.read, config.engine.write) = (None, None);
     take_tables(&mut config, file, &mut table)?;
     let (mut provided, mut ignored) = (ProvidedValues::new(), Vec::new());
     for spec in OPTIONS {
         let name = spec.name;
+        // `old` and `new` are the file's values at the start and now. A flag or variable overrides both.
         let old = sources.file.get(name).and_then(|value| value_in_file(file, name, value).ok());
         let new = table.remove(name).map(|value| value_in_file(file, name, &value)).transpose()?;
         let overriding =

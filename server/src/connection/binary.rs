@@ -1,4 +1,7 @@
 //! Serves the binary protocol by translating its requests into the commands of the text protocol.
+//!
+//! A function that returns a `Stall` says why the connection must wait. A finished request yields
+//! `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after them.
 
 use memring_engine::now::Now;
 use memring_engine::worker::RejectReason;
@@ -21,10 +24,11 @@ impl Connection {
     /// Runs the binary request at the front of the input.
     pub(super) fn advance_binary(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
-        if bytes.len() < self.needed && self.block_wait.is_none() {
+        if bytes.len() < self.bytes_needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
         if self.context().auth.is_some() && is_login(bytes) {
+            // A login changes the client's rights, so all earlier requests must be answered first.
             let is_idle = self.mailbox.replies.borrow().is_idle();
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
@@ -32,7 +36,7 @@ impl Connection {
         let (mut meta_flags, mut is_meta_noop) = (MetaFlagBuffer::new(), false);
         let done = match parse(bytes, &self.thread.handler.limits, &mut meta_flags) {
             BinaryStep::Incomplete { needed } => {
-                self.needed = needed;
+                self.bytes_needed = needed;
                 if needs_large_block(needed, bytes.len()) { self.start_block(now, input) } else { Err(Stall::Input) }
             }
             BinaryStep::Command { consumed, command } => {

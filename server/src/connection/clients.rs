@@ -74,7 +74,7 @@ pub(crate) struct Clients {
     pub(super) input_pool: BufferPool<ReadBuffer>,
     pub(super) output_pool: Rc<BufferPool<BytesMut>>,
     pub(super) traffic: Arc<Traffic>,
-    pub(super) stopwatch: LatencyRecorder,
+    pub(super) latency: LatencyRecorder,
     /// Requests that may become slow.
     pub(super) slow_candidates: SlowRequestTracker,
     pub(super) context: Arc<ServerContext>,
@@ -87,7 +87,7 @@ impl Clients {
     pub(crate) fn new(
         item_bytes_max: usize,
         traffic: Arc<Traffic>,
-        stopwatch: LatencyRecorder,
+        latency: LatencyRecorder,
         context: Arc<ServerContext>,
         worker: u16,
     ) -> Self {
@@ -99,7 +99,7 @@ impl Clients {
             input_pool: BufferPool::new(SPARE_INPUT_BYTES_MAX),
             output_pool: Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)),
             traffic,
-            stopwatch,
+            latency,
             slow_candidates: SlowRequestTracker::new(Arc::clone(&context.slow)),
             limits_generation: Cell::new(context.resources.rates.generation()),
             context,
@@ -158,7 +158,7 @@ impl EffectHandler for Clients {
                 let pending = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
                 if let Some(pending) = pending {
                     self.traffic.count_finished(1);
-                    self.stopwatch.answered(pending.label, outcome, pending.started, now.mono);
+                    self.latency.answered(pending.label, outcome, pending.started, now.mono);
                     if let Some(label) = pending.label {
                         self.slow_candidates
                             .on_response(ticket, pending.started, now, || [label.command(), outcome.name()]);

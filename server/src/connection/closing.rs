@@ -24,7 +24,6 @@ pub(super) struct Closing {
     reason: CloseReason,
     /// The stop request that is sent to the process once the connection is closed.
     stop: Option<StopReason>,
-    /// The deadline for sending the last bytes.
     deadline: Option<Mono>,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! The `advance_*` functions return why the connection cannot continue (a `Stall`), or `None` if it can. A finished
 //! command yields `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after
-//! them.
+//! them. Most clients never need the special cases: a *long get* has so many keys that it runs in batches, a *block* is
+//! a large value that is received into its own buffer, and a *guard* checks a restricted client's rights.
 
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
@@ -64,12 +65,12 @@ impl Connection {
     /// Answers the pipelined commands at the front from the local store, as far as that is possible. Their keys are
     /// then prefetched together.
     fn answer_pipelined(&mut self, now: Now, input: &mut Input) {
-        if input.bytes().len() < self.needed || !self.thread.answers_alone() {
+        if input.bytes().len() < self.bytes_needed || !self.thread.has_fast_path() {
             return;
         }
         if let Some((end, is_meta_noop)) = self.answer_batch(now, input.bytes()) {
             input.consume(end, 0);
-            self.note_command(now, is_meta_noop);
+            self.finish_command(now, is_meta_noop);
         }
     }
 
@@ -99,7 +100,7 @@ impl Connection {
     /// pay for it.
     fn advance_command<const PREFIXED: bool>(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let bytes = input.bytes();
-        if bytes.len() < self.needed && self.block_wait.is_none() {
+        if bytes.len() < self.bytes_needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
         let limits = &self.thread.handler.limits;
@@ -117,7 +118,7 @@ impl Connection {
         }
         let done = match step {
             ParseStep::Incomplete { needed } => {
-                self.needed = needed;
+                self.bytes_needed = needed;
                 match needs_large_block(needed, bytes.len()) {
                     true => self.start_block(now, input),
                     false if self.begins_long_line(input) => return None,
@@ -132,11 +133,11 @@ impl Connection {
             ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
                 if self.is_long(keys) =>
             {
-                match self.start_unsplit(now, command, keys.count()) {
-                    Ok(None) => Ok((consumed, 0)),
+                match self.start_or_batch_size(now, command, keys.count()) {
+                    Ok(None) => Ok((consumed, 0)), // It has started as one request.
                     Ok(Some(batch_keys)) => {
                         self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, batch_keys)));
-                        return self.note_command(now, false);
+                        return self.finish_command(now, false);
                     }
                     Err(stall) => Err(stall),
                 }
@@ -145,7 +146,7 @@ impl Connection {
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
                 let batch_keys = self.thread.handler.get_keys_max;
                 self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, batch_keys)));
-                return self.note_command(now, false);
+                return self.finish_command(now, false);
             }
             ParseStep::Command { consumed, command } => {
                 is_meta_noop = command == Command::MetaNoop;
@@ -180,22 +181,23 @@ impl Connection {
         match done {
             Ok((consumed, swallow)) => {
                 input.consume(consumed, swallow);
-                self.note_command(now, is_meta_noop)
+                self.finish_command(now, is_meta_noop)
             }
             Err(stall) => Some(stall),
         }
     }
 
     /// Records that the command at the front was consumed. Always returns `None`, meaning no stall.
-    pub(super) fn note_command(&mut self, now: Now, is_meta_noop: bool) -> Option<Stall> {
+    pub(super) fn finish_command(&mut self, now: Now, is_meta_noop: bool) -> Option<Stall> {
         self.record_command(now);
         self.pipelined = !is_meta_noop;
-        self.needed = 1;
+        self.bytes_needed = 1;
         None
     }
 
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
         if error == ErrorReply::BadDataChunk {
+            // memcached counts a value of the wrong length as a set, so the worker must hear of it.
             self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});
         }
         if !quiet {

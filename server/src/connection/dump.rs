@@ -41,10 +41,10 @@ impl Dump {
 
     /// Returns the lines of the next page, and whether it is the last one.
     pub(super) fn next_page(&mut self, now: Now, shared: &Shared) -> (Vec<u8>, bool) {
-        let (mut page, ahead) = (Vec::new(), shared.wall_ahead());
+        let (mut page, wall_offset) = (Vec::new(), shared.wall_ahead());
         let (listings, next) = report::dump(shared, now, self.cursor, DUMP_PAGE_ITEMS);
         for listing in listings.iter().filter(|listing| self.classes.has(listing.class())) {
-            self.format.put(listing, ahead, &mut page);
+            self.format.put(listing, wall_offset, &mut page);
         }
         let ended = next.is_none();
         if ended {
@@ -56,13 +56,13 @@ impl Dump {
 }
 
 impl DumpFormat {
-    fn put(self, listing: &ItemMetadata, ahead: WallOffset, page: &mut Vec<u8>) {
+    fn put(self, listing: &ItemMetadata, wall_offset: WallOffset, page: &mut Vec<u8>) {
         match self {
             Self::Metadump => {
                 page.extend_from_slice(b"key=");
                 put_uri_encoded(&listing.key, page);
-                let expiry = listing.expiry.on_wall(ahead).unix_seconds().map_or(-1, i64::from);
-                let accessed = ahead.to_wall_second(listing.accessed_s);
+                let expiry = listing.expiry.on_wall(wall_offset).unix_seconds().map_or(-1, i64::from);
+                let accessed = wall_offset.to_wall_second(listing.accessed_s);
                 let fetched = if listing.fetched { "yes" } else { "no" };
                 writeln!(
                     page,

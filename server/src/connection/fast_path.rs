@@ -28,7 +28,7 @@ impl Connection {
             && self.guard.is_none()
             && matches!(self.mode, Mode::Commands | Mode::Binary)
             && self.mailbox.replies.borrow().is_idle()
-            && self.thread.answers_alone()
+            && self.thread.has_fast_path()
     }
 
     /// Defers the received command to the end of the loop iteration if many clients are ready, so that their keys are
@@ -59,7 +59,7 @@ impl Connection {
         if consumed < bytes.len() {
             return Ok(None);
         }
-        // The prefetch has hashed the key into its token, so the store need not hash it again.
+        // A key's token is the hash by which the store finds it. The prefetch has computed it, so it is reused.
         let token = prefetch.and_then(|index| clients.prefetch.token(index, |keys| self.thread.prefetch(keys)));
         let key = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
         let mut reply = clients.output_pool.take();
@@ -74,12 +74,12 @@ impl Connection {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = parse_fast(bytes) else { return Ok(None) };
         let mut reply = clients.output_pool.take();
-        clients.stopwatch.begin_slice(now.mono);
+        clients.latency.begin_slice(now.mono);
         let answered = self.answer_binary_locally(now, &request, &mut reply);
         if let Some(answered) = answered {
-            clients.stopwatch.answered_locally(&request.command(), answered);
+            clients.latency.answered_locally(&request.command(), answered);
         }
-        clients.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
+        clients.latency.end_slice(|| self.thread.reactor.read_clock().mono);
         if answered.is_none() {
             clients.output_pool.put(reply);
             return Ok(None);
@@ -120,10 +120,10 @@ impl Connection {
     }
 
     fn answer_now(&self, now: Now, command: &Command<'_>, key: Option<KeyRef<'_>>, reply: &mut BytesMut) -> bool {
-        let stopwatch = &self.thread.handler.stopwatch;
-        stopwatch.begin_slice(now.mono);
+        let latency = &self.thread.handler.latency;
+        latency.begin_slice(now.mono);
         let answered = self.answer_locally(now, slice::from_ref(command), key, OUTPUT_BYTES_MAX, reply);
-        stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
+        latency.end_slice(|| self.thread.reactor.read_clock().mono);
         answered == 1
     }
 }

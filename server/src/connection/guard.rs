@@ -2,7 +2,8 @@
 //!
 //! An unrestricted client has no guard and pays for none of this. With a guard, no command takes the fast path, so no
 //! request can bypass the checks. A refused command is handled like a malformed one: its data is discarded, `noreply`
-//! hides the error, and the connection stays open.
+//! hides the error, and the connection stays open. A *quota* is what is left of one rate limit, and a reply's *payers*
+//! are the quotas that its bytes are charged to.
 
 use std::cell::Cell;
 
@@ -68,8 +69,8 @@ impl AccessGuard {
         let role_allows = match needs.access {
             Access::Any | Access::ListNodes | Access::Read => true,
             Access::Write => *role >= Role::ReadWrite,
-            // A user with a prefix may drop all its items, as it may delete each. Only an admin may choose the prefix, because
-            // all clients share the table of pending ones.
+            // A user with a prefix may drop all its items, as it may delete each. Only an admin may choose the prefix,
+            // because all clients share the table of pending ones.
             Access::FlushPrefix if !prefix.is_empty() && needs.first_key().as_deref() == self.flush_scope() => {
                 *role >= Role::ReadWrite
             }

@@ -28,7 +28,6 @@ pub(super) const SPARE_INPUT_BYTES_MAX: usize = 32 * READ_BYTES;
 /// The most bytes of a large data block that are read in one time slice.
 const BLOCK_READ_BYTES: usize = 128 * 1024;
 
-/// The read side of one connection.
 #[derive(Default)]
 pub(super) struct Input {
     received: ReadBuffer,
@@ -126,7 +125,6 @@ impl Input {
         self.block.as_ref().filter(|block| block.complete.is_none()).map(|block| (block.started, block.needed))
     }
 
-    /// Whether the command at the front has a large data block.
     pub(super) fn has_block(&self) -> bool {
         self.block.is_some()
     }

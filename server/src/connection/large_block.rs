@@ -4,8 +4,9 @@
 //! chunks would need a list, locks for readers and a second kind of eviction. The memory is allocated once, when the
 //! command line gives the length, and is touched only as bytes arrive.
 //!
-//! The client is not read while its block waits for the large value budget. A waiting connection holds no budget, and one
-//! that has its permit needs no more to finish, so there is no deadlock.
+//! The client is not read while its block waits for the large value budget. A waiting connection holds no budget, and
+//! one that has its permit needs no more to finish, so there is no deadlock. The *budget* is the memory that the large
+//! values of all clients may take while they arrive, and a *permit* is a reserved part of it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -74,8 +75,8 @@ impl Connection {
     /// Reserves budget and memory for the large data block of the command at the front. Stalls while it waits, and
     /// refuses the command after a long wait; then returns the bytes to consume and to discard.
     pub(super) fn start_block(&mut self, now: Now, input: &mut Input) -> Result<(usize, usize), Stall> {
-        let awaited = if self.is_binary() { awaited_value } else { awaited_block };
-        let Some(block) = awaited(input.bytes()) else { return Err(Stall::Input) };
+        let parse_block_line = if self.is_binary() { awaited_value } else { awaited_block };
+        let Some(block) = parse_block_line(input.bytes()) else { return Err(Stall::Input) };
         if !self.admits_block(now, &block) {
             return Ok((block.consumed, block.swallow));
         }
@@ -103,7 +104,10 @@ impl Connection {
             Reservation::Pending => return Err(Stall::BlockBudget),
             Reservation::TimedOut => {}
         }
-        let (Some(block), mut prefixed) = (awaited(input.bytes()), Vec::new()) else { return Err(Stall::Input) };
+        // There is no memory for the value: let the worker answer with an error, and discard the value as it arrives.
+        let (Some(block), mut prefixed) = (parse_block_line(input.bytes()), Vec::new()) else {
+            return Err(Stall::Input);
+        };
         let Some(key) = self.prefixed_key(block.key, &mut prefixed) else { return Err(Stall::Input) };
         let part = if block.quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
         self.start(
@@ -118,9 +122,9 @@ impl Connection {
     /// Runs the command with the large data block, once the block is complete.
     pub(super) fn advance_block(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let Some((frame, permit)) = input.take_block() else { return Some(Stall::Input) };
-        let (mut words, mut prefixed) = (MetaFlagBuffer::new(), Vec::new());
+        let (mut meta_flags, mut prefixed) = (MetaFlagBuffer::new(), Vec::new());
         let step = match self.is_binary() {
-            true => self.parse_large_request(&frame, &mut words),
+            true => self.parse_large_request(&frame, &mut meta_flags),
             false => parse(&frame, &self.thread.handler.limits),
         };
         match self.prefix_keys(step, &mut prefixed) {
@@ -143,7 +147,7 @@ impl Connection {
         }
         self.record_command(now);
         self.pipelined = true;
-        self.needed = 1;
+        self.bytes_needed = 1;
         None
     }
 }

@@ -89,11 +89,10 @@ impl Login {
 }
 
 impl Connection {
-    /// Handles the text protocol login at the front of the input.
     pub(super) fn advance_login(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
         let done = match parse_login(input.bytes()) {
             LoginStep::Incomplete { needed } => {
-                self.needed = needed;
+                self.bytes_needed = needed;
                 Err(Stall::Input)
             }
             LoginStep::Refused { consumed, error } => Ok((consumed, Response::Failed(error))),
@@ -118,7 +117,7 @@ impl Connection {
         match done {
             Ok((consumed, response)) => {
                 input.consume(consumed, 0);
-                self.needed = 1;
+                self.bytes_needed = 1;
                 self.record_command(now);
                 // Nothing else can be in flight.
                 self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &response);
@@ -173,7 +172,7 @@ impl Connection {
             if bytes.first().is_some_and(|first| *first != BINARY_REQUEST) {
                 self.closing.begin();
             }
-            self.needed = BINARY_HEADER_BYTES;
+            self.bytes_needed = BINARY_HEADER_BYTES;
             return Some(Stall::Input);
         };
         let step = parse_sasl(bytes);
@@ -184,7 +183,7 @@ impl Connection {
         }
         let (consumed, (status, text)) = match step {
             SaslStep::Incomplete { needed } => {
-                self.needed = needed;
+                self.bytes_needed = needed;
                 return Some(Stall::Input);
             }
             SaslStep::List => (BINARY_HEADER_BYTES, (Status::Success, SASL_MECHANISM_LIST.into())),
@@ -199,7 +198,7 @@ impl Connection {
         };
         self.reply_to_sasl(&request, status, &text);
         input.consume(consumed, 0);
-        self.needed = 1;
+        self.bytes_needed = 1;
         self.record_command(now);
         None
     }

@@ -33,6 +33,7 @@ pub(super) struct LongGet {
     name: Bytes,
     /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
+    /// The most keys in one batch, and in all batches of one time slice.
     batch_keys: usize,
     slice_keys: usize,
 }
@@ -130,7 +131,6 @@ pub(super) struct LongLine {
 }
 
 impl LongLine {
-    /// Returns how many bytes of the line have left the input.
     pub(super) fn parsed_bytes(&self) -> usize {
         self.bytes
     }
@@ -182,6 +182,7 @@ impl Connection {
                 self.closing.begin();
                 return Ok(ReplyPart::Last);
             };
+            // The worker accepts a batch above `get_keys_max` only if its values are small. If not, retry with fewer.
             if long_get.batch_keys > clients.get_keys_max {
                 if !self.start_long(now, batch.part(), &command)? {
                     long_get.batch_keys = self.reduced_batch_keys(long_get.batch_keys);
@@ -196,7 +197,12 @@ impl Connection {
     }
 
     /// Tries to start a long get with all its keys. If they are too many, returns the batch size to split it into.
-    pub(super) fn start_unsplit(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<Option<usize>, Stall> {
+    pub(super) fn start_or_batch_size(
+        &self,
+        now: Now,
+        command: &Command<'_>,
+        keys: usize,
+    ) -> Result<Option<usize>, Stall> {
         if keys > SLICE_KEYS_MAX {
             return Ok(Some(SLICE_KEYS_MAX));
         }
@@ -218,7 +224,7 @@ impl Connection {
         self.mode = Mode::LongLine(Box::new(line));
         // The scanned bytes leave the input, so the old scanner would skip the end of the next line.
         self.scanner = LineScanner::default();
-        self.needed = 1;
+        self.bytes_needed = 1;
         true
     }
 
@@ -240,7 +246,7 @@ impl Connection {
                 None if line.pieces.is_empty() => self.reject(now, ErrorReply::BadLineFormat, false),
                 None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces))),
             }
-            return self.note_command(now, false);
+            return self.finish_command(now, false);
         }
         let is_full = bytes.len() == PIECE_BYTES;
         if is_full {

@@ -4,7 +4,8 @@
 //! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
 //! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
 //! and `pipeline` the commands in flight. At a limit the connection stops reading. This layer must not know what
-//! commands do.
+//! commands do. The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
+//! storage command's line. A *long get* has so many keys that it runs in batches.
 //!
 //! ```text
 //! socket ─> input ─> parse ─> footprint: may it start? ─> worker
@@ -88,10 +89,11 @@ struct Connection {
     id: u64,
     /// Counts against the connection limits, and holds the entry in the registry.
     admission: ConnectionPermit,
+    /// The queued replies, and the worker's notices that the node stops or that the rate limits have changed.
     mailbox: Rc<Mailbox>,
     scanner: LineScanner,
     /// How many bytes the command at the front needs at least.
-    needed: usize,
+    bytes_needed: usize,
     long_get: Option<Box<LongGet>>,
     /// Present while the command at the front waits for the large value budget.
     block_wait: Option<BlockWait>,
@@ -150,7 +152,7 @@ enum Stall {
 pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<Session>, admission: ConnectionPermit) {
     let registered = thread.reactor.register(stream, |socket, waker| {
         let socket = match session {
-            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
             None => socket,
         };
         let mut connection = Connection::new(Rc::clone(thread), socket, waker, admission);
@@ -186,7 +188,7 @@ impl Connection {
             id,
             mailbox: clients.register(id, waker),
             scanner: LineScanner::default(),
-            needed: 1,
+            bytes_needed: 1,
             long_get: None,
             block_wait: None,
             closing: Closing::new(),
@@ -219,7 +221,7 @@ impl Connection {
         self.thread.handler.deregister(self.id);
     }
 
-    /// Does everything that is possible without blocking, and returns when to run again.
+    /// Runs one time slice: reads, runs commands, handles notices, and writes. Returns when to run again.
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
         // A `prefetch` means that the last run has read a command and deferred it, so this run does not read again.
         let was_idle = std::mem::replace(&mut self.is_idle, false);
@@ -262,7 +264,7 @@ impl Connection {
     }
 
     fn read(&mut self, input: &mut Input) -> io::Result<()> {
-        match input.read(&mut self.socket, self.needed, &self.thread.handler.input_pool)? {
+        match input.read(&mut self.socket, self.bytes_needed, &self.thread.handler.input_pool)? {
             ReadResult::Bytes(count) => {
                 self.thread.handler.traffic.count_read(count);
                 self.record_data(input);
@@ -281,8 +283,9 @@ impl Connection {
     /// Records the arrival of bytes of a data block, so that a large value on a slow network does not count as
     /// idleness.
     fn record_data(&mut self, input: &Input) {
-        let counts = self.context().idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.needed));
-        if counts || input.has_block() {
+        let is_data_of_command =
+            self.context().idle_timeout.is_some() && (input.swallows() || input.lacks_data(self.bytes_needed));
+        if is_data_of_command || input.has_block() {
             self.timeouts.record_input(self.thread.reactor.now().mono);
         }
     }
@@ -300,6 +303,7 @@ impl Connection {
         {
             return self.closing.finish(now.mono, &mut self.socket, &self.thread.handler.context);
         }
+        // Run again at once if the socket takes more, the time slice ran out, or the write has made room for replies.
         let continues = unsent > 0 && self.socket.is_writable()
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();
@@ -351,9 +355,9 @@ impl Connection {
 
     /// Runs every complete command that may start.
     fn advance(&mut self, now: Now, input: &mut Input) -> Stall {
-        self.thread.handler.stopwatch.begin_slice(now.mono);
+        self.thread.handler.latency.begin_slice(now.mono);
         let stall = self.advance_until_stall(now, input);
-        self.thread.handler.stopwatch.end_slice(|| self.thread.reactor.read_clock().mono);
+        self.thread.handler.latency.end_slice(|| self.thread.reactor.read_clock().mono);
         stall
     }
 
@@ -445,7 +449,7 @@ impl Connection {
             Stall::BlockBudget => ConnectionState::DataBlock,
             Stall::Login => ConnectionState::Read,
             Stall::Input if input.swallows() => ConnectionState::Swallow,
-            Stall::Input if input.lacks_data(self.needed) => ConnectionState::DataBlock,
+            Stall::Input if input.lacks_data(self.bytes_needed) => ConnectionState::DataBlock,
             Stall::Input => ConnectionState::Read,
         }
     }

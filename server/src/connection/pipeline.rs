@@ -66,6 +66,7 @@ pub(crate) struct Pipeline<T, R> {
     in_flight: usize,
     barriers: usize,
     keys_in_flight: usize,
+    /// The keys of the requests in flight.
     touched: BTreeMap<KeyHash, KeyUsers>,
     waiting_bytes: usize,
 }
@@ -129,8 +130,7 @@ impl<T: Copy, R> Pipeline<T, R> {
     }
 
     pub(crate) fn awaits(&self, sequence: u64) -> bool {
-        let first = self.next - self.slots.len() as u64;
-        let index = sequence.checked_sub(first).and_then(|index| usize::try_from(index).ok());
+        let index = sequence.checked_sub(self.next_reply()).and_then(|index| usize::try_from(index).ok());
         index.and_then(|index| self.slots.get(index)).is_some_and(|slot| slot.footprint.is_some())
     }
 
@@ -140,7 +140,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.next += 1;
     }
 
-    /// Starts a request, and returns its number.
     pub(crate) fn start(&mut self, tag: T, footprint: Footprint) -> u64 {
         self.in_flight += 1;
         self.keys_in_flight += footprint.key_count();
@@ -164,8 +163,7 @@ impl<T: Copy, R> Pipeline<T, R> {
 
     /// Stores a reply, and returns its request's tag. Returns `None` if no such request waits.
     pub(crate) fn answer(&mut self, sequence: u64, reply: R, reply_bytes: usize) -> Option<T> {
-        let first = self.next - self.slots.len() as u64;
-        let index = sequence.checked_sub(first).and_then(|index| usize::try_from(index).ok());
+        let index = sequence.checked_sub(self.next_reply()).and_then(|index| usize::try_from(index).ok());
         let slot = index.and_then(|index| self.slots.get_mut(index))?;
         let footprint = slot.footprint.take()?;
         let tag = slot.tag;

@@ -4,7 +4,9 @@
 //! two such buffers. A very large one is *pinned*: since it stays in memory until the client has read it, it needs a
 //! permit from a budget that all connections share.
 //!
-//! A *long get* has so many keys that it runs as several batches, whose replies are joined into one here.
+//! A *long get* has so many keys that it runs as several batches, whose replies are joined into one here. *Unsent*
+//! bytes are encoded and wait for the socket. Responses that are not encoded yet wait in the `pipeline`, which numbers
+//! the requests and releases their responses in that order.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -55,8 +57,8 @@ pub(super) struct Replies {
     /// The amount of pending reply bytes at which no more requests are started.
     output_limit: usize,
     /// A batch of a long get has failed. Its error is the entire reply, and the later batches are dropped.
-    skipping: bool,
-    /// Whether replies may be written directly into the output: no batch is being skipped, and no key prefix is
+    drops_batches: bool,
+    /// Whether replies may be written directly into the output: no batch is being dropped, and no key prefix is
     /// stripped.
     is_direct: bool,
     filter: Option<Box<ReplyFilter>>,
@@ -85,7 +87,7 @@ impl Replies {
             large,
             permits: Vec::new(),
             output_limit: OUTPUT_BYTES_MAX,
-            skipping: false,
+            drops_batches: false,
             is_direct: true,
             filter: None,
             binary: None,
@@ -106,12 +108,12 @@ impl Replies {
     /// keys.
     pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
         self.filter = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
-        self.set_skipping(self.skipping);
+        self.set_drops_batches(self.drops_batches);
     }
 
-    fn set_skipping(&mut self, skipping: bool) {
-        self.skipping = skipping;
-        self.is_direct = !skipping && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
+    fn set_drops_batches(&mut self, drops_batches: bool) {
+        self.drops_batches = drops_batches;
+        self.is_direct = !drops_batches && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
     }
 
     /// Sets the quotas that pay for the replies from the next request on.
@@ -125,7 +127,6 @@ impl Replies {
         self.pipeline.next_sequence()
     }
 
-    /// Whether nothing is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.pipeline.is_idle()
     }
@@ -243,7 +244,7 @@ impl Replies {
     fn encode_ready(&mut self) {
         while let Some((pending, response)) = self.pipeline.take_next() {
             self.encode(pending.part, &response);
-            self.note_encoded();
+            self.update_record_ends();
         }
     }
 
@@ -266,16 +267,17 @@ impl Replies {
         }
     }
 
+    /// Encodes one response as `part` says: not at all, as a whole reply, or as one batch of a long get.
     fn encode_part(&mut self, part: ReplyPart, response: &Response) {
         let request = self.binary.as_mut().and_then(|requests| requests.take());
         if part == ReplyPart::Quiet {
             return;
         }
-        let was_skipping = self.skipping;
+        let is_dropped = self.drops_batches;
         if part == ReplyPart::Last {
-            self.set_skipping(false);
+            self.set_drops_batches(false);
         }
-        if was_skipping {
+        if is_dropped {
             return;
         }
         if pinned_values(response) == 0 {
@@ -288,7 +290,7 @@ impl Replies {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
             } else {
-                self.set_skipping(true);
+                self.set_drops_batches(true);
             }
         }
     }
@@ -382,7 +384,7 @@ impl Replies {
     /// Replies to later requests begin a new TLS record.
     pub(super) fn end_record(&mut self) {
         self.records.get_or_insert_default().end_before(self.pipeline.next_sequence());
-        self.note_encoded();
+        self.update_record_ends();
     }
 
     /// The offsets in the bytes to send at which a new TLS record begins.
@@ -390,13 +392,12 @@ impl Replies {
         self.records.iter().flat_map(|records| records.cuts())
     }
 
-    /// Drops what was sent by TLS.
     pub(super) fn sent_records(&mut self, bytes: usize) {
         self.records.iter_mut().for_each(|records| records.on_sent(bytes));
         self.sent(bytes);
     }
 
-    fn note_encoded(&mut self) {
+    fn update_record_ends(&mut self) {
         if let Some(records) = &mut self.records {
             records.on_encoded(self.pipeline.next_reply(), self.pieces_bytes + self.output.len());
         }
@@ -523,7 +524,7 @@ mod tests {
         for (sequence, (_, response)) in requests.into_iter().enumerate().rev() {
             assert!(replies.answer(sequence as u64, response).is_some());
         }
-        assert!(replies.is_idle() && !replies.skipping);
+        assert!(replies.is_idle() && !replies.drops_batches);
         assert_eq!(replies.output().escape_ascii().to_string(), expected.escape_default().to_string());
     }
 

@@ -1,9 +1,12 @@
 //! Submits a connection's requests to the engine's worker, and queues the replies that it gives immediately.
 //!
-//! Each path also passes its requests to the tracer and the usage sampler. A request that is not sampled only
-//! decrements the sampler's countdown, and everything else about sampling is cold. A request is *observed* if either of
-//! them may want it. A `Ticket`, the connection's id and the request's sequence number, matches the worker's response
-//! to its request.
+//! There are two paths. `answer_locally` lets the worker write the reply straight from this node's store, which works
+//! only if no other node is needed. Otherwise `start_with` starts an operation whose response may come later. A
+//! `Ticket`, the connection's id and the request's sequence number, matches that response to its request. A `ReplyPart`
+//! says whether the request is a whole command or one batch of a long get, and whether its reply is sent.
+//!
+//! On both paths a few requests are *observed*: the tracer follows them, or they are sampled for the usage statistics.
+//! The others only decrement the sampler's countdown (`pass`), so all code for observing is marked cold.
 
 use std::cell::Cell;
 use std::slice;
@@ -35,6 +38,7 @@ pub(super) enum WorkerRequest<'a> {
     Rejected {
         why: RejectReason,
         key: &'a MetaKey<'a>,
+        /// Whether the key's old value is deleted.
         removes: bool,
     },
 }
@@ -110,7 +114,7 @@ impl Connection {
         }
         drop(replies);
         let clients = &self.thread.handler;
-        let timed_command = command.filter(|_| clients.stopwatch.is_on());
+        let timed_command = command.filter(|_| clients.latency.is_on());
         let (started, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
             now,
@@ -131,7 +135,7 @@ impl Connection {
                 // If the worker has answered at once and no reply precedes this one, bypass the pipeline.
                 if early_footprint.is_none() && effects.first().is_some_and(answers_this) {
                     if let Effect::Respond(_, response) = effects.remove(0) {
-                        clients.stopwatch.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
+                        clients.latency.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
                         replies.push_immediate(part, &response);
                     }
                 } else {
@@ -163,11 +167,11 @@ impl Connection {
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
-        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
+        let (thread, latency) = (&self.thread, &self.thread.handler.latency);
         if thread.sampler.observes(commands.len()) {
             return self.answer_observed(now, commands, hashed_key, reply_bytes_max, out);
         }
-        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
+        let on_answered = |command: &Command<'_>, answered| latency.answered_locally(command, answered);
         let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
@@ -184,13 +188,14 @@ impl Connection {
         reply_bytes_max: usize,
         out: &mut BytesMut,
     ) -> usize {
-        let (thread, stopwatch) = (&self.thread, &self.thread.handler.stopwatch);
+        let (thread, latency) = (&self.thread, &self.thread.handler.latency);
         let commands = &commands[..commands.len().min(thread.sampler.gap_left().max(1))];
         if thread.tracer.as_ref().is_some_and(|tracer| tracer.picks_one_of(commands)) {
+            // Answer nothing here: the caller then starts an operation, and only operations can be traced.
             return 0;
         }
         let start = out.len();
-        let on_answered = |command: &Command<'_>, answered| stopwatch.answered_locally(command, answered);
+        let on_answered = |command: &Command<'_>, answered| latency.answered_locally(command, answered);
         let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
@@ -228,6 +233,7 @@ impl Connection {
         Some(answered)
     }
 
+    /// Counts a locally answered command. If it is sampled, `count_hits` adds the hits in its reply to the sample.
     fn count_answered(&self, now: Now, command: &Command<'_>, count_hits: impl FnOnce(&mut UsageSample)) {
         if let Some(tracer) = &self.thread.tracer {
             tracer.skip(1);

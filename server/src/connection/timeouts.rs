@@ -2,7 +2,8 @@
 //!
 //! A partial request is a line, or a value of up to 64 KiB; larger values have their own budget. A client on a slow
 //! network has minutes for it. Only while the partial requests of all clients take too much memory, a client that holds
-//! much of it has one second.
+//! much of it has one second. Before each wait the connection *arms* only its earliest timeout. When that expires,
+//! `must_close` decides whether the client is closed or keeps waiting.
 
 use std::io;
 use std::time::Duration;

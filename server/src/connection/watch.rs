@@ -19,7 +19,6 @@ const IGNORED_BYTES: usize = 4 * 1024;
 /// The most writes in one time slice.
 const SLICE_WRITES_MAX: usize = 16;
 
-/// The state of a connection that watches.
 pub(super) struct WatchStream {
     subscription: WatchHandle,
     /// Lines that the socket has not accepted yet.

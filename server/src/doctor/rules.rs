@@ -123,6 +123,7 @@ fn split(node: &str, ring: &OtherRing) -> DoctorFinding {
 fn clock(report: &NodeReport) -> Option<DoctorFinding> {
     let (node, time) = (&report.status.node, report.stat("time"));
     let offset_ms = report.stats.get("clock_offset_ms").and_then(|value| value.parse::<i64>().ok()).unwrap_or(0);
+    // `time` is cluster time. Without its offset it is the node's own wall clock, which is compared with the caller's.
     let difference = report.received_at_s.abs_diff(time.saturating_add_signed(-(offset_ms / 1000)));
     (time > 0 && difference > CLOCK_SKEW_MAX_S).then(|| {
         finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)

@@ -39,7 +39,6 @@ pub(crate) struct BoundedMap<K, V> {
 }
 
 impl<K: Ord, V: Forgettable> BoundedMap<K, V> {
-    /// Creates an empty map. `overflow` is the value for keys that do not fit.
     pub(crate) fn new(overflow: V) -> Self {
         Self { entries: BTreeMap::new(), overflow: Arc::new(overflow), swept: None }
     }

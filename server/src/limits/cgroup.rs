@@ -74,6 +74,7 @@ fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
     }
     let hints = hints.min(limit / HINTS_PART);
     let available = limit.saturating_sub(hints).saturating_sub(BASE_BYTES);
+    // Solve `memory + memory / RESIDENT_PART = available`, and round down to whole MiB.
     let fits = available / (RESIDENT_PART + 1) * RESIDENT_PART / MIB * MIB;
     Some((memory.min(fits.max(MIB)), hints))
 }

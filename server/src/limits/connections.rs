@@ -37,7 +37,6 @@ pub(crate) struct Connections {
     pub(crate) slow_senders: SharedCounter,
     /// Closed because they did not read their replies.
     pub(crate) slow_readers: SharedCounter,
-    /// Logins tried.
     pub(crate) logins: SharedCounter,
     pub(crate) failed_logins: SharedCounter,
     /// Logins that were delayed because others from their address had failed.
@@ -126,7 +125,6 @@ impl Connections {
         self.pauses.value()
     }
 
-    /// Returns the total time of the pauses, in microseconds.
     pub(crate) fn paused_us(&self) -> u64 {
         self.paused_us.value()
     }
@@ -193,7 +191,6 @@ impl Traffic {
         self.started.increment();
     }
 
-    /// Counts requests that are no longer in flight.
     pub(crate) fn count_finished(&self, requests: usize) {
         self.finished.add(requests as u64);
     }

@@ -27,7 +27,6 @@ const MEMORY_SHARE: usize = 8;
 /// The granularity of the receive budget.
 const UNIT_BYTES: usize = 4096;
 
-/// The process's memory budget for large values that are received from or sent to clients.
 #[derive(Debug)]
 pub(crate) struct LargeValueBudget {
     bytes_max: usize,
@@ -46,6 +45,7 @@ pub(crate) struct LargeValueBudget {
 #[derive(Debug, Default)]
 struct Pinned {
     bytes: usize,
+    /// For the address of each value, how many clients are receiving it.
     readers: BTreeMap<usize, usize>,
 }
 

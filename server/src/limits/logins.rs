@@ -18,8 +18,8 @@ const FREE_FAILURES: u64 = 10;
 /// How long it takes until all of those are forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(100);
 
-/// How long a login from an address with more failures waits, whether it is right or not. Many clients give up after half
-/// a second.
+/// How long a login from an address with more failures waits, whether it is right or not. Many clients give up after
+/// half a second.
 pub(crate) const LOGIN_WAIT: Duration = Duration::from_millis(250);
 
 /// Failed logins by address; those by Unix sockets have none, and count together.

@@ -16,7 +16,6 @@ use crate::net::listener::Endpoint;
 /// The most entries that one `stats conns` lists, those of the oldest connections: about 6 MB of reply.
 const LISTED_MAX: usize = 32 * 1024;
 
-/// The entries of all listeners and admitted connections.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     entries: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
@@ -67,7 +66,6 @@ const STATES: [(ConnectionState, &str); 8] = [
 ];
 
 impl Registry {
-    /// Adds a client, with its remote and local endpoints.
     pub(crate) fn add_client(&self, from: Endpoint, to: Endpoint, now: Mono) -> Arc<ConnectionEntry> {
         self.add(from, Some(to), ConnectionState::Read, now)
     }

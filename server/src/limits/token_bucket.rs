@@ -19,7 +19,6 @@ pub(crate) struct Rate {
     period_ns: u64,
 }
 
-/// A lock-free token bucket.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     rate: Rate,

@@ -59,7 +59,6 @@ pub(crate) enum ClientListener {
     Unix(SocketFile, UnixListener),
 }
 
-/// A newly accepted client, with both endpoints.
 pub(crate) struct AcceptedClient {
     pub(crate) stream: RawStream,
     pub(crate) from: Endpoint,

@@ -27,7 +27,6 @@ const RESPONSE_BYTES_MAX: usize = 2 * PREAMBLE_BYTES_MAX;
 
 #[derive(Debug)]
 pub(crate) enum ProbeResult {
-    /// The connect failed.
     Unreachable(io::Error),
     /// A node of this cluster, with its generation.
     Node(NodeName, u64),

@@ -1,4 +1,7 @@
 //! Binds the sockets on which a node listens.
+//!
+//! Binding and listening are separate steps. `bind` claims all ports at the start, so that a conflict shows at once.
+//! `open` lets clients and peers connect only later, when the saved items are restored.
 
 mod overlap;
 
@@ -215,7 +218,7 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
     let (mut sockets, mut index) = (Vec::new(), 0);
     for (entry, found) in &resolved {
         let (bound_before, flag) = (sockets.len(), format!("listen {entry}"));
-        let mut missing = None;
+        let mut first_unavailable = None;
         for &address in found {
             let needs_socket = overlap::needs_socket(&all, index)?;
             index += 1;
@@ -234,12 +237,13 @@ async fn bind_for_clients(config: &Config, binder: &mut Binder) -> Result<Vec<Cl
                 }
                 // A name may have addresses of a family that this host lacks, as localhost often has.
                 Err(error) if found.len() > 1 && is_unavailable(&error) => {
-                    missing.get_or_insert((address, error));
+                    first_unavailable.get_or_insert((address, error));
                 }
                 Err(error) => return Err(cannot_listen(address, &flag, &error)),
             }
         }
-        if let Some((address, error)) = missing.filter(|_| sockets.len() == bound_before) {
+        // An unavailable address is an error only if no other address of the same entry could be bound.
+        if let Some((address, error)) = first_unavailable.filter(|_| sockets.len() == bound_before) {
             return Err(cannot_listen(address, &flag, &error));
         }
     }

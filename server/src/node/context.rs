@@ -19,8 +19,8 @@ use crate::telemetry::spans::{Exemplars, SpanCounts};
 use crate::telemetry::usage::UsageWindow;
 use crate::telemetry::watch::Watchers;
 
-/// The state that the workers and the control thread share.
 pub(crate) struct ServerContext {
+    /// The limits and counters of connections and links.
     pub(crate) resources: Resources,
     /// The accounts that may log in. With `None` every client has full rights.
     pub(crate) auth: Option<Auth>,
@@ -31,14 +31,22 @@ pub(crate) struct ServerContext {
     pub(crate) idle_timeout: Option<Duration>,
     /// Requests the process to stop. The first request is enough.
     pub(crate) stops: mpsc::Sender<StopReason>,
+    /// The engine's state: the store, the ring and the settings.
     pub(crate) shared: Arc<Shared>,
+    /// The clients that have sent `watch`.
     pub(crate) watchers: Arc<Watchers>,
     pub(crate) security: Arc<Security>,
+    /// Latency, hits and memory of the last half hour, for the dashboard.
     pub(crate) history: History,
+    /// How much the counters of refusals and disk errors have grown lately, for `memring doctor`.
     pub(crate) recent: RecentCounts,
+    /// The latest slow requests.
     pub(crate) slow: Arc<SlowRequests>,
+    /// The busiest clients, users and key prefixes.
     pub(crate) usage: Arc<UsageWindow>,
+    /// One traced request for each latency bucket.
     pub(crate) exemplars: Arc<Exemplars>,
+    /// How many trace spans were sent and dropped.
     pub(crate) spans: Arc<SpanCounts>,
     /// Files for values, if there are any.
     pub(crate) disks: Option<ValueDisks>,

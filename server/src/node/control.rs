@@ -1,5 +1,8 @@
 //! The tasks of the control thread, which pass gossip packets, clock readings, disk reads and admin calls to the
 //! engine's control.
+//!
+//! The *control* is the engine's state machine for membership, recovery and repair. It does no I/O, and returns
+//! *effects* for this module to perform. A *hint* is a note that another replica has missed a write.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -71,6 +74,7 @@ impl EffectHandler for ControlEffects {
             }
             Effect::ReadDisk(read) => {
                 if let Some(disks) = &self.context.disks {
+                    // Workers are numbered from 0, so their count is the control thread's number.
                     disks.read(self.context.shared.settings().workers.into(), read);
                 }
             }

@@ -118,6 +118,7 @@ impl Joiner {
             if self.shared.waiting().is_some() {
                 self.diagnose(&targets).await;
             }
+            // Look the names up again after the short interval while searching, and otherwise after the long one.
             let mut waited = LOOKUP_INTERVAL_ALONE;
             tokio::time::sleep(LOOKUP_INTERVAL_ALONE - ANSWER_TIME).await;
             while waited < LOOKUP_INTERVAL_JOINED && !self.is_searching() {
@@ -191,6 +192,7 @@ impl Joiner {
         }
     }
 
+    /// Probes the addresses of a target. One healthy node makes it healthy; otherwise the first problem is returned.
     async fn diagnose_target(&self, resolved: &ResolvedTarget) -> Diagnosis {
         let target = &resolved.target;
         let addresses = match &resolved.addresses {

@@ -1,6 +1,7 @@
 //! Applies a changed configuration file to the running node, and logs each change that it applied or could not apply.
 //!
-//! A file that is not valid changes nothing.
+//! A file that is not valid changes nothing. A *level* is how many copies a read or write waits for. A *namespace* is a
+//! key prefix with its own levels and its own *share*, a lower and upper bound of memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ const SHRINK_PAUSE: Duration = Duration::from_millis(1);
 pub(crate) struct Reloader {
     started: Config,
     context: Arc<ServerContext>,
-    /// The last memory limit of the configuration that was applied. While it stays the same, a reload leaves the limit of a
-    /// `cache_memlimit` command alone.
+    /// The last memory limit of the configuration that was applied. While it stays the same, a reload leaves the limit
+    /// of a `cache_memlimit` command alone.
     memory_limit_bytes: usize,
     /// The namespaces (key prefixes) that the node started with, and their current shares of the memory.
     shares: Vec<Namespace>,
@@ -71,7 +72,8 @@ impl Reloader {
         }
         let size = |bytes: usize| MemoryPortion::Bytes(bytes as u64).to_string();
         let change = |from, to| [SettingChange { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
-        // The control group caps an increase, but never forces the limit below its current value.
+        // The cgroup (the container's memory limit) caps an increase, but never forces the limit below its current
+        // value.
         let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
         let refusal = if is_default && requested < current {
             // A file that an editor has only half written must not empty the cache.

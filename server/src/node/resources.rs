@@ -18,7 +18,6 @@ use crate::security::Security;
 /// How often the statistics are published to the engine in the background.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The process-wide limits and counters of connections and links.
 pub(crate) struct Resources {
     pub(crate) clock: Clock,
     pub(crate) connections: Arc<Connections>,
@@ -41,7 +40,6 @@ impl Resources {
         shared.set_process_stats(self.gather(shared.wall_ahead()));
     }
 
-    /// Publishes the statistics every second, for ever.
     pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
         loop {
             self.publish_stats(shared);

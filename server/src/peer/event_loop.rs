@@ -134,7 +134,6 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         tracer.follow(effects, &*self.machine.borrow(), send_context);
     }
 
-    /// Performs effects in their order.
     fn perform(self: &Rc<Self>, now: Now, effects: &mut Vec<Effect>) {
         for effect in effects.drain(..) {
             match effect {
@@ -228,7 +227,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 }
 
 impl<S: EffectHandler> EventLoop<Worker, S> {
-    /// [`Worker::answer_batch`]: has no effects and sets no timers.
+    /// Answers leading commands from the local store and returns how many. `known` is a key that is already hashed.
     #[inline(always)]
     pub(crate) fn answer_batch<'c>(
         &self,
@@ -242,12 +241,12 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.machine.borrow_mut().answer_batch(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
-    /// [`Worker::answer_binary`]: has no effects and sets no timers.
+    /// Answers a binary request from the local store, if possible. Like `answer_batch`, it has no effects.
     pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.machine.borrow_mut().answer_binary(now, request, out)
     }
 
-    /// [`Worker::prefetch`].
+    /// Loads these keys' parts of the store into the CPU cache.
     pub(crate) fn prefetch(&self, keys: &[KeyRef<'_>]) {
         self.machine.borrow().prefetch(keys);
     }
@@ -263,8 +262,8 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
     }
 
-    /// [`Worker::has_fast_path`].
-    pub(crate) fn answers_alone(&self) -> bool {
+    /// Whether the worker can currently answer any command from its own store, without other nodes.
+    pub(crate) fn has_fast_path(&self) -> bool {
         self.machine.borrow_mut().has_fast_path()
     }
 }

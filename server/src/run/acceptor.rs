@@ -32,7 +32,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The reply to a connection over the limit, as memcached sends it.
 const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
 
-/// Distributes sockets to the workers round robin.
 pub(crate) struct Dispatcher {
     workers: Vec<WorkerHandle>,
     next: Cell<usize>,
@@ -61,7 +60,6 @@ impl Dispatcher {
     }
 }
 
-/// Accepts the clients of one listener.
 pub(crate) struct ClientAcceptor {
     pub(crate) dispatcher: Rc<Dispatcher>,
     pub(crate) connections: Arc<Connections>,

@@ -41,7 +41,6 @@ pub(crate) enum Handoff {
     Peer(std::net::TcpStream, link::Caller, BytesMut, OwnedSemaphorePermit),
 }
 
-/// The phase of the process's shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
     Serving,
@@ -51,7 +50,6 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// What a worker thread is started with.
 pub(crate) struct WorkerThread {
     pub(crate) number: u16,
     pub(crate) shared: Arc<Shared>,
@@ -69,10 +67,9 @@ pub(crate) struct WorkerThread {
 impl WorkerThread {
     /// Runs on the calling thread until the phase is [`Phase::Ended`].
     pub(crate) fn run(mut self, parts: LoopParts) -> io::Result<()> {
-        let stopwatch = LatencyRecorder::new(self.latencies.take());
+        let latency = LatencyRecorder::new(self.latencies.take());
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
-        let clients =
-            Clients::new(self.shared.settings().store.item_bytes_max, traffic, stopwatch, context, self.number);
+        let clients = Clients::new(self.shared.settings().store.item_bytes_max, traffic, latency, context, self.number);
         let mut worker = Worker::new(Arc::clone(&self.shared), self.number);
         worker.set_status_formatter(Arc::clone(&self.status_text));
         let thread = EventLoop::new(worker, clients, parts);

@@ -1,7 +1,9 @@
 //! The only module that reads clocks.
 //!
 //! Time is the wall clock at the start plus the monotonic clock since then, so setting the wall clock moves no timeout
-//! or expiry. The engine decides what cluster time is, and also gets the wall clock's current reading.
+//! or expiry. The engine decides what cluster time is, and also gets the wall clock's current reading. *Cluster time*
+//! is the time on which all nodes agree: the monotonic clock plus a *base*. It never runs backwards, so a node that is
+//! ahead is *slowed* to half speed until the others have caught up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -47,7 +49,6 @@ impl Clock {
         }
     }
 
-    /// Reads both clocks.
     #[inline]
     pub(crate) fn now(&self) -> Now {
         self.at(self.mono())

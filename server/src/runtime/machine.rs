@@ -1,4 +1,7 @@
 //! The interface through which an event loop drives the engine's worker or control.
+//!
+//! The engine does no I/O. Each `on_*` method passes it one input, and it appends what is to be done, its *effects*, to
+//! `fx`. A *link* is a connection to another node, a *peer*.
 
 use std::net::SocketAddr;
 
@@ -13,7 +16,8 @@ use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 pub(crate) trait Machine: 'static {
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>);
     fn on_peer_reply(&mut self, now: Now, from: SocketAddr, id: RequestId, reply: Reply, fx: &mut Vec<Effect>);
-    fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>);
+    /// Reports that part of a long request was sent or part of its reply has arrived, which extends its timeout.
+    fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>);
 
     /// Handles a replicate request that borrows from the link's buffer. The default copies it into an ordinary request.
     fn on_peer_replicate(
@@ -55,12 +59,12 @@ pub(crate) trait Machine: 'static {
     fn on_timer(&mut self, now: Now, fx: &mut Vec<Effect>);
     fn next_deadline(&self) -> Option<Mono>;
 
-    /// [`Worker::causes`], for a machine that serves requests.
+    /// Returns the requests that wait for the reply to the peer request `id`. The tracer uses it to link spans.
     fn causes(&self, _id: RequestId) -> Causes {
         Causes::new()
     }
 
-    /// [`Worker::awaits`].
+    /// Whether the peer request `id` still waits for its reply.
     fn awaits(&self, _id: RequestId) -> bool {
         false
     }
@@ -75,7 +79,7 @@ impl Machine for Worker {
         Self::on_peer_reply(self, now, from, id, reply, fx);
     }
 
-    fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
+    fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
         Self::on_peer_progress(self, now, from, id, fx);
     }
 
@@ -141,7 +145,7 @@ impl Machine for Control {
         Self::on_peer_reply(self, now, from, id, reply, fx);
     }
 
-    fn on_peer_moved(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
+    fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, fx: &mut Vec<Effect>) {
         Self::on_peer_progress(self, now, from, id, fx);
     }
 

@@ -4,7 +4,6 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Processor time used so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CpuTime {
     pub(crate) user_us: u64,
@@ -24,7 +23,6 @@ pub(crate) fn resident_bytes() -> u64 {
     std::fs::read_to_string("/proc/self/status").ok().and_then(|status| parse_kilobytes(&status, "VmRSS:")).unwrap_or(0)
 }
 
-/// Bytes of memory that the machine has.
 pub(crate) fn machine_memory_bytes() -> Option<u64> {
     std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| parse_kilobytes(&text, "MemTotal:"))
 }

@@ -9,7 +9,6 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::runtime::threads;
 
-/// What has requested the process to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum StopReason {
     Terminate,
@@ -77,7 +76,6 @@ impl Signals {
         })
     }
 
-    /// The next reason to stop.
     pub(crate) async fn next(&mut self) -> StopReason {
         tokio::select! {
             _ = self.terminate.recv() => StopReason::Terminate,

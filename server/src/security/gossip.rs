@@ -1,4 +1,7 @@
 //! The gossip socket, which seals and opens packets if the cluster has gossip keys, and passes them through otherwise.
+//!
+//! *Gossip* is the UDP traffic by which nodes learn who is alive. To *seal* a packet is to encrypt and authenticate it,
+//! and to *open* it is the reverse. While a cluster moves to or from TLS, *plain* peers also get each packet unsealed.
 
 use std::cell::RefCell;
 use std::io;
@@ -11,7 +14,6 @@ use super::Security;
 use crate::net::gossip_socket::GossipSocket;
 use crate::runtime::clock::Clock;
 
-/// A gossip socket that encrypts and authenticates packets.
 pub(crate) struct SecureGossipSocket {
     socket: GossipSocket,
     security: Arc<Security>,
@@ -62,7 +64,7 @@ impl SecureGossipSocket {
                     return Ok((opened.len(), from));
                 }
                 Some(Ok(OpenedPacket::Gossip(None))) => {}
-                // Gossip expects losses.
+                // A challenge or its response, which goes back to the sender. A failed send is just a lost packet.
                 Some(Ok(OpenedPacket::Reply(reply))) => drop(self.socket.try_send_to(&reply, from)),
                 Some(Err(refusal)) => self.refuse(from, refusal),
             }

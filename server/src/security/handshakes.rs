@@ -20,10 +20,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::Security;
 use crate::runtime::threads;
 
-/// The maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 1024;
 
-/// How long a handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of handshakes that are queued for the thread.
@@ -35,7 +33,6 @@ const NICE: i32 = 5;
 /// A connection that has completed its handshake, in a form that can move between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
-/// Performs the TLS handshakes of incoming connections.
 pub(crate) struct TlsAcceptor {
     pub(crate) security: Arc<Security>,
     /// `None` if no port uses TLS.

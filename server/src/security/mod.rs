@@ -51,7 +51,6 @@ pub(crate) struct Security {
     warned: Mutex<BTreeMap<String, Mono>>,
     /// Completed handshakes with clients and peers.
     pub(crate) handshakes: SharedCounter,
-    /// Failed handshakes.
     pub(crate) failed_handshakes: SharedCounter,
     /// Client connections that failed with a TLS error after their handshake.
     pub(crate) protocol_errors: SharedCounter,
@@ -140,21 +139,21 @@ impl Security {
                 |path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.len()));
             self.options.files().map(|(_, path)| state(path)).collect()
         };
-        let (mut read, mut seen, mut failure) = (file_states(), file_states(), None);
-        while !read.is_empty() {
+        let (mut loaded, mut last_poll, mut failure) = (file_states(), file_states(), None);
+        while !loaded.is_empty() {
             tokio::time::sleep(POLL_INTERVAL).await;
             let now = file_states();
-            if now == seen && now != read {
+            if now == last_poll && now != loaded {
                 // Refused files are tried again: a certificate may be valid in a moment, or a file may become readable.
                 match self.replace_current() {
-                    Ok(()) => read.clone_from(&now),
+                    Ok(()) => loaded.clone_from(&now),
                     Err(why) if failure.as_ref() == Some(&why) => {}
                     Err(why) => warn_of_reload(failure.insert(why)),
                 }
             } else {
                 failure = None;
             }
-            seen = now;
+            last_poll = now;
         }
     }
 
@@ -231,13 +230,11 @@ impl Security {
         lines
     }
 
-    /// Returns the seconds since the current credentials were loaded.
     pub(crate) fn seconds_since_read(&self) -> u64 {
         let read = self.current().loaded_at;
         self.clock.mono().since(read).as_secs()
     }
 
-    /// Returns the earliest expiry of the certificates, in Unix seconds.
     pub(crate) fn certificate_expiry(&self) -> Option<u64> {
         self.current().certificate_expiry
     }

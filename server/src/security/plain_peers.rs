@@ -21,7 +21,6 @@ impl PlainPeers {
         !self.0.lock().get(&peer).copied().unwrap_or_default()
     }
 
-    /// Records whether a packet from `peer` was sealed.
     pub(crate) fn record(&self, peer: SocketAddr, is_sealed: bool) {
         let mut peers = self.0.lock();
         if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {

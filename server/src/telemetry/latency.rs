@@ -3,7 +3,8 @@
 //! The engine has no clock, so the server measures. A *time slice* is one run of a connection by its thread. A
 //! command's latency runs from the slice in which its bytes were read, or in which it could start, to the one in which
 //! its reply is ready. All commands that are answered in one slice share one more reading of the clock. Each worker has
-//! its own histograms, which need no locked instructions, and the reader sums them.
+//! its own histograms, which need no locked instructions, and the reader sums them. A *level* is how many copies a
+//! request waits for. A *series* is the histogram of one command, level and outcome.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -288,7 +289,7 @@ impl LatencyRecorder {
         if self.is_on()
             && let Some(label) = CommandLabel::of(command, answered.level)
         {
-            self.note(label.series(answered.status.into()));
+            self.count_in_slice(label.series(answered.status.into()));
         }
     }
 
@@ -297,24 +298,24 @@ impl LatencyRecorder {
         let (Some(latencies), Some(label)) = (&self.latencies, label) else { return };
         let series = label.series(outcome);
         if self.slice_start.get() == started {
-            self.note(series);
+            self.count_in_slice(series);
         } else {
             latencies.add(series, now.0.saturating_sub(started.0), 1);
         }
     }
 
     #[inline]
-    fn note(&self, series: Series) {
+    fn count_in_slice(&self, series: Series) {
         let (last, count) = self.last.get();
         if last == series || count == 0 {
             self.last.set((series, count + 1));
         } else {
-            self.note_earlier(last, count);
+            self.add_to_earlier(last, count);
             self.last.set((series, 1));
         }
     }
 
-    fn note_earlier(&self, series: Series, count: u32) {
+    fn add_to_earlier(&self, series: Series, count: u32) {
         self.has_earlier.set(true);
         let mut earlier = self.earlier.borrow_mut();
         match earlier.iter_mut().rev().find(|(known, _)| *known == series) {

@@ -19,7 +19,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use crate::config::{Config, LogFormat};
 
-/// How many lines one callsite may log in a window.
 const LINES_PER_WINDOW: u64 = 20;
 
 /// The target of lines that are never suppressed, because an operator has requested them and their number is bounded.

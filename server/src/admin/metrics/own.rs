@@ -3,7 +3,9 @@
 //! Those that are also in `stats` are defined in the engine's [`OWN_STATS`], and all others in the tables here. A metric
 //! is a counter if its name ends in `_total`. The test below keeps docs/metrics.md in line with both definitions.
 //!
-//! The only open-ended label values are the names of ring members, rate limits and configured namespaces.
+//! The only open-ended label values are the names of ring members, rate limits and configured namespaces. A *hint* is a
+//! note that a replica has missed a write. The engine reports hints as `(memory, disk)`, partitions as
+//! `(synced, recovering)`, and its repair queue as `(entries, bytes, byte limit)`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -354,8 +356,8 @@ mod tests {
         all
     }
 
-    /// Returns a metric's row. It keeps what the `old` cells add to the definition: the values of open-ended labels, and
-    /// sentences after the help text.
+    /// Returns a metric's row. It keeps what the `old` cells add to the definition: the values of open-ended labels,
+    /// and sentences after the help text.
     fn row(name: &str, (labels, help, condition): (String, &str, &str), old: [&str; 2]) -> String {
         let old_labels: Vec<_> = old[0].split('`').skip(1).step_by(2).map(|label| format!("`{label}`")).collect();
         let labels = if old_labels.join(", ") == labels { old[0] } else { &labels };

@@ -98,13 +98,11 @@ pub(crate) struct Reactor {
     events: RefCell<Events>,
     /// Whether several sockets are ready in this iteration.
     is_busy: Cell<bool>,
-    /// The tasks that have returned [`Schedule::Defer`].
     deferred: RefCell<Vec<usize>>,
     tasks: RefCell<Tasks>,
     run_queue: Rc<RunQueue>,
     remote: Arc<ThreadWaker>,
-    /// Buffers for TLS sockets.
-    scratch: Rc<TlsBuffers>,
+    tls_buffers: Rc<TlsBuffers>,
 }
 
 impl Reactor {
@@ -121,7 +119,7 @@ impl Reactor {
             tasks: RefCell::default(),
             run_queue: Rc::default(),
             remote,
-            scratch: Rc::new(TlsBuffers::new()),
+            tls_buffers: Rc::new(TlsBuffers::new()),
         }
     }
 
@@ -238,6 +236,7 @@ impl Reactor {
                 Some(RingEvent::Writable(index)) => self.run(index, Readiness::WRITE),
                 Some(RingEvent::Readable(index)) => {
                     self.run(index, Readiness::READ);
+                    // Copy out what the task has left unread, so that its shared buffer is free again.
                     uring.borrow_mut().hold(index);
                 }
             }
@@ -271,9 +270,8 @@ impl Reactor {
         &self.remote
     }
 
-    /// Returns the buffers that [`Socket::with_tls`] needs.
-    pub(crate) fn scratch(&self) -> &Rc<TlsBuffers> {
-        &self.scratch
+    pub(crate) fn tls_buffers(&self) -> &Rc<TlsBuffers> {
+        &self.tls_buffers
     }
 
     /// Returns the run queue, which also wakes the tokio task that drives the reactor on the control thread.

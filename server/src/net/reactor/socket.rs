@@ -1,6 +1,9 @@
 //! A non-blocking socket that tracks its own readiness.
 //!
-//! Events are edge-triggered, so a socket counts as ready until a call has shown that it is not.
+//! Events are edge-triggered, so a socket counts as ready until a call has shown that it is not. Reads and writes go
+//! through up to two optional layers. With TLS, `run_tls` takes the TLS layer out of the socket and lends it the
+//! socket, so the same methods then carry ciphertext. With io_uring (`registration`), small reads and writes use the
+//! ring's buffers, and large ones go directly to the stream.
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -224,6 +227,7 @@ impl Socket {
             return self.run_tls(|tls, socket| tls.read_append(socket, buffer, max));
         }
         if let Some(registration) = &self.registration {
+            // First take what io_uring has received. Read directly only once that is empty and no receive is in flight.
             match registration.take_rest(buffer, max) {
                 Some(0) => {}
                 Some(count) => return Ok(ReadResult::Bytes(count)),

@@ -7,7 +7,6 @@ use memring_engine::now::Mono;
 
 use super::{LocalWaker, Task};
 
-/// No deadline.
 const NEVER: Mono = Mono(u64::MAX);
 
 /// A reactor's tasks by index, with their deadlines.

@@ -24,6 +24,7 @@ const CUTS_MAX: usize = 256;
 /// A thread's buffers for encryption and decryption. One socket uses them at a time.
 pub(crate) struct TlsBuffers {
     incoming: RefCell<Vec<u8>>,
+    /// Plaintext: the slices of one write joined together, or the result of one read.
     gathered: RefCell<Vec<u8>>,
     encrypted: RefCell<Vec<u8>>,
 }
@@ -39,12 +40,12 @@ pub(super) struct TlsLayer {
     session: Session,
     scratch: Rc<TlsBuffers>,
     /// The plaintext length of a write that is encrypted but not completely sent, or 0.
-    pending: usize,
+    blocked_write_len: usize,
 }
 
 impl TlsLayer {
     pub(super) fn new(session: Session, scratch: &Rc<TlsBuffers>) -> Self {
-        Self { session, scratch: Rc::clone(scratch), pending: 0 }
+        Self { session, scratch: Rc::clone(scratch), blocked_write_len: 0 }
     }
 
     pub(super) fn session(&self) -> &Session {
@@ -115,8 +116,8 @@ impl TlsLayer {
                 return Ok(None);
             }
             // This is the caller's retry of a blocked write, whose ciphertext the flush has just finished sending.
-            if self.pending > 0 {
-                return Ok(Some(std::mem::take(&mut self.pending)));
+            if self.blocked_write_len > 0 {
+                return Ok(Some(std::mem::take(&mut self.blocked_write_len)));
             }
             let mut encrypted = self.scratch.encrypted.borrow_mut();
             encrypted.resize(CIPHERTEXT_BYTES_MAX + CUTS_MAX * RECORD_OVERHEAD_BYTES, 0);
@@ -132,7 +133,7 @@ impl TlsLayer {
                 return Ok(Some(plain.len()));
             }
             self.session.send_later(&encrypted[sent..count]);
-            self.pending = plain.len();
+            self.blocked_write_len = plain.len();
         }
     }
 

@@ -20,7 +20,6 @@ const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 /// The granularity of the budget.
 const UNIT_BYTES: usize = 64 * 1024;
 
-/// The process's memory budget for large messages on links.
 #[derive(Debug)]
 pub(crate) struct LinkBudget {
     /// The budget for fragmented messages. Each holds its full length from its credit until its delivery.

@@ -117,7 +117,7 @@ pub(super) struct Channel {
     /// The peer has not sent its preamble or a first reply yet.
     is_negotiating: bool,
     started: Mono,
-    /// When the peer last sent a fragment of a large message.
+    /// When the peer last sent a fragment of a long message.
     last_fragment: Mono,
     /// The count of started frames of long messages, and when it last changed. `None` if no long message is waiting.
     send_progress: Option<(u64, Mono)>,
@@ -253,6 +253,7 @@ impl Channel {
     fn negotiate(&mut self, links: &Links) -> Result<bool, LinkError> {
         let features = match is_preamble(&self.input) {
             None => return Ok(false),
+            // Only releases without TLS omit the preamble. Such a peer supports no optional feature.
             Some(false) if self.socket.session().is_some() => return Err(LinkError::WrongSide),
             Some(false) => 0,
             Some(true) => match decode_preamble(&mut self.input)? {
@@ -296,7 +297,8 @@ impl Channel {
         Ok(())
     }
 
-    /// Handles a large message that was refused after its first fragment.
+    /// Handles a long message that this node has no memory for. If it is a reply, the waiting request gets `Busy`
+    /// instead, which means "try again or elsewhere".
     fn refuse_arrival(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
         match self.side {
             // The peer gets the refused credit instead of a reply.
@@ -323,6 +325,7 @@ impl Channel {
         Ok(())
     }
 
+    /// Fails if a long message has stalled in either direction. A peer that sends no feature bits in time has none.
     fn check_timeouts(&mut self, now: Now) -> Result<(), LinkError> {
         let (awaits_features, frames) = (self.outbox.awaits_features(), self.outbox.long_frames());
         if frames.is_none() && !awaits_features && !self.inbox.expects_fragments() {

@@ -1,4 +1,8 @@
 //! Serves the links that peers have dialled: requests in, replies out.
+//!
+//! A link has a *pass*, which is valid while the calling process owns its node name and is in this node's ring. If the
+//! caller's ring has replaced this node's, the link carries only messages about membership. Otherwise an invalid pass
+//! closes it.
 
 use std::rc::Rc;
 
@@ -27,7 +31,6 @@ pub(crate) struct Caller {
     pub(crate) session: Option<Session>,
 }
 
-/// A link that a peer has dialled.
 struct IncomingLink<M, S> {
     thread: Rc<EventLoop<M, S>>,
     link: LinkId,
@@ -48,7 +51,7 @@ pub(crate) fn serve<M: Machine, S: EffectHandler>(
 ) {
     let registered = thread.reactor.register(RawStream::Tcp(stream), |socket, waker| {
         let socket = match session {
-            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
             None => socket,
         };
         set_socket_options(&socket);

@@ -30,7 +30,7 @@ struct StartedMessage {
 /// The long messages that wait to be sent on one link.
 pub(super) struct LongQueue {
     budget: Arc<LinkBudget>,
-    of_replies: bool,
+    holds_replies: bool,
     /// The frame that is being sent.
     frame: VecDeque<Bytes>,
     started: VecDeque<StartedMessage>,
@@ -58,10 +58,10 @@ impl LongQueue {
         Self::new(budget, true)
     }
 
-    fn new(budget: &Arc<LinkBudget>, of_replies: bool) -> Self {
+    fn new(budget: &Arc<LinkBudget>, holds_replies: bool) -> Self {
         Self {
             budget: Arc::clone(budget),
-            of_replies,
+            holds_replies,
             frame: VecDeque::new(),
             started: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -76,12 +76,12 @@ impl LongQueue {
     /// Queues a message, or refuses it.
     pub(super) fn push(&mut self, message: FragmentedMessage) {
         let bytes = message.unsent_bytes();
-        if !self.of_replies && self.bytes > 0 && self.bytes + bytes > self.budget.requests_bytes_max() {
+        if !self.holds_replies && self.bytes > 0 && self.bytes + bytes > self.budget.requests_bytes_max() {
             self.refuse(&message);
             return;
         }
         self.bytes += bytes;
-        if self.of_replies {
+        if self.holds_replies {
             self.budget.add_reply(bytes);
         }
         self.waiting.push_back(message);
@@ -155,7 +155,7 @@ impl LongQueue {
         let before = started.message.unsent_bytes();
         self.frame.extend(started.message.next_fragment());
         self.release(before - started.message.unsent_bytes());
-        if !self.of_replies {
+        if !self.holds_replies {
             self.progressed.push(started.message.id());
         }
         if started.message.unsent_bytes() > 0 {
@@ -205,15 +205,16 @@ impl LongQueue {
     }
 
     fn note_refused(&mut self, refused: Message) {
-        if !self.of_replies && self.refused.len() < REFUSED_MAX {
+        if !self.holds_replies && self.refused.len() < REFUSED_MAX {
             self.refused.push(refused);
         }
     }
 
+    /// Accounts for `bytes` that have left the queue, into a frame or because they were denied. Both are progress.
     fn release(&mut self, bytes: usize) {
         self.frames += 1;
         self.bytes -= bytes;
-        if self.of_replies {
+        if self.holds_replies {
             self.budget.remove_reply(bytes);
         }
     }

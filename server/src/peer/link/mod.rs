@@ -91,10 +91,8 @@ const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The most bytes of one read.
 const READ_BYTES: usize = 64 * 1024;
 
-/// A thread's links.
 pub(crate) struct Links {
     preamble: Bytes,
     addresses: Arc<PeerAddresses>,

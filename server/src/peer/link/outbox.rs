@@ -2,7 +2,9 @@
 //!
 //! A complete frame overtakes long messages, and waits for one fragment at most. Long messages are interleaved, so a
 //! shorter one does not wait for the longest. Messages whose encoding depends on the peer's release are held until its
-//! features are known.
+//! features are known. *Features* are bits in the preamble, the first message on a link, that say which encodings the
+//! peer can decode. A *long* message is sent in fragments. After the first one it waits for *credit*: the peer's word
+//! that it has reserved memory for the rest.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
@@ -49,7 +51,7 @@ impl PeerFeatures {
         matches!(self, Self::Known(features) if features & PREFIX_FLUSHES != 0)
     }
 
-    /// The message without some fields that the peer cannot decode, if it has any.
+    /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
         let downgraded = message.without_prefix_fields();
@@ -82,21 +84,21 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Creates the outbox of a link that is being dialled. `first` is sent before any request.
-    pub(super) fn for_requests(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(first, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
+    /// Creates the outbox of a link that is being dialled. `preamble` is sent before any request.
+    pub(super) fn for_requests(preamble: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        Self::new(preamble, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
     }
 
     /// Creates the outbox of a link that a peer with these features has dialled.
-    pub(super) fn for_replies(first: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        let batches = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
-        Self::new(first, PeerFeatures::Known(features), batches, LongQueue::of_replies(budget), waker)
+    pub(super) fn for_replies(preamble: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        let batches_acks = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
+        Self::new(preamble, PeerFeatures::Known(features), batches_acks, LongQueue::of_replies(budget), waker)
     }
 
-    fn new(first: &[u8], peer: PeerFeatures, batches: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
+    fn new(preamble: &[u8], peer: PeerFeatures, batches_acks: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
         Self {
-            unsent: RefCell::new(BytesMut::from(first)),
-            acknowledgements: batches.then(RefCell::default),
+            unsent: RefCell::new(BytesMut::from(preamble)),
+            acknowledgements: batches_acks.then(RefCell::default),
             long: RefCell::new(long),
             held: RefCell::default(),
             held_bytes: Cell::new(0),
@@ -127,6 +129,7 @@ impl Outbox {
     /// Like [`Outbox::push`], for a borrowed replicate request that other peers get too.
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
         let (peer, message) = (self.peer.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
+        // An older peer needs an older encoding, which only `push` produces.
         if (peer != PeerFeatures::Unknown && !peer.has_fragments())
             || (replicate.resend.is_some() && !peer.has_evictions())
         {
@@ -162,6 +165,7 @@ impl Outbox {
             }
             // The expiry has a fraction of a second, whose encoding depends on the peer's features.
             Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
+            // A complete frame is in `unsent` already.
             Ok(None) => {}
             Ok(Some(long)) => self.long.borrow_mut().push(long),
             Err(error) => {
@@ -279,7 +283,6 @@ impl Outbox {
         self.waker.wake();
     }
 
-    /// Returns a waker of the link's task for a future.
     pub(super) fn waker(&self) -> Waker {
         self.waker.remote()
     }

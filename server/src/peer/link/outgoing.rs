@@ -59,7 +59,6 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
     true
 }
 
-/// A link that this thread dials.
 struct OutgoingLink<M, S> {
     thread: Rc<EventLoop<M, S>>,
     peer: SocketAddr,
@@ -90,7 +89,7 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
         let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
-            Some(session) => socket.with_tls(session, thread.reactor.scratch()),
+            Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
             None => socket,
         };
         let state = DialState::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
@@ -173,7 +172,7 @@ fn deliver<M: Machine, S: EffectHandler>(
             Ok(())
         }
         LinkEvent::Progress(id) => {
-            thread.call_at(now, |machine, now, fx| machine.on_peer_moved(now, peer, id, fx), |_effects| {});
+            thread.call_at(now, |machine, now, fx| machine.on_peer_progress(now, peer, id, fx), |_effects| {});
             Ok(())
         }
         LinkEvent::Message(Message::Request(..))

@@ -94,7 +94,7 @@ impl Machine for Echo {
         }
     }
 
-    fn on_peer_moved(&mut self, _now: Now, _from: SocketAddr, _id: RequestId, _fx: &mut Vec<Effect>) {
+    fn on_peer_progress(&mut self, _now: Now, _from: SocketAddr, _id: RequestId, _fx: &mut Vec<Effect>) {
         self.0.borrow_mut().moves += 1;
     }
 

@@ -109,10 +109,10 @@ impl SnapshotHeader {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
         let first =
             bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(SnapshotRejection::BadMagic)?;
-        let short = |at: usize| u16::from_le_bytes([first[at], first[at + 1]]);
-        let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
-        let (version, attempts) = (short(16), short(18));
-        let (cluster, written_at) = (number(20), UnixMillis(number(28)));
+        let u16_at = |at: usize| u16::from_le_bytes([first[at], first[at + 1]]);
+        let u64_at = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
+        let (version, attempts) = (u16_at(16), u16_at(18));
+        let (cluster, written_at) = (u64_at(20), UnixMillis(u64_at(28)));
         let header = Self { version, attempts, cluster, written_at, items: None, flush: FlushState::default() };
         match version {
             1 => return Ok(header),
@@ -123,17 +123,17 @@ impl SnapshotHeader {
         if crc32fast::hash(&bytes[CHECKSUMMED]).to_le_bytes() != *sum {
             return Err(SnapshotRejection::Damaged);
         }
-        let (requested, paced) = (Stamp(number(52)), Stamp(number(68)));
+        let (requested, paced) = (Stamp(u64_at(52)), Stamp(u64_at(68)));
         let flush = FlushState {
-            floor: Stamp(number(44)),
-            pending: (requested != Stamp::ZERO).then_some((requested, UnixMillis(number(60)))),
+            floor: Stamp(u64_at(44)),
+            pending: (requested != Stamp::ZERO).then_some((requested, UnixMillis(u64_at(60)))),
             paced: (paced != Stamp::ZERO).then_some(PacedFlush {
                 stamp: paced,
-                from: UnixMillis(number(76)),
-                over_ms: number(84),
+                from: UnixMillis(u64_at(76)),
+                over_ms: u64_at(84),
             }),
         };
-        Ok(Self { items: Some(number(36)), flush, ..header })
+        Ok(Self { items: Some(u64_at(36)), flush, ..header })
     }
 
     /// Returns the header's length in the file.
@@ -149,6 +149,7 @@ impl SnapshotHeader {
         if settings.joining && self.has_pending_flush() {
             return Err(SnapshotRejection::PendingFlush);
         }
+        // A member's file is good for one start only: the ring may have moved on during the run that has read it.
         if self.is_of_member() && self.attempts > 0 {
             return Err(SnapshotRejection::AlreadyUsed);
         }

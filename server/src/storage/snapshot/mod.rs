@@ -7,7 +7,7 @@
 //!
 //! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
 //! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
-//! not at all. The engine decides which of its partitions count.
+//! not at all. The engine decides which of its partitions (ranges of keys) are still valid.
 //!
 //! Until the items are restored, only the admin port is open: clients and peers are refused instead of waiting. Other
 //! threads do the file I/O, while the calling thread answers probes.
@@ -105,6 +105,7 @@ impl SnapshotFile {
             runner.save(work).await;
             return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
         }
+        // Without `saved`, only a node that is alone may save. With a disk file, its values are written there instead.
         if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
             return SnapshotContent::Nothing;
         }

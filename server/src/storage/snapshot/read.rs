@@ -6,7 +6,8 @@
 //! The file begins with the items that would be evicted last, so a truncated file has lost the least valuable ones. It
 //! is read from its end, because the eviction queues are FIFO: this process then evicts in the same order as the last
 //! one, even with less memory. A store that never evicts refuses what comes last, so for such a store the file is read
-//! from its beginning.
+//! from its beginning. A *prefix flush* removes all keys with some prefix; the file records those that are delayed and
+//! still due.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -145,6 +146,8 @@ impl<'a> SnapshotReader<'a> {
         }
     }
 
+    /// Checks the file. Returns its header, its pages, the loader for a ring member's file, and the pages in read
+    /// order.
     fn begin(
         path: &Path,
         file: &File,
@@ -169,6 +172,7 @@ impl<'a> SnapshotReader<'a> {
             if let Some(why) = index.truncation {
                 return Err(why.to_owned());
             }
+            // A member's first page describes its state at the stop. The loader needs it before any items.
             let (first, others) = index.pages.split_first().ok_or("it is empty")?;
             let member_loader = SectionLoader::new(shared, &read_page(file, first)?).map_err(|why| why.to_string())?;
             (Some(member_loader), others.to_vec())
@@ -226,21 +230,23 @@ impl<'a> SnapshotReader<'a> {
         }
     }
 
-    /// Restores a page with a single large item, whose value gets its own allocation.
+    /// Restores a page with a single large item, whose value gets its own allocation. In a member's file, a few bytes
+    /// that tag the page precede the item.
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
-        let before = if self.member_loader.is_some() { BEFORE_ITEM_BYTES } else { 0 };
-        if page.length as usize > self.shared.settings().store.item_bytes_max + before + ITEM_HEAD_BYTES_MAX {
+        let tag_bytes = if self.member_loader.is_some() { BEFORE_ITEM_BYTES } else { 0 };
+        if page.length as usize > self.shared.settings().store.item_bytes_max + tag_bytes + ITEM_HEAD_BYTES_MAX {
             return match self.member_loader {
-                // It cannot be skipped: the eviction mark, which tells other nodes what may be missing, omits it.
+                // It cannot be skipped: the other nodes would take this copy for complete although it lacks the item.
                 Some(_) => Err("an item is larger than --max-item-size".to_owned()),
                 None => Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() }),
             };
         }
+        // Read the item's head (key and metadata) at its largest size, cut it to its real size, then read the value.
         let _guard = self.large.lock();
         let mut head = [0; BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX];
         self.file.read_exact_at(&mut head, page.offset).map_err(to_text)?;
-        let head = &head[..before + ITEM_HEAD_BYTES_MAX.min(item_head_len(&head[before..]))];
+        let head = &head[..tag_bytes + ITEM_HEAD_BYTES_MAX.min(item_head_len(&head[tag_bytes..]))];
         let mut value = vec![0; page.length as usize - head.len()];
         self.file.read_exact_at(&mut value, page.offset + head.len() as u64).map_err(to_text)?;
         let mut checksum = crc32fast::Hasher::new();
@@ -288,8 +294,8 @@ impl<'a> SnapshotReader<'a> {
         if reasons.is_empty() {
             return tracing::info!("restored {item_count} items in {took} ms{expired}");
         }
-        let of = self.index.items.or(self.head.items).map_or_else(String::new, |items| format!(" of {items}"));
-        tracing::warn!("restored {item_count}{of} items in {took} ms{expired}: {}", reasons.join("; "));
+        let of_total = self.index.items.or(self.head.items).map_or_else(String::new, |items| format!(" of {items}"));
+        tracing::warn!("restored {item_count}{of_total} items in {took} ms{expired}: {}", reasons.join("; "));
     }
 }
 

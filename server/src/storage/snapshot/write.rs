@@ -58,8 +58,8 @@ fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Writ
     write_page(&mut File::options().append(true).open(path)?, &table).map(drop)
 }
 
-/// Writes the copies of a member of a larger ring, and returns the id of the file. A partial copy proves nothing, so an
-/// incomplete file is removed.
+/// Writes the items of a member of a larger ring, and returns the id of the file. An incomplete file is removed,
+/// because the other nodes rely on a restored member having every item that it had.
 pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
@@ -122,6 +122,7 @@ fn write_file(
         }
     }
     let count = written.items.to_le_bytes();
+    // The trailer: a page length of 0, the checksum of the item count, and the count.
     let end = [&[0; 4][..], &crc32fast::hash(&count).to_le_bytes(), &count].concat();
     let truncation = file.write_all(&end).err().map(|error| error.to_string());
     Ok(WriteSummary { bytes: written.bytes + end.len() as u64, truncation, ..written })

@@ -48,9 +48,9 @@ struct Disk {
     has_reads: Condvar,
     inboxes: Arc<[ReadInbox]>,
     is_stopping: AtomicBool,
-    /// The file could not be marked as in use: see [`disk::DiskScan::stays_closed`].
+    /// The file could not be marked as in use, so a later run would trust its outdated values. The node must not serve.
     stays_closed: AtomicBool,
-    /// The id of the snapshot that the last run has written: see [`disk::DiskScan::snapshot`].
+    /// The id of the snapshot of in-memory items that the last run has written beside this file, or 0.
     snapshot: AtomicU64,
 }
 
@@ -126,6 +126,7 @@ impl ValueDisks {
     /// Fails the reads that have timed out, and logs slow disks. The disks' own threads cannot do this, because they
     /// may hang. Never returns.
     pub(crate) async fn expire_reads(&self) {
+        // For each disk: its count of missed operations at the last warning, and the earliest time of the next warning.
         let mut warned = vec![(0, Mono(0)); self.disks.len()];
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -13,7 +13,6 @@ use memring_engine::effect::Ticket;
 use memring_engine::now::{Mono, Now};
 use parking_lot::Mutex;
 
-/// A request that takes at least this long is slow.
 pub(crate) const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 
 const LOG_ENTRIES_MAX: usize = 128;

@@ -17,7 +17,7 @@ pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
     // The first string is the empty one.
     strings.index("");
     for (kind, unit) in [("samples", "count"), ("cpu", "nanoseconds")] {
-        written.message(1, &value_type(strings.index(kind), strings.index(unit)));
+        written.message(1, &value_type(strings.index(kind), strings.index(unit))); // sample_type
     }
     let mut functions = StringTable::default();
     let period_ns = profile.period.as_nanos() as u64;
@@ -25,36 +25,36 @@ pub(crate) fn encode(profile: &Profile) -> Vec<u8> {
         // The innermost function comes first. Function ids start at 1.
         let calls = stack.functions.iter().rev().map(|name| 1 + functions.index(name));
         let mut sample = ProtoMessage::default();
-        sample.numbers(1, calls);
+        sample.numbers(1, calls); // location_id
         sample.numbers(2, [stack.samples, stack.samples * period_ns]);
-        written.message(2, &sample);
+        written.message(2, &sample); // sample
     }
     let mut mapping = ProtoMessage::default();
-    mapping.number(1, MAPPING);
-    mapping.number(5, strings.index("memring"));
-    mapping.number(7, 1);
+    mapping.number(1, MAPPING); // id
+    mapping.number(5, strings.index("memring")); // filename
+    mapping.number(7, 1); // has_functions
     written.message(3, &mapping);
     for (name, index) in functions.0 {
         let (mut line, mut location, mut function) =
             (ProtoMessage::default(), ProtoMessage::default(), ProtoMessage::default());
         let (number, name) = (1 + index, strings.index(&name));
-        line.number(1, number);
-        location.number(1, number);
-        location.number(2, MAPPING);
+        line.number(1, number); // function_id
+        location.number(1, number); // id
+        location.number(2, MAPPING); // mapping_id
         location.message(4, &line);
         written.message(4, &location);
-        function.number(1, number);
-        function.number(2, name);
-        function.number(3, name);
+        function.number(1, number); // id
+        function.number(2, name); // name
+        function.number(3, name); // system_name
         written.message(5, &function);
     }
-    written.number(9, profile.started_at.as_nanos() as u64);
-    written.number(10, profile.duration.as_nanos() as u64);
-    written.message(11, &value_type(strings.index("cpu"), strings.index("nanoseconds")));
-    written.number(12, period_ns);
+    written.number(9, profile.started_at.as_nanos() as u64); // time_nanos
+    written.number(10, profile.duration.as_nanos() as u64); // duration_nanos
+    written.message(11, &value_type(strings.index("cpu"), strings.index("nanoseconds"))); // period_type
+    written.number(12, period_ns); // period
     let mut in_order: Vec<_> = strings.0.into_iter().collect();
     in_order.sort_unstable_by_key(|(_, index)| *index);
-    in_order.iter().for_each(|(text, _)| written.bytes(6, text.as_bytes()));
+    in_order.iter().for_each(|(text, _)| written.bytes(6, text.as_bytes())); // string_table
     gzip(&written.0)
 }
 

@@ -43,7 +43,6 @@ const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 /// A problem with the same status is logged again after this long.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The default port of OTLP over gRPC.
 const GRPC_PORT: u16 = 4317;
 
 #[derive(Debug, Default)]

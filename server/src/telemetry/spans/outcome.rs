@@ -18,7 +18,6 @@ const REASON_CHARS_MAX: usize = 300;
 pub(super) struct ExportOutcome {
     /// `None` if there was no response.
     pub(super) status: Option<StatusCode>,
-    /// The number of spans that the receiver has accepted.
     pub(super) accepted: u64,
     pub(super) is_retryable: bool,
     /// How long the receiver wants the exporter to wait.

@@ -1,7 +1,9 @@
 //! Tracks the traced requests that are in flight on one thread.
 //!
 //! The tracer observes the engine's inputs and effects, so the engine knows nothing of traces. It only reports which
-//! request caused each call to a peer (`Machine::causes`).
+//! request caused each call to a peer (`Machine::causes`). A *span* is one timed step of a trace. A client's or peer's
+//! *request* gets a span, and each *call* that it makes to a peer gets a child span. A key's *token* is its 64-bit
+//! hash, and an *exemplar* links a latency bucket to a trace.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -159,6 +161,7 @@ impl Tracer {
                         self.open_call(open, machine, *receiver, REPLICATE, now, &mut propagate);
                     }
                 }
+                // An interim reply: the request goes on, so its span stays open.
                 Effect::Answer(_, Message::Reply(_, Reply::Control(ControlReply::Working))) => {}
                 Effect::Answer(link, Message::Reply(id, reply)) => {
                     self.end(open, Cause::Peer(*link, *id), name_of_reply(reply), None, now);

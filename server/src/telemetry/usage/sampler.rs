@@ -34,15 +34,16 @@ const PENDING_MAX: usize = 128;
 const TRACING_OFFSET: i64 = 1 << 62;
 
 pub(crate) struct RequestSampler {
-    /// Requests that pass before the next sample, minus `offset`.
+    /// The requests that pass before the next sample, minus `offset`, which is `TRACING_OFFSET` while tracing and else
+    /// 0.
     countdown: Cell<i64>,
     offset: i64,
     /// The requests that the next sample stands for, itself included.
     weight: Cell<u64>,
     mean_gap: Cell<u64>,
     sampled_at: Cell<Mono>,
-    /// When the samples so far would have been taken at one per interval (a leaky bucket).
-    paid_until: Cell<Mono>,
+    /// Each sample moves this one `SAMPLE_INTERVAL` ahead. If it is over `BURST` ahead of now, samples come too fast.
+    budget_used_until: Cell<Mono>,
     rng: Rng,
     is_following: Cell<bool>,
     pending: RefCell<Vec<(Ticket, UsageSample, Arc<UsageWindow>)>>,
@@ -57,7 +58,7 @@ impl RequestSampler {
             weight: Cell::new(1),
             mean_gap: Cell::new(1),
             sampled_at: Cell::new(Mono(0)),
-            paid_until: Cell::new(Mono(0)),
+            budget_used_until: Cell::new(Mono(0)),
             rng: Rng::new(seed),
             is_following: Cell::new(is_tracing),
             pending: RefCell::default(),
@@ -88,11 +89,11 @@ impl RequestSampler {
             return None;
         }
         let (weight, gap) = (self.weight.get(), self.mean_gap.get());
-        let paid_until = self.paid_until.get().max(now).after(SAMPLE_INTERVAL);
-        self.paid_until.set(paid_until.min(now.after(BURST)));
+        let budget_used_until = self.budget_used_until.get().max(now).after(SAMPLE_INTERVAL);
+        self.budget_used_until.set(budget_used_until.min(now.after(BURST)));
         let is_late = now.since(self.sampled_at.replace(now)) > 2 * SAMPLE_INTERVAL;
         // Double the gap if samples have come too fast for a whole burst, and halve it if this one came late.
-        match paid_until.since(now) > BURST {
+        match budget_used_until.since(now) > BURST {
             true => self.begin_gap((gap * 2).min(GAP_MAX)),
             false if is_late => self.begin_gap(gap / 2),
             false => self.begin_gap(gap),
@@ -105,11 +106,13 @@ impl RequestSampler {
         if self.mean_gap.get() > 1 && now.since(self.sampled_at.get()) >= QUIET {
             self.sampled_at.set(now);
             let passed = self.weight.get().saturating_sub(self.gap_left() as u64 + 1);
+            // `passed` requests came in about `QUIET`. Aim at one sample per `SAMPLE_INTERVAL` at that rate.
             self.begin_gap(passed / QUIET.div_duration_f32(SAMPLE_INTERVAL) as u64);
         }
     }
 
-    /// Gaps vary, so that a client's rhythm cannot match them.
+    /// Draws the next gap uniformly from about half to one and a half times `mean`, so that it cannot keep step with a
+    /// client that repeats a pattern of requests.
     fn begin_gap(&self, mean: u64) {
         let mean = mean.max(1);
         let weight = mean - mean / 2 + self.rng.next_u64() % (mean / 2 * 2 + 1);

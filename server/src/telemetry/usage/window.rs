@@ -1,7 +1,8 @@
 //! Sums the samples of the last half minute by client address, user and key prefix, in bounded memory.
 //!
-//! Each period keeps its busiest names by Space-Saving (Metwally et al., "Efficient computation of frequent and top-k elements in
-//! data streams", ICDT'05): a new name replaces the one with the lowest rank, and inherits that rank but not the counts.
+//! Each period keeps its busiest names by Space-Saving (Metwally et al., "Efficient computation of frequent and top-k
+//! elements in data streams", ICDT'05): a new name replaces the one with the lowest rank, and inherits that rank but
+//! not the counts. A name's *rank* is its operations plus the inherited rank, an upper bound of its true count.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

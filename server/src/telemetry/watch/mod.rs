@@ -168,7 +168,6 @@ impl WatchHandle {
         watcher.buffer.advance(count);
     }
 
-    /// Records that the client has shut down its sending side.
     pub(crate) fn mark_half_closed(&self) {
         let mut table = self.watchers.table.lock();
         table
