@@ -60,6 +60,7 @@ impl DiskWriter {
         let mut scan = DiskScan { is_trusted: closed.is_some(), ..DiskScan::default() };
         let mut used = Vec::new();
         for slot in 0..slots {
+            // The first half of the progress is finding the used slots, and the second half reading their footers.
             keep_going(slot.into(), 2 * u64::from(slots)).then_some(())?;
             let end = self.read(self.offset_from_end(slot, END_BYTES), END_BYTES).ok();
             used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (decode_label(&end).segment, slot)));
@@ -142,6 +143,8 @@ impl DiskWriter {
         if self.shared.topology().me().is_none() || !self.shared.is_synced() {
             return Ok(0);
         }
+        // The run's id must not be 0, which means "not closed". Times are saved by the wall clock, with which the next
+        // run begins. `ahead` is that clock's offset from cluster time.
         let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
         if self.shared.is_only_member() {
             let closed = CleanShutdown { run, at: ahead.to_wall(now.cluster), flush: self.shared.flush_state() };

@@ -57,6 +57,7 @@ impl DiskWriter {
 
     /// Writes all pending values. Returns false if the disk is failing.
     pub(super) fn flush(&mut self, now: Now) -> bool {
+        // The file system was full a while ago. Allow all slots again, to find out whether it has space now.
         if self.grow_at.take_if(|at| *at <= now.mono).is_some() {
             self.tier.lock().space.slots_end = u32::MAX;
         }
@@ -67,6 +68,7 @@ impl DiskWriter {
         for stubs in pending.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
                 self.fail(now, &error);
+                // Moving without a value evicts the item.
                 stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
             }
             self.tier.lock().complete(stubs);
@@ -130,7 +132,7 @@ impl DiskWriter {
         self.write(self.offset_from_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
     }
 
-    /// Marks a slot as empty for the next run. If that fails, the next run finds values that nothing confirms.
+    /// Marks a slot as empty for the next run. A failure is harmless: the next run does not trust the old footer.
     pub(super) fn erase_footer(&self, slot: u32) {
         let _ = self.write(self.offset_from_end(slot, END_BYTES), &[&[0; END_BYTES]]);
     }
@@ -145,6 +147,7 @@ impl DiskWriter {
                     footer.stubs.extend(stubs);
                 }
                 FooterRead::Needs(len) if len <= segment_bytes => {
+                    // Read ahead, and four times as much each time, so that a long footer takes few reads.
                     let len = (len + END_BYTES).max(4 * last.len()).max(FOOTER_READ_BYTES).min(segment_bytes);
                     let Ok(more) = self.read(self.offset_from_end(slot, len), len) else { break };
                     last = more;

@@ -89,11 +89,8 @@ struct Balance {
 impl SharedPool {
     pub(super) fn new(limit_bytes: usize) -> Self {
         let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
-        Self {
-            limit_bytes: AtomicUsize::new(limit_bytes),
-            balance: Mutex::new(balance),
-            has_shortage: AtomicBool::new(false),
-        }
+        let (balance, has_shortage) = (Mutex::new(balance), AtomicBool::new(false));
+        Self { limit_bytes: AtomicUsize::new(limit_bytes), balance, has_shortage }
     }
 
     pub(super) fn limit_bytes(&self) -> usize {

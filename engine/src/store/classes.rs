@@ -1,11 +1,12 @@
 //! Statistics by size class, with one class for each doubling of an item's size.
 //!
-//! The store has no slabs. Classes exist only for memcached's statistics, and cost nothing but these counters.
+//! The store has no slabs. Classes exist only for memcached's statistics, and cost nothing but these counters. For
+//! eviction, new items start in a *small* queue, and those that are read there move to the *main* queue.
 
 use super::record::FIXED_BYTES;
 use super::stats::stats_struct;
 
-/// The number of classes. The last one holds everything above 32 MiB, which exceeds the largest frame.
+/// The number of classes. The last one holds all items above 16 MiB, also those above its nominal size of 32 MiB.
 pub const CLASSES: u32 = 20;
 
 /// The largest item of class 1, in bytes.
@@ -19,6 +20,7 @@ pub fn item_size(key_len: usize, value_len: usize) -> usize {
 
 /// Returns the class of an item size: 1 for up to 64 bytes, and one more for each doubling, up to [`CLASSES`].
 pub fn class_of(item_size: usize) -> u32 {
+    // The exponent of the next power of two that is at least `item_size`, and at least `FIRST_CLASS_BYTES`.
     let bits = (item_size.saturating_sub(1) | (FIRST_CLASS_BYTES - 1)).ilog2() + 1;
     (bits - FIRST_CLASS_BYTES.ilog2() + 1).min(CLASSES)
 }

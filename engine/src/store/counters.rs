@@ -1,5 +1,7 @@
 //! Updates a shard's statistics as items are stored, read, moved and removed. *Gauges* describe what is stored now, and
-//! *counters* count events. Items start in the *small* queue, and reads promote them to the *main* queue.
+//! *counters* count events. Items start in the *small* queue, and reads promote them to the *main* queue. Names follow
+//! memcached: an item is *unfetched* if no client has read it, and *active* if it was read since it last moved. A
+//! *bump* records a read. `addr` is the address of a record in `table`.
 
 use memring_protocol::entry::UnixMillis;
 
@@ -55,13 +57,8 @@ impl ShardCounters {
     /// Returns the statistics of all keys, for a store without namespaces. The caller adds the bytes on disk.
     pub(super) fn total_namespace_stats(&self, table: &RecordTable) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
-        NamespaceStats {
-            items: table.keys() as u64,
-            bytes: self.stats.bytes,
-            disk_bytes: 0,
-            evictions: self.stats.evictions,
-            evicted_age_s,
-        }
+        let StoreStats { bytes, evictions, .. } = self.stats;
+        NamespaceStats { items: table.keys() as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
     }
 
     /// Returns the statistics of each class, with the current ages of its oldest items.

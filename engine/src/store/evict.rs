@@ -18,7 +18,9 @@
 //!
 //! A shard may use as many bytes as its *budget*. It takes them from the store's *shared pool*, and is entitled to an
 //! equal *share* of the limit. A *pool* of items is a different thing: the small and main queue of one namespace. A
-//! *stub* is the record of an item whose value is only on disk. To *map* a segment is to allocate its memory.
+//! *stub* is the record of an item whose value is only on disk. To *map* a segment is to allocate its memory. A record
+//! is *dead* if it has expired or is flushed. A *tombstone* records a deletion. A *large* value is too big for a log
+//! and has its own allocation. `config.evict` is false under `-M`, where a write that does not fit fails.
 
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
@@ -114,14 +116,14 @@ struct EvictionWork {
     /// The limit of `bytes`. Beyond it, the oldest record is evicted instead of moved.
     quota: usize,
     /// Bytes that the write needs in the log.
-    needed: usize,
+    write_len: usize,
     moves: u32,
     /// Whether anything was moved or dropped.
     changed: bool,
-    /// Whether the memory is for a tombstone.
+    /// Whether tombstones may be dropped even with eviction off, as when the memory is for a new tombstone.
     for_tombstone: bool,
     /// Whether this is work in advance, which stops instead of evicting when the quota is used up.
-    is_ahead: bool,
+    is_in_advance: bool,
 }
 
 impl EvictionWork {
@@ -137,7 +139,7 @@ impl Shard {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
         let quota = if self.config.evict { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
-        let mut work = EvictionWork { quota, needed: need.len, for_tombstone, ..EvictionWork::default() };
+        let mut work = EvictionWork { quota, write_len: need.len, for_tombstone, ..EvictionWork::default() };
         let outside_log = need.extra + need.large;
         let items = self.table.keys() + 1;
         let extra = outside_log + self.ghost.growth_bytes(items);
@@ -154,27 +156,29 @@ impl Shard {
         let is_touch = need.amends && !self.config.evict;
         let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.table.segments().size());
         let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
-        work.is_ahead = true;
-        while self.config.evict && !work.is_exhausted() && self.work_ahead(ctx, &mut work, extra) {}
+        // First restore the slack for later writes, as far as this write's quota allows.
+        work.is_in_advance = true;
+        while self.config.evict && !work.is_exhausted() && self.work_in_advance(ctx, &mut work, extra) {}
         // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
-        (work.is_ahead, work.bytes, work.moves) = (false, 0, 0);
+        (work.is_in_advance, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
         if !self.table.has_one_pool() && self.config.evict && !for_tombstone && need.queue != Queue::STUBS {
             self.enforce_pool_maximum(ctx, &mut work, need);
         }
         loop {
             // Allocate, deallocate and evict until the write has its segments and the shard is within its budget.
-            let missing = self.log(need.queue).segments_for(self.table.segments(), need.head_len, need.len) + reserve;
+            let segments_needed =
+                self.log(need.queue).segments_for(self.table.segments(), need.head_len, need.len) + reserve;
             // If the allocation fails, continue with the segments that exist.
-            while self.table.segments().free() < missing
+            while self.table.segments().free() < segments_needed
                 && self.used() + extra + self.table.segments().cost_of_next() <= self.budget.bytes()
                 && self.table.map()
             {}
-            let mut over = self.used() + extra > self.budget.bytes();
-            while over && self.table.unmap() {
-                over = self.used() + extra > self.budget.bytes();
+            let mut is_over_budget = self.used() + extra > self.budget.bytes();
+            while is_over_budget && self.table.unmap() {
+                is_over_budget = self.used() + extra > self.budget.bytes();
             }
-            if self.table.segments().free() >= missing && !over {
+            if self.table.segments().free() >= segments_needed && !is_over_budget {
                 break;
             }
             if !self.evict_step(ctx, &mut work) {
@@ -190,8 +194,8 @@ impl Shard {
     /// nothing is left to drop.
     pub(super) fn shrink_towards(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
         // Rotating a queue with less than a segment of garbage frees nothing, and would never end.
-        let needed = self.table.segments().size();
-        let mut work = EvictionWork { quota: usize::MAX, needed, for_tombstone: true, ..EvictionWork::default() };
+        let write_len = self.table.segments().size();
+        let mut work = EvictionWork { quota: usize::MAX, write_len, for_tombstone: true, ..EvictionWork::default() };
         let mut can_continue = true;
         for _ in 0..records_max {
             if self.used() <= budget {
@@ -234,6 +238,7 @@ impl Shard {
         }
         let live: usize = self.table.logs().all().map(|log| log.live()).sum();
         let rounding = (self.table.logs().all().count() + SLACK_SEGMENTS) * self.table.segments().size();
+        // `rounding` allows for the slack and a partly used segment per log. `live / 128` is a further margin.
         self.overhead() + self.table.larges().bytes() + live + live / 128 + rounding
     }
 
@@ -241,19 +246,21 @@ impl Shard {
     /// much garbage. Dead records are reclaimed on the way.
     pub(super) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
         let mut work =
-            EvictionWork { quota: bytes_max, for_tombstone: true, is_ahead: true, ..EvictionWork::default() };
+            EvictionWork { quota: bytes_max, for_tombstone: true, is_in_advance: true, ..EvictionWork::default() };
         while work.bytes < bytes_max && self.has_much_garbage() && self.compact_step(ctx, &mut work) {}
         self.unmap_excess();
     }
 
     /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
-    fn work_ahead(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
+    fn work_in_advance(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
         let (slack, unit) = (self.slack(extra), self.unit());
         if slack >= SLACK_SEGMENTS * unit {
             return false;
         }
-        let cleaned = self.has_much_garbage() && slack >= (SLACK_SEGMENTS - 1) * unit && self.compact_step(ctx, work);
-        cleaned || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
+        // If at most one unit of slack is missing, compact, which loses no item. If more is missing, evict.
+        let has_compacted =
+            self.has_much_garbage() && slack >= (SLACK_SEGMENTS - 1) * unit && self.compact_step(ctx, work);
+        has_compacted || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
     }
 
     /// Evicts from a pool that is above its maximum, up to twice the size of the write.
@@ -317,7 +324,7 @@ impl Shard {
         if self.evict_oldest_stub(ctx) {
             return true;
         }
-        !work.is_ahead && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
+        !work.is_in_advance && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
     }
 
     /// Does one step of eviction in one of several pools.
@@ -335,7 +342,7 @@ impl Shard {
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
         let other = if first == Queue::small(pool) { Queue::main(pool) } else { Queue::small(pool) };
         for queue in [first, other] {
-            match self.step(ctx, work, queue, TailGoal::Evict) {
+            match self.step_tail(ctx, work, queue, TailGoal::Evict) {
                 TailStep::Empty => {}
                 step => return step,
             }
@@ -350,17 +357,18 @@ impl Shard {
             return self.compact_pools(ctx, work);
         }
         let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
+        // Compare garbage / (live + garbage) of the two logs by cross-multiplying. The 1 avoids a zero denominator.
         let garbage_ratio = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
         let is_main_first = garbage_ratio(main, small) > garbage_ratio(small, main);
         let queues = if is_main_first { [Queue::MAIN, Queue::SMALL] } else { [Queue::SMALL, Queue::MAIN] };
-        queues.into_iter().any(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
+        queues.into_iter().any(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
     /// Does [`Shard::compact_step`] with several pools, where only the queue with the most garbage is worth it.
     #[cold]
     fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let wasteful = self.table.item_queues().max_by_key(|queue| self.log(*queue).garbage());
-        wasteful.is_some_and(|queue| self.step(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
+        wasteful.is_some_and(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
     /// Returns whether a pool evicts from its small queue: if that is above its share, or the main queue is empty.
@@ -379,7 +387,7 @@ impl Shard {
         self.table.logs().sum_of_items(Log::garbage) > self.budget.share() / GARBAGE_DIVISOR
     }
 
-    fn step(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> TailStep {
+    fn step_tail(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> TailStep {
         match self.table.tail(queue) {
             Tail::Empty => TailStep::Empty,
             Tail::Garbage(bytes) => {
@@ -411,8 +419,8 @@ impl Shard {
         }
         // The queue and frequency with which the record lives on, or `None` to evict it.
         let reinsertion = match (goal, queue) {
-            // Rotating the queue only helps if it has enough garbage.
-            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).consumed() < work.needed => {
+            // Moving records to the head is futile if the queue's garbage could not hold the write anyway.
+            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).consumed() < work.write_len => {
                 return false;
             }
             (TailGoal::Compact, _) => Some((queue, frequency)),
@@ -430,7 +438,7 @@ impl Shard {
                 work.bytes += len;
                 self.reinsert(ctx, work, addr, to, frequency);
             }
-            Some(_) if work.is_ahead || matches!(goal, TailGoal::Compact) => return false,
+            Some(_) if work.is_in_advance || matches!(goal, TailGoal::Compact) => return false,
             _ => {
                 self.evict(ctx, addr, queue);
                 work.changed = true;
@@ -586,23 +594,24 @@ impl Shard {
     #[cold]
     fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
         let needed = needed + STEP_SEGMENTS * self.table.segments().size();
-        let limit_here = needed.min(self.budget.share() + self.table.larges().weights() + need.large);
-        self.budget.grow_to(limit_here);
-        if !self.config.evict || self.budget.bytes() >= limit_here {
+        let target = needed.min(self.budget.share() + self.table.larges().weights() + need.large);
+        self.budget.grow_to(target);
+        if !self.config.evict || self.budget.bytes() >= target {
             return;
         }
         let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
         let limit = self.budget.pool().limit_bytes();
+        // Claim only the equal share if this is the only shard, or if the write would take over half of the memory.
         let entitled = if self.budget.share() == limit || minimum > limit / 2 {
             self.budget.share()
         } else if need.large > 0 && self.budget.pool().flag_shortage() {
-            // Overdraw once, which makes all shards return their unused budget before this one evicts.
-            limit_here
+            // The first large value that finds the pool empty may overdraw it, so other shards return unused budget.
+            target
         } else {
             // A large value is stored even if the share has become smaller than it.
             self.budget.share().max(minimum)
         };
-        self.budget.overdraw_to(limit_here.min(entitled));
+        self.budget.overdraw_to(target.min(entitled));
     }
 
     /// Returns the large values that were removed, for the caller to drop after it has released the lock.

@@ -47,6 +47,7 @@ pub(super) struct FlushRegister {
     state: Mutex<RegisterState>,
 }
 
+#[derive(Default)]
 struct RegisterState {
     flush: FlushState,
     /// The identity of the last pending flush that took effect.
@@ -65,12 +66,7 @@ impl FlushRegister {
             reached: AtomicU64::new(0),
             prefixes: ArcSwap::from_pointee(Prefixes::new(PrefixTable::default(), PrefixTable::default())),
             due: AtomicU64::new(NEVER),
-            state: Mutex::new(RegisterState {
-                flush: FlushState::default(),
-                applied: None,
-                reached: 0,
-                passes: ReclaimPasses::default(),
-            }),
+            state: Mutex::new(RegisterState::default()),
         }
     }
 
@@ -142,7 +138,8 @@ impl FlushRegister {
         let ended = before.table().ended_in(&table);
         state.passes.begin(!ended.is_empty());
         let prefixes = Prefixes::new(table, before.ending().merged(&ended));
-        // Raised first: a thread that sees the new digest may report to peers that this node applies the table.
+        // Raise `highest` before the table is visible. A thread that sees the new table may tell peers that this node
+        // applies it, and readers only consult the table for stamps up to `highest`.
         self.highest.fetch_max(prefixes.newest().0, Ordering::Release);
         self.prefixes.store(Arc::new(prefixes));
         self.publish(state);
@@ -187,6 +184,7 @@ impl FlushRegister {
         self.publish(&state);
     }
 
+    /// Copies `state` to the atomics, and computes when the next step is due.
     fn publish(&self, state: &RegisterState) {
         let (floor, running) = (state.flush.floor, state.running());
         // The order of these stores matters. A reader that sees a higher `paced` also sees its `reached`. A reader that
@@ -196,6 +194,7 @@ impl FlushRegister {
         self.reached.store(state.reached.into(), Ordering::Release);
         let paced = running.map_or(floor, |paced| paced.stamp);
         self.paced.store(paced.0, Ordering::Release);
+        // Prefix flushes at or below the new floor hide nothing more, so drop them.
         if has_risen {
             let before = self.prefixes();
             self.prefixes.store(Arc::new(Prefixes::new(before.table().above(floor), before.ending().above(floor))));

@@ -102,7 +102,7 @@ impl Store {
         access: AccessState,
     ) -> ApplyOutcome {
         self.with_shard(now, key.partition(), |shard, ctx| {
-            // A value that was in memory and on disk returns to memory.
+            // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
             if let Some((stub, _)) = shard.stub_of(ctx, key).filter(|(stub, _)| shard.version(*stub) <= entry.version) {
                 shard.remove(stub);
             }
@@ -154,12 +154,7 @@ fn visit_segment(
         let AccessHistory { fetched, frequency, accessed_s } = record.history();
         let access = AccessState { promoted, fetched, frequency, accessed_s };
         let item = ItemView::new(table, addr, ctx.now);
-        visit(&HandoverItem {
-            key: record.key(),
-            partition: record.partition(),
-            version: table.version(addr),
-            access,
-            item,
-        });
+        let (key, partition, version) = (record.key(), record.partition(), table.version(addr));
+        visit(&HandoverItem { key, partition, version, access, item });
     }
 }

@@ -51,6 +51,7 @@ impl Index {
     /// The index of one of `shards` (a power of two) shards of a store of `memory_bytes`.
     pub(super) fn new(shards: usize, memory_bytes: usize, seed: u64) -> Self {
         let partitions = usize::from(PARTITIONS) / shards;
+        // `grouped` is the number of tables if no partition is split, and `split` the number of tables per partition.
         let grouped = (memory_bytes / BYTES_PER_TABLE_MIN / shards).next_power_of_two().clamp(1, partitions);
         let split = (memory_bytes / BYTES_PER_TABLE_MAX / shards / partitions).next_power_of_two();
         Self {
@@ -141,6 +142,7 @@ impl Index {
         let before = table.allocation_size();
         let entry = table.find_entry(table_hash(token.0, seed), |&entry| entry == addr);
         entry.expect("every live record is in the index").remove();
+        // A table that has just doubled is half full, so shrinking below 7/16 does not undo that at once.
         let is_sparse = table.capacity() >= SHRINK_CAPACITY_MIN && table.len() < table.capacity() * 7 / 16;
         if table.is_empty() || is_sparse {
             table.shrink_to(table.len(), |&addr| table_hash(segments.record(addr).token().0, seed));

@@ -1,12 +1,14 @@
 //! Reports on the store: statistics, hot keys, listings of items and evictions, and the state of one key.
 //!
-//! A report changes nothing: it counts no read, removes no expired or flushed (*dead*) record, and copies no value.
+//! A report changes nothing: it counts no read, removes no expired or flushed (*dead*) record, and copies no value. The
+//! *ghost queue* remembers recently evicted keys, and `removals` why other keys went, both by *token* (the key's hash).
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::key_report::{KeyCopy, KeyReport, UntrackedLoss};
 
+use super::Store;
 use super::classes::{CLASSES, ClassStats, class_of};
 use super::context::AccessContext;
 use super::hot::HOT_SAMPLE;
@@ -17,7 +19,6 @@ use super::shard::{Shard, removal_of};
 use super::shares::DEFAULT_NAMESPACE;
 use super::stats::StoreStats;
 use super::table::RecordTable;
-use super::{PaddedShard, Store};
 
 /// For this long, a flush is the likely reason why a key without any trace is missing.
 const RECENT_FLUSH_MS: u64 = 60 * 60 * 1000;
@@ -96,15 +97,10 @@ impl Store {
 
     /// Returns up to `keys_max` of the keys that clients have recently read most, hottest first.
     pub fn hot_keys(&self, keys_max: usize) -> Vec<HotKey> {
-        let of_shard = |shard: &PaddedShard| {
-            let hot = shard.lock().hot.top(keys_max);
-            hot.into_iter().map(|(key, reads, error)| HotKey {
-                key,
-                reads: reads * HOT_SAMPLE,
-                error: error * HOT_SAMPLE,
-            })
-        };
-        let mut hot: Vec<HotKey> = self.shards.iter().flat_map(of_shard).collect();
+        let hot = self.shards.iter().flat_map(|shard| shard.lock().hot.top(keys_max));
+        let mut hot: Vec<HotKey> = hot
+            .map(|(key, reads, error)| HotKey { key, reads: reads * HOT_SAMPLE, error: error * HOT_SAMPLE })
+            .collect();
         hot.sort_by(|a, b| b.reads.cmp(&a.reads).then_with(|| a.key.cmp(&b.key)));
         hot.truncate(keys_max);
         hot
@@ -202,7 +198,7 @@ fn newest_of_class(table: &RecordTable, ctx: AccessContext, class: u32, items_ma
             of_segment.retain(|&addr| {
                 let record = table.record(addr);
                 let is_live = !record.is_removed() && !ctx.is_dead(record);
-                is_live && class_of(table.item_size(table.record(addr))) == class
+                is_live && class_of(table.item_size(record)) == class
             });
             let newest_first = of_segment.iter().rev().take(items_max - listed.len());
             listed.extend(newest_first.filter_map(|&addr| table.metadata(addr)));

@@ -19,7 +19,7 @@ const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must not be
 /// What an allocation of this size is rounded to by the system.
 const PAGE_BYTES: usize = 4096;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LargeValues {
     values: Vec<Option<Bytes>>,
     free: Vec<u32>,
@@ -30,10 +30,6 @@ pub(super) struct LargeValues {
 }
 
 impl LargeValues {
-    pub(super) fn new() -> Self {
-        Self { values: Vec::new(), free: Vec::new(), freed: Vec::new(), bytes: 0 }
-    }
-
     pub(super) fn bytes(&self) -> usize {
         self.bytes
             + allocation(self.values.capacity() * size_of::<Option<Bytes>>())
@@ -48,7 +44,7 @@ impl LargeValues {
 
     /// Returns the most bytes that inserting a value of this length adds to [`LargeValues::bytes`].
     pub(super) fn cost(&self, len: usize) -> usize {
-        // The two lists double at most.
+        // If no number is free, `values` and `free` (4 bytes per entry) may double. 64 covers the allocator's overhead.
         let lists =
             if self.free.is_empty() { self.values.len().max(4) * 2 * (size_of::<Option<Bytes>>() + 4) + 64 } else { 0 };
         cost_of(len) + lists
@@ -102,7 +98,7 @@ mod tests {
 
     #[test]
     fn large_values_are_counted_and_shared_and_small_ones_copied() {
-        let mut larges = LargeValues::new();
+        let mut larges = LargeValues::default();
         let own = Bytes::from(vec![1; OWN_BYTES]);
         let part = Bytes::from(vec![2; 4 * OWN_BYTES]).slice(7..70_007);
         let numbers: Vec<u32> = [&own, &part, &own]

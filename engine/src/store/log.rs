@@ -81,7 +81,6 @@ impl Log {
         }
     }
 
-    /// Live records.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -159,17 +158,17 @@ impl Log {
         let record = segments.record(from);
         let (head_len, len) = (record.head_len(), record.len());
         let addr = self.begin_record(segments, floor, head_len);
-        let (mut source, mut left) = (segments.split(from), len);
+        let ((mut source_segment, mut source_offset), mut left) = (segments.split(from), len);
         while left > 0 {
-            let here = segments.get(source.0);
-            if source.1 == here.used {
-                source = (here.newer, 0);
+            let here = segments.get(source_segment);
+            if source_offset == here.used {
+                (source_segment, source_offset) = (here.newer, 0);
                 continue;
             }
-            let run = left.min((here.used - source.1) as usize);
+            let run = left.min((here.used - source_offset) as usize);
             let (at, copied) = self.allocate(segments, floor, run);
-            segments.copy(source, at, copied);
-            source.1 += copied as u32;
+            segments.copy((source_segment, source_offset), at, copied);
+            source_offset += copied as u32;
             left -= copied;
         }
         self.count_append(len);
@@ -186,29 +185,29 @@ impl Log {
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) {
-        let first = segments.split(addr);
-        let old_len = segments.get(first.0).record(first.1).len();
+        let (first_segment, first_offset) = segments.split(addr);
+        let old_len = segments.get(first_segment).record(first_offset).len();
         let new_len = head_len + value.len();
         assert!(new_len <= old_len, "a longer record does not fit");
-        let mut at = (first.0, first.1 + head_len as u32);
-        write_head(&mut segments.get_mut(at.0).bytes_mut()[first.1 as usize..at.1 as usize]);
+        let (mut number, mut offset) = (first_segment, first_offset + head_len as u32);
+        write_head(&mut segments.get_mut(number).bytes_mut()[first_offset as usize..offset as usize]);
         while !value.is_empty() {
-            let segment = segments.get_mut(at.0);
-            if at.1 == segment.used {
-                at = (segment.newer, 0);
+            let segment = segments.get_mut(number);
+            if offset == segment.used {
+                (number, offset) = (segment.newer, 0);
                 continue;
             }
-            let copied = value.len().min((segment.used - at.1) as usize);
-            let start = at.1 as usize;
+            let copied = value.len().min((segment.used - offset) as usize);
+            let start = offset as usize;
             segment.bytes_mut()[start..start + copied].copy_from_slice(&value[..copied]);
-            at.1 += copied as u32;
+            offset += copied as u32;
             value = &value[copied..];
         }
-        if at.0 == first.0 && new_len < old_len {
+        if number == first_segment && new_len < old_len {
             // Later segments need no filler: a scan starts at their first record anyway.
-            let segment = segments.get_mut(at.0);
-            let end = segment.used.min(at.1 + (old_len - new_len) as u32);
-            fill(&mut segment.bytes_mut()[at.1 as usize..end as usize]);
+            let segment = segments.get_mut(number);
+            let end = segment.used.min(offset + (old_len - new_len) as u32);
+            fill(&mut segment.bytes_mut()[offset as usize..end as usize]);
         }
         self.live -= old_len - new_len;
     }
@@ -293,7 +292,7 @@ impl Log {
         segments.addr(self.newest, used)
     }
 
-    /// Allocates between 1 and `len` bytes in the newest segment, and returns their position and length.
+    /// Allocates between 1 and `len` bytes in the newest segment. Returns `((segment, offset), length)`.
     fn allocate(&mut self, segments: &mut Segments, floor: Stamp, len: usize) -> ((u32, u32), usize) {
         if segments.get(self.newest).used as usize == segments.size() {
             self.open(segments, floor);

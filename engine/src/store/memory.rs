@@ -2,7 +2,8 @@
 //!
 //! Each shard takes its *budget*, the bytes that it may use, from a shared pool, and is entitled to an equal *share* of
 //! the limit. Shards must shrink when their budgets exceed a lowered limit (the *excess*), and when a shard has claimed
-//! its share although the pool was empty (the *debt*).
+//! its share although the pool was empty (the *debt*). A namespace's `MemoryShare` is unrelated: it is the minimum and
+//! maximum memory of the keys with one prefix.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
@@ -85,6 +86,7 @@ impl Store {
     pub fn set_shares(&self, shares: &[MemoryShare]) {
         let Some(all) = &self.shares else { return assert!(shares.is_empty(), "a share is of a namespace") };
         shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
+        // Pool 0 is for keys without a namespace, so the last share that is set, at index `last`, has pool `last + 1`.
         let pools = shares.iter().rposition(|share| *share != MemoryShare::NONE).map_or(1, |last| last + 2);
         for shard in &self.shards {
             shard.lock().grow_pools(pools);
@@ -105,6 +107,7 @@ impl Store {
         }
         let mut can_continue = true;
         while self.shared_pool.debt() > 0 && can_continue {
+            // The debtor counts as empty here, so that it is spared until the others can give no more.
             let budget_of = |(at, shard): (usize, &PaddedShard)| {
                 (if Some(at) == debtor { 0 } else { shard.lock().budget.bytes() }, at)
             };
@@ -142,13 +145,14 @@ impl Store {
     }
 }
 
-/// Returns the level to which the highest budgets must fall to yield `needed` bytes together. `budgets` is sorted in
-/// descending order.
+/// Returns the level to which the highest budgets must fall to yield `needed` bytes together. `budgets` has pairs of
+/// budget and shard index, the highest first. For budgets 9, 7 and 2 and 4 needed bytes, the level is 6.
 fn level_below(budgets: &[(usize, usize)], needed: usize) -> usize {
     let mut sum = 0;
     for (count, &(budget, _)) in (1..).zip(budgets) {
         sum += budget;
         let next = budgets.get(count).map_or(0, |&(next, _)| next);
+        // Cutting the `count` highest budgets down to the next one would yield `sum - count * next` bytes.
         if sum >= needed + count * next {
             return (sum - needed) / count;
         }

@@ -85,7 +85,7 @@ impl Store {
     pub fn promise(&self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
         let mut shard = self.lock(partition);
         shard.table.promise(partition, ballot)?;
-        // Two copies that lack the same key are not equal if only one of them may have evicted it.
+        // The mark is mixed in, because a missing key may mean "evicted" in one copy and "never written" in another.
         Ok(shard.table.index().digest(partition) ^ shard.watermarks.eviction_mark(partition).stamp.0)
     }
 
@@ -139,24 +139,24 @@ impl Store {
         with_keys(page)
     }
 
-    /// Returns the member whose ballot the partition has promised, if anything was evicted from the partition.
+    /// Returns the leader whose ballot the partition has promised, or `None` if nothing was evicted from the partition.
     pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
         let shard = self.lock(partition);
         let leader = shard.table.index().promised(partition).holder();
         leader.filter(|_| shard.watermarks.eviction_mark(partition) != EvictionMark::NONE)
     }
 
-    /// Adopts the eviction mark of the replicas that a partition was copied from. Evicts the entries that `is_proven`
+    /// Adopts the eviction mark of the replicas that a partition was copied from. Evicts the entries that `is_current`
     /// rejects, because those replicas may have evicted a newer version of them.
     pub fn inherit_eviction_mark(
         &self,
         partition: Partition,
         mark: EvictionMark,
-        is_proven: &dyn Fn(Token, Version) -> bool,
+        is_current: &dyn Fn(Token, Version) -> bool,
     ) {
         let mut shard = self.lock(partition);
         for addr in shard.table.members_where(partition, |_| true) {
-            if !is_proven(shard.record(addr).token(), shard.version(addr)) {
+            if !is_current(shard.record(addr).token(), shard.version(addr)) {
                 shard.discard(addr);
             }
         }
@@ -209,11 +209,11 @@ impl Store {
         let evicted = if marks.is_replicated() { marks.eviction_mark(partition).stamp } else { marks.evicted_upto() };
         drop(shard);
         listed.sort_unstable();
-        let beyond = listed.get(entries_max).map(|(token, _)| *token);
-        let end = beyond.map_or(listed.len(), |beyond| {
+        let first_unlisted = listed.get(entries_max).map(|(token, _)| *token);
+        let end = first_unlisted.map_or(listed.len(), |first_unlisted| {
             // The next page starts at a token, so never split the keys of one token. List at least one token.
-            let before = listed.partition_point(|(token, _)| *token < beyond);
-            if before > 0 { before } else { listed.partition_point(|(token, _)| *token <= beyond) }
+            let before = listed.partition_point(|(token, _)| *token < first_unlisted);
+            if before > 0 { before } else { listed.partition_point(|(token, _)| *token <= first_unlisted) }
         });
         let next = listed.get(end).map(|(token, _)| *token);
         listed.truncate(end);
@@ -243,15 +243,8 @@ impl Store {
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
         let ctx = self.context(now);
-        let page = read_page(
-            &mut self.lock(partition),
-            ctx,
-            partition,
-            Some(heat),
-            cursor,
-            limit_bytes,
-            KnownEntries::default(),
-        );
+        let known = KnownEntries::default();
+        let page = read_page(&mut self.lock(partition), ctx, partition, Some(heat), cursor, limit_bytes, known);
         let EntryPage { entries, next, .. } = with_keys(page);
         (entries, next)
     }
@@ -360,7 +353,9 @@ fn read_page(
         let is_known = known.versions.binary_search(&(token(addr), table.version(addr))).is_ok();
         bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { table.value_len(table.record(addr)) };
         last = token(addr);
-        let entry = match if is_known { Some(Ok(Bytes::new())) } else { shard.locate_value(addr) } {
+        // `None`: the record has its value in memory, or is a tombstone. `Err`: the value must be read from a disk.
+        let located = if is_known { Some(Ok(Bytes::new())) } else { shard.locate_value(addr) };
+        let entry = match located {
             Some(Ok(value)) => table.entry_with(addr, value),
             Some(Err(read)) => {
                 disk_reads.push(MissingValue { entry: entries.len(), read });

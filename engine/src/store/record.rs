@@ -32,6 +32,8 @@ pub(super) const STAMP_AT: usize = 19;
 /// Bytes of the fields that every record has.
 pub(super) const FIXED_BYTES: usize = 27;
 
+// The bits of the tag. `HAS_LONG`: the value's length needs more than 16 bits. `HAS_LARGE`: the value is outside the
+// segments. `FETCHED`: a client has read the item. The *frequency* counts up to three reads, for eviction.
 pub(super) const TOMBSTONE: u16 = 1;
 const REMOVED: u16 = 1 << 1;
 pub(super) const HAS_BALLOT: u16 = 1 << 2;
@@ -154,7 +156,7 @@ impl<'a> Record<'a> {
 
     #[inline]
     pub(super) fn stamp(self) -> Stamp {
-        Stamp(self.fixed_stamp())
+        Stamp(u64::from_le_bytes(self.fixed[STAMP_AT..].try_into().expect("8 bytes")))
     }
 
     #[inline]
@@ -245,7 +247,7 @@ impl<'a> Record<'a> {
     pub(super) fn cas(self) -> Option<u64> {
         match self.tag() {
             tag if tag & TOMBSTONE != 0 => None,
-            tag if tag & HAS_CAS == 0 => Some(self.fixed_stamp()),
+            tag if tag & HAS_CAS == 0 => Some(self.stamp().0),
             _ => Some(self.u64_at(self.offset_of(HAS_CAS))),
         }
     }
@@ -322,11 +324,6 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    fn fixed_stamp(self) -> u64 {
-        u64::from_le_bytes(self.fixed[STAMP_AT..].try_into().expect("8 bytes"))
-    }
-
-    #[inline]
     fn u64_at(self, at: usize) -> u64 {
         u64::from_le_bytes(self.bytes[at..at + 8].try_into().expect("8 bytes"))
     }
@@ -342,15 +339,16 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Records a client's read in the record at the start of `bytes`, and raises its frequency if `counts`. Returns whether
+/// Records a client's read in the record at the start of `bytes`, and optionally raises its frequency. Returns whether
 /// the frequency changed.
 #[inline]
-pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, counts: bool) -> bool {
+pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: bool) -> bool {
     let tag = Record::new(bytes).tag();
-    let more = if tag & FREQUENCY_BITS == FREQUENCY_BITS || !counts { tag } else { tag + (1 << FREQUENCY_SHIFT) };
-    bytes[..2].copy_from_slice(&(more | FETCHED).to_le_bytes());
+    let new_tag =
+        if tag & FREQUENCY_BITS == FREQUENCY_BITS || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
+    bytes[..2].copy_from_slice(&(new_tag | FETCHED).to_le_bytes());
     bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
-    more != tag
+    new_tag != tag
 }
 
 pub(super) fn set_frequency(bytes: &mut [u8], frequency: u8) {

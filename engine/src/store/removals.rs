@@ -2,7 +2,7 @@
 //!
 //! A read that finds an expired or flushed item reclaims it, so the record is gone by the time an operator investigates
 //! the miss. The table is direct-mapped: a removal overwrites an earlier one in the same slot. Evictions are in the
-//! ghost queue instead.
+//! ghost queue instead. A *token* is a key's 64-bit hash, and a *fingerprint* is 19 bits of it.
 
 use memring_protocol::key::Token;
 use memring_protocol::key_report::{KeyEvent, KeyEventKind};

@@ -12,7 +12,7 @@ use super::expiries::ExpiryHistogram;
 use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, Record};
 
-/// No segment.
+/// Stands for no segment, or no offset.
 pub(super) const NONE: u32 = u32::MAX;
 
 /// Segments in a shard's share of the memory limit. Five of them are kept free: half a percent of the memory.
@@ -108,6 +108,7 @@ impl Segment {
 }
 
 /// All segments of a shard: in use, free, or without memory.
+#[derive(Default)]
 pub(super) struct Segments {
     /// log2 of the segment size.
     size_bits: u32,
@@ -128,15 +129,7 @@ impl Segments {
     /// Creates an empty set with a segment size that suits a share of `share_bytes`.
     pub(super) fn new(share_bytes: usize) -> Self {
         let size_bits = (share_bytes / SEGMENTS_PER_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).ilog2();
-        Self {
-            size_bits,
-            all: Vec::new(),
-            free: Vec::new(),
-            vacant: Vec::new(),
-            mapped: 0,
-            descriptors_bytes: 0,
-            expiries_bytes: 0,
-        }
+        Self { size_bits, ..Self::default() }
     }
 
     /// Bytes of one segment, a power of two.
@@ -185,7 +178,7 @@ impl Segments {
         true
     }
 
-    /// Assigns a free segment to a queue. The records written to it are above the flush floor.
+    /// Assigns a free segment to a queue. `floor` is the stamp (time of writing) up to which entries are flushed now.
     ///
     /// # Panics
     ///
@@ -268,7 +261,7 @@ impl Segments {
         self.get(self.split(addr).0).queue
     }
 
-    /// Copies bytes from one segment to another, or within one.
+    /// Copies bytes from one segment to another, or within one. `from` and `to` are `(segment, offset)`.
     pub(super) fn copy(&mut self, from: (u32, u32), to: (u32, u32), len: usize) {
         let (from_at, to_at) = (from.1 as usize, to.1 as usize);
         if from.0 == to.0 {
@@ -285,18 +278,18 @@ impl Segments {
 
     /// Adds descriptors of vacant segments. Returns false if the address space is exhausted.
     fn grow_descriptors(&mut self) -> bool {
-        let (count, more) = (self.all.len(), self.next_descriptor_count());
+        let (count, new_count) = (self.all.len(), self.next_descriptor_count());
         // `u32::MAX` is not a valid address.
-        if more << self.size_bits >= u32::MAX as usize {
+        if new_count << self.size_bits >= u32::MAX as usize {
             return false;
         }
-        self.all.reserve_exact(more - count);
-        self.all.resize_with(more, Segment::vacant);
+        self.all.reserve_exact(new_count - count);
+        self.all.resize_with(new_count, Segment::vacant);
         for list in [&mut self.free, &mut self.vacant] {
-            list.reserve_exact(more - list.len());
+            list.reserve_exact(new_count - list.len());
         }
-        self.vacant.extend((count as u32..more as u32).rev());
-        self.descriptors_bytes = descriptors_bytes(more);
+        self.vacant.extend((count as u32..new_count as u32).rev());
+        self.descriptors_bytes = descriptors_bytes(new_count);
         true
     }
 }

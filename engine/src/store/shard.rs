@@ -163,12 +163,12 @@ impl Shard {
         self.table.find(key)
     }
 
-    /// Finds a key's record. A dead one is reclaimed, and counted if `counts`. If that leaves a tombstone, the
-    /// tombstone is returned.
-    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, counts: bool) -> Option<u32> {
+    /// Finds a key's record. A dead one is reclaimed, and counted in the statistics if `is_client_read`. If that leaves
+    /// a tombstone, the tombstone is returned.
+    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<u32> {
         let addr = self.find(key)?;
         if ctx.is_dead(self.record(addr)) {
-            if counts {
+            if is_client_read {
                 self.counters.count_dead(&self.table, ctx, addr);
             }
             return self.reclaim(ctx, addr);
@@ -209,10 +209,10 @@ impl Shard {
         }
         let (number, offset) = self.table.segments().split(addr);
         let segment = self.table.segment_mut(number);
-        let (is_main, counts) = (segment.queue.is_main(), segment.counts_reads);
-        let is_counted = record_fetch(&mut segment.bytes_mut()[offset as usize..], ctx.now, counts);
+        let (is_main, counts_reads) = (segment.queue.is_main(), segment.counts_reads);
+        let has_frequency_risen = record_fetch(&mut segment.bytes_mut()[offset as usize..], ctx.now, counts_reads);
         self.counters.count_bump(size, is_main);
-        if is_counted && self.reports.is_on() {
+        if has_frequency_risen && self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
         }
     }
@@ -364,6 +364,8 @@ pub(super) fn removal_of(record: Record<'_>, ctx: AccessContext) -> KeyEvent {
     if record.is_tombstone() {
         return KeyEvent { kind: KeyEventKind::Deleted, at_ms: written_ms };
     }
+    // The time of the flush is not stored. The newest flush's stamp is the best guess. If the item has both expired and
+    // been flushed, the earlier event is the reason.
     let floor = ctx.floors.highest;
     let flushed_ms = if record.stamp() <= floor { floor.unix_ms() } else { ctx.now.0 };
     let expired_ms = record.expiry().unix_millis().filter(|_| record.is_expired(ctx.now));

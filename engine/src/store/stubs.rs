@@ -3,7 +3,8 @@
 //! A *stub* is an item's record without its value, so versions, digests and expiry never wait for a disk. It holds the
 //! value's *extent* (`at`): its address and length on a disk (a *tier*). Each record with an extent holds one reference
 //! to it, by which the disk knows its live bytes. Stubs have their own queue, a log in which a removed stub remains as
-//! *garbage* until the queue is compacted.
+//! *garbage* until the queue is compacted. A record is *dead* once it has expired or is flushed. An entry is
+//! *superseded* if its key has, or may have had, a version at least as new.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
@@ -84,6 +85,7 @@ impl Shard {
         DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
     }
 
+    /// Replaces the stub at `addr` by a record with the value. It keeps the extent, so a later eviction needs no write.
     pub(super) fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
         let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
         let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
@@ -106,6 +108,7 @@ impl Shard {
     ) -> bool {
         self.table.disks().tier_at(at).lock().space.retain(at);
         let is_stored = key.len() + at.value_len as usize <= self.config.item_bytes_max
+            // `true`: the write amends the item, which so keeps its access history.
             && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
         if !is_stored {
             self.table.disks().tier_at(at).lock().space.release(at);
@@ -172,6 +175,7 @@ impl Shard {
         tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 
+    /// Returns the group of values with which this one shares disk segments: by namespace, and by whether it was read.
     pub(super) fn stream_of(&self, addr: u32) -> WriteStream {
         let record = self.record(addr);
         WriteStream {

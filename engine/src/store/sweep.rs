@@ -2,7 +2,10 @@
 //!
 //! A *sweep* visits every segment that may hold a dead entry. *Maintenance* runs periodically, and scans only the
 //! segments that are worth it: those of which their expiry histogram says that enough has expired, and those not
-//! scanned since the last flush. It also compacts the queues. The entries of flushed prefixes are found by the index.
+//! scanned since the last flush. It also compacts the queues. The entries of flushed prefixes are found by the index. A
+//! flush only sets a *floor*: entries whose stamp (time of writing) is not above it are dead. Each segment remembers
+//! the floor of its last scan. `floors.everywhere` holds for all keys, and `floors.highest` for at least some. A *lap*
+//! is one pass over all shards.
 
 use memring_protocol::entry::UnixMillis;
 
@@ -103,7 +106,7 @@ impl Store {
         let ctx = self.context(now);
         let first = self.sweeps.maintain_from.load(Ordering::Relaxed);
         let (mut segments, mut bytes, mut removed) = (0, 0, 0);
-        let was_short = self.shared_pool.take_shortage();
+        let had_memory_shortage = self.shared_pool.take_shortage();
         for step in 0..self.shards.len() {
             let at = (first + step) % self.shards.len();
             self.sweeps.maintain_from.store(at, Ordering::Relaxed);
@@ -114,7 +117,8 @@ impl Store {
             let mut shard = self.shards[at].lock();
             let progress = shard.maintain(ctx, MAINTAIN_SEGMENTS_MAX - segments, bytes_max);
             let freed = shard.take_freed();
-            if was_short {
+            // A large value found too little memory, so each shard returns the budget that it does not use.
+            if had_memory_shortage {
                 shard.release_unused();
             }
             drop(shard);
@@ -171,6 +175,7 @@ impl Shard {
     fn sweep(&mut self, ctx: AccessContext, examined_max: usize) -> SweepProgress {
         let mut swept = SweepProgress::default();
         let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
+        // If the segment was reused since the last call, the saved offset is meaningless.
         if offset > 0 && self.table.segments().get(number).generation != generation {
             offset = 0;
         }
@@ -184,6 +189,7 @@ impl Shard {
                 if !reached_end {
                     break;
                 }
+                // Only a scan that ran in one go counts as complete: records may have changed between two calls.
                 if from == 0 {
                     self.finish_scan(ctx, number);
                 }
@@ -257,10 +263,9 @@ impl Shard {
         ctx: AccessContext,
         number: u32,
         offset: &mut u32,
-        left: usize,
+        mut left: usize,
         swept: &mut SweepProgress,
     ) -> bool {
-        let mut left = left;
         while let Some(at) = self.table.segments().get(number).record_from(*offset) {
             *offset = at;
             if left == 0 {

@@ -2,7 +2,9 @@
 //!
 //! A *record* is an entry in memory, at an address (`addr`). Records are in *logs*, one per eviction queue, which are
 //! made of equal blocks (*segments*). A *stub* is a record whose value is only on disk. A *term* is an interned
-//! *ballot*, the part of a version that identifies the leader that wrote it.
+//! *ballot*, the part of a version that identifies the leader that wrote it. A *token* is a key's 64-bit hash. A record
+//! is *dead* once it has expired or is flushed. A *large* value is kept outside the logs, and an *extent* is a value's
+//! place on a disk.
 //!
 //! The table keeps four invariants. Every record that is not removed is in exactly one log, of a queue that suits its
 //! kind. The index has its address, and no other for its key. Its partition's digest (the hash by which replicas
@@ -38,7 +40,7 @@ pub const PREFETCH_KEYS_MAX: usize = 32;
 /// The offsets in a record that are loaded. They cover its head, a key and the start of the value.
 const PREFETCH_OFFSETS: [usize; 2] = [0, 64];
 
-/// The longest head of a stub: fixed fields, optional ones, and a key.
+/// The longest head of a stub: fixed fields, ballot, flags, cas token, expiry, marks, extent and key.
 pub(super) const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
 
 /// An entry about to be written.
@@ -80,7 +82,8 @@ pub(super) struct RecordTable {
 
 impl RecordTable {
     pub(super) fn new(segments: Segments, index: Index) -> Self {
-        Self { segments, logs: Logs::new(), larges: LargeValues::new(), terms: TermTable::new(), index, disks: None }
+        let (logs, larges, terms) = (Logs::new(), LargeValues::default(), TermTable::new());
+        Self { segments, logs, larges, terms, index, disks: None }
     }
 
     pub(super) fn segments(&self) -> &Segments {
@@ -174,7 +177,7 @@ impl RecordTable {
         Version { ballot, stamp: record.stamp() }
     }
 
-    /// Bytes of a record's value, wherever it is.
+    /// Returns the bytes of a record's value, wherever it is.
     #[inline(always)]
     pub(super) fn value_len(&self, record: Record<'_>) -> usize {
         if record.is_in_log() { record.value_len() } else { self.external_len(record) }
@@ -226,16 +229,16 @@ impl RecordTable {
             fetched: record.was_fetched(),
             flags: record.flags(),
             marks: record.marks(),
-            value_bytes: self.value_len(self.record(addr)),
+            value_bytes: self.value_len(record),
         })
     }
 
     #[inline]
     pub(super) fn value(&self, addr: u32) -> Bytes {
-        if let Some(number) = self.record(addr).large() {
+        let record = self.record(addr);
+        if let Some(number) = record.large() {
             return self.larges.get(number).clone();
         }
-        let record = self.record(addr);
         if record.value_len() >= buffer_pool::POOLED_BYTES.start {
             return self.long_value(addr, record);
         }

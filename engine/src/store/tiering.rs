@@ -5,7 +5,8 @@
 //! The disks' threads ask here which of the values that a segment's *footer* lists are still in use.
 //!
 //! Values that an earlier run has left on disk may be outdated. They stay *unverified*, and invisible to reads, until
-//! another replica sends exactly their version.
+//! another replica sends exactly their version. They are listed by *token*, the key's 64-bit hash. A *ballot* numbers a
+//! leader's term: a partition that has *promised* one refuses (*fences*) writes with a lower one.
 
 use std::sync::Arc;
 
@@ -91,6 +92,7 @@ impl Store {
             };
             let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
             let applied = shard.apply_on_disk(ctx, &key, &stub, at);
+            // The stub has taken its own reference to the value, so release the one from `write_cold`.
             shard.table.disks().tier_at(at).lock().space.release(at);
             applied
         })
@@ -243,6 +245,7 @@ impl Store {
 
     /// Returns the most values of a disk that there would be memory for as stubs.
     pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
+        // Assume that a stub with its key takes twice the fixed fields. Disks share the total by size.
         let all = (self.shared_pool.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
         self.disks.get().map_or(0, |disks| all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes()))
             as usize

@@ -23,14 +23,15 @@ struct Watermarks {
     settled: Stamp,
     /// The highest stamp above `settled` that was dropped for lack of memory.
     dropped: Stamp,
-    /// When an entry below `settled` last arrived. Agreements on earlier stamps did not cover it, and are ignored.
-    late: Stamp,
+    /// When an entry with a stamp below `settled` last arrived. Replicas that were found equal before that time may not
+    /// all have that entry, so a settled stamp below this one is ignored.
+    late_at: Stamp,
     eviction_mark: EvictionMark,
 }
 
 /// The watermarks of a partition without another replica.
 const UNREPLICATED: Watermarks =
-    Watermarks { settled: Stamp::MAX, dropped: Stamp::ZERO, late: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
+    Watermarks { settled: Stamp::MAX, dropped: Stamp::ZERO, late_at: Stamp::ZERO, eviction_mark: EvictionMark::NONE };
 
 /// The watermarks of a shard's partitions. Takes no memory until there is another replica.
 #[derive(Debug)]
@@ -107,7 +108,8 @@ impl WatermarkTable {
     /// Records up to which stamp all replicas agree, unless an entry has arrived late since then.
     pub(super) fn set_settled(&mut self, partition: Partition, settled: Stamp) {
         let Some(marks) = self.get_mut(partition) else { return };
-        marks.settled = if settled < marks.late { Stamp::ZERO } else { settled };
+        marks.settled = if settled < marks.late_at { Stamp::ZERO } else { settled };
+        // Once every replica has the dropped tombstones' deletions, their early removal no longer matters.
         if marks.dropped <= settled {
             marks.dropped = Stamp::ZERO;
         }
@@ -116,7 +118,7 @@ impl WatermarkTable {
     /// Discards the settled stamp, and ignores agreements from before `now`.
     pub(super) fn reset_settled(&mut self, partition: Partition, now: Stamp) {
         if let Some(marks) = self.get_mut(partition).filter(|marks| marks.settled != Stamp::MAX) {
-            (marks.settled, marks.late) = (Stamp::ZERO, now);
+            (marks.settled, marks.late_at) = (Stamp::ZERO, now);
         }
     }
 
@@ -132,7 +134,7 @@ impl WatermarkTable {
             && let Some(marks) = self.get_mut(partition)
             && entry.version.stamp <= marks.settled
         {
-            (marks.settled, marks.late) = (Stamp::ZERO, Stamp::end_of(now.0));
+            (marks.settled, marks.late_at) = (Stamp::ZERO, Stamp::end_of(now.0));
         }
     }
 

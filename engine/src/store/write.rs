@@ -2,7 +2,9 @@
 //! memory when items are overwritten.
 //!
 //! A *record* is an entry in memory, at an address (`addr`). Its *version* is a *ballot*, which numbers the term of the
-//! leader that wrote it, and a *stamp*, a logical time. A write *amends* an item if it keeps the value, like a touch.
+//! leader that wrote it, and a *stamp*, a logical time. A write *amends* an item if it keeps the value, like a touch. A
+//! `Draft` is a record that is about to be written. *Dead* means expired or flushed. The *ghost queue* remembers
+//! recently evicted keys.
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;

@@ -30,8 +30,9 @@ const STUB_BYTES: usize = 46;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SegmentLabel {
     pub(crate) segment: u64,
-    /// The id of the process run that rewrote the footer at its planned stop with exactly the live items, or 0.
+    /// 0, or the id of the run (process lifetime) whose planned stop rewrote the footer to list only live items.
     pub(crate) closed_by: u64,
+    /// Whether its values had been read before they were written. Such segments are kept longer.
     pub(crate) promoted: bool,
 }
 
@@ -69,6 +70,7 @@ impl FooterChain {
 
     /// Encodes the next block. Its bytes are to be written directly before the previous blocks.
     pub(crate) fn write(&mut self, label: SegmentLabel, stubs: &[Stub]) -> Vec<u8> {
+        // The leading zeros mark the end of the footer. The next block overwrites them, and the checksum omits them.
         let mut bytes = vec![0; END_BYTES];
         stubs.iter().for_each(|stub| encode_stub(stub, &mut bytes));
         let stubs_len = bytes.len() - END_BYTES;
@@ -88,6 +90,7 @@ impl FooterChain {
         if *end == [0; END_BYTES] {
             return FooterRead::End;
         }
+        // The last 8 bytes of a block are the length of its stubs and its checksum.
         let (label, mut fields) = (decode_label(end), &end[END_BYTES - 8..]);
         let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
         let Some(start) = rest.len().checked_sub(len) else { return FooterRead::Needs(self.len + len) };

@@ -40,6 +40,7 @@ pub(crate) struct DiskSegment {
     pub(super) used_at_s: u32,
 }
 
+/// The segment that a stream is filling: its next value's offset, and the bytes left between values and footer.
 #[derive(Clone, Copy)]
 struct OpenSegment {
     number: u64,
@@ -63,7 +64,7 @@ pub(crate) struct DiskSpace {
     free: BTreeSet<u32>,
     /// The file system has no space for the slots from this one on.
     pub(crate) slots_end: u32,
-    next: u64,
+    next_number: u64,
     cleaning: Option<u64>,
     /// Pools that admit only promoted values.
     promoted_only: BTreeSet<usize>,
@@ -73,7 +74,7 @@ impl DiskSpace {
     /// Creates a space without slots. [`DiskSpace::use_slots`] adds them.
     pub(super) fn new(segment_bytes: usize) -> Self {
         let (segments, open, free, promoted_only) = Default::default();
-        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next: 0, cleaning: None, promoted_only }
+        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next_number: 0, cleaning: None, promoted_only }
     }
 
     /// Returns the bytes of a segment that are available for values and their stubs.
@@ -83,7 +84,7 @@ impl DiskSpace {
 
     /// Registers a segment, such as one of an earlier run. Returns false if its number is in use in another slot.
     pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: WriteStream, now_s: u32) -> bool {
-        self.next = self.next.max(number + 1);
+        self.next_number = self.next_number.max(number + 1);
         self.segments.entry(number).or_insert(DiskSegment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
     }
 
@@ -117,11 +118,12 @@ impl DiskSpace {
         now_s: u32,
     ) -> Option<(u64, u32)> {
         if self.open.get(&stream).is_none_or(|open| open.remaining < len + footer) {
-            let slot = *self.free.range(..self.slots_end).next().filter(|_| self.next < DiskAddr::SEGMENTS_END)?;
+            let slot =
+                *self.free.range(..self.slots_end).next().filter(|_| self.next_number < DiskAddr::SEGMENTS_END)?;
             self.free.remove(&slot);
-            self.open
-                .insert(stream, OpenSegment { number: self.next, offset: HEADER_BYTES, remaining: self.capacity() });
-            self.inherit(self.next, slot, stream, now_s);
+            let open = OpenSegment { number: self.next_number, offset: HEADER_BYTES, remaining: self.capacity() };
+            self.open.insert(stream, open);
+            self.inherit(self.next_number, slot, stream, now_s);
         }
         let open = self.open.get_mut(&stream).expect("it was opened");
         let segment = self.segments.get_mut(&open.number).expect("an open segment is there");
@@ -135,6 +137,7 @@ impl DiskSpace {
         self.cleaning != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
+    /// Counts one more reference to a value, so that its bytes are live. [`DiskSpace::release`] undoes that.
     pub(crate) fn retain(&mut self, at: Extent) {
         self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
     }
@@ -154,20 +157,21 @@ impl DiskSpace {
     pub(crate) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
         let (pools, sparse) = self.usage(shares.len(), sparse_below, now_s);
         let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
-        let excess = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
+        let above_max = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
         // The victim pool is the one furthest above its maximum, or else furthest above its minimum.
-        let rank = |pool: &usize| (excess(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
-        let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next.is_some()).max_by_key(rank);
+        let rank = |pool: &usize| (above_max(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
+        let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next_to_free.is_some()).max_by_key(rank);
         // A pool admits no unread values if it would have to free a recently read, promoted (*hot*) segment for them.
         let is_promoted_only = |pool: &usize| {
             let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
-                || excess(*pool, self.segment_bytes) > 0;
-            must_shrink && pools[*pool].next.is_some_and(|(is_hot, _)| is_hot)
+                || above_max(*pool, self.segment_bytes) > 0;
+            must_shrink && pools[*pool].next_to_free.is_some_and(|(is_hot, _)| is_hot)
         };
         self.promoted_only = (0..pools.len()).filter(is_promoted_only).collect();
-        let candidate = victim_pool.and_then(|pool| pools[pool].next).map(|(_, number)| number);
+        let candidate = victim_pool.and_then(|pool| pools[pool].next_to_free).map(|(_, number)| number);
+        // A pool above its maximum always gives up a segment. Otherwise one is freed only if too few slots are free.
         let number = match victim_pool {
-            Some(pool) if excess(pool, 0) > 0 => candidate,
+            Some(pool) if above_max(pool, 0) > 0 => candidate,
             _ if free >= FREE_MIN => None,
             // With more streams than slots, all segments may be open. Then the oldest is freed.
             _ => sparse.or(candidate).or(self.segments.keys().next().copied().filter(|_| free == 0)),
@@ -186,13 +190,14 @@ impl DiskSpace {
     /// Returns the usage of each pool, and the emptiest of the sparse segments.
     fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<PoolUsage>, Option<u64>) {
         let mut pools = vec![PoolUsage::default(); pools];
+        // The live bytes and the number of the emptiest closed segment so far. Only one below the limit replaces this.
         let mut sparse = (sparse_below.max(1), None);
         for (&number, segment) in &self.segments {
             let pool = &mut pools[segment.stream.pool];
             pool.bytes += self.segment_bytes;
             if self.open.get(&segment.stream).is_none_or(|open| open.number != number) {
                 let priority = (segment.stream.promoted && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
-                pool.next = Some(pool.next.map_or(priority, |next| next.min(priority)));
+                pool.next_to_free = Some(pool.next_to_free.map_or(priority, |next| next.min(priority)));
                 sparse = sparse.min((segment.live, Some(number)));
             }
         }
@@ -203,6 +208,7 @@ impl DiskSpace {
 #[derive(Clone, Copy, Default)]
 struct PoolUsage {
     bytes: usize,
-    /// The segment that the pool would free next: whether it is promoted and recently used, and its number.
-    next: Option<(bool, u64)>,
+    /// The closed segment that the pool would free next, as `(is_hot, number)`. The lowest pair is the oldest segment
+    /// that is not hot, or else the oldest hot one.
+    next_to_free: Option<(bool, u64)>,
 }
