@@ -144,7 +144,7 @@ fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     }
 }
 
-/// The partitions of this node with complete and with incomplete copies, and those that it leads.
+/// Counts this node's partitions as `((complete, still being copied), led by this node)`.
 fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), usize) {
     let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return ((0, 0), 0) };
     let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));

@@ -194,6 +194,7 @@ fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::Ri
         shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
     };
     let address = if is_me { Some(settings.peer) } else { peer.map(|peer| peer.address) };
+    // The member's IP address with another port, or with `None` its peer address. Empty if either is unknown.
     let at = |port: Option<u16>| match (address, port) {
         (Some(address), None) => address.to_string(),
         (Some(address), Some(port)) if port != 0 => std::net::SocketAddr::new(address.ip(), port).to_string(),

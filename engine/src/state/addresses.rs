@@ -1,11 +1,12 @@
 //! Records which process, by address, owns each node name. Only the links of that process are served.
 //!
-//! Two processes may believe that they are the same node, as when a frozen machine wakes beside its replacement. The
-//! requests and promises of the earlier process must not count once the later one has copied from this node. So the
-//! control thread records the name's owner here before it answers the later process. Each link checks that before each
-//! message, with one atomic load. Membership decides who owns a name.
+//! Two processes may believe that they are the same node, as when a frozen machine wakes beside its replacement. Once
+//! the later process has copied its data from this node, it would miss any write that the earlier one still made here.
+//! So the control thread records the name's owner here before it answers the later process. Each link checks that
+//! before each message, with one atomic load. Membership decides who owns a name.
 //!
-//! Links stay within one ring, because an address may pass to a node of another cluster with the same names.
+//! A *link* is a connection from another node, which states its name, address and ring when it dials. Links from other
+//! rings are refused, because an address may pass to a node of another cluster with the same names.
 //!
 //! A process that was paused for long may itself have been replaced. It answers no client from its own copies, and
 //! these do not count in quorums, until enough members have answered it. The first thread to run after a long pause
@@ -37,6 +38,7 @@ pub(crate) const ALWAYS: u64 = u64::MAX;
 /// The address of the process that owns each node name, and this node's ring. Shared by all threads.
 #[derive(Debug, Default)]
 pub struct PeerAddresses {
+    /// Rises with each change of an owner or of the ring, so that links know when to check again.
     changes: AtomicU64,
     by_name: Mutex<BTreeMap<NodeName, SocketAddr>>,
     ring: Mutex<LinkRing>,
@@ -62,7 +64,7 @@ impl PeerAddresses {
         let is_known = || address.is_some() && self.by_name.lock().get(name).copied() == address;
         match (theirs.ring, self.own_ring().ring) {
             (ring, own) if ring == own => Admission::Full,
-            // The founders of a ring do not all learn of it at the same time.
+            // One side has no ring yet: the nodes that form a new ring do not all learn of it at the same time.
             (None, _) | (_, None) if is_known() => Admission::Full,
             (_, own @ Some(_)) if theirs.predecessor == own && is_known() => Admission::RingMessages,
             _ => Admission::Refused,
@@ -132,7 +134,7 @@ impl LinkPermit {
 
     /// What the link may carry now.
     pub fn admission(&self) -> Admission {
-        // A link that began without a ring belongs to the first ring of both sides.
+        // A link that was dialled without a ring is only good for the ring that was being formed, not for a later one.
         let has_no_ring = self.ring.is_some_and(|theirs| theirs.ring.is_none());
         let is_outdated = has_no_ring && self.rings_left != self.addresses.rings_left();
         if is_outdated || !self.addresses.admits(&self.name, self.address) {

@@ -1,5 +1,5 @@
 //! Whether this node and the other members hold their copies, and the cluster's health, as the control thread last
-//! found them.
+//! found them. `synced_permille` is the part of a node's copies that are complete, in thousandths.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +24,7 @@ impl Shared {
         self.topology().me().is_some() && self.cluster.synced_permille.load(Ordering::Relaxed) == 1000
     }
 
-    /// Whether this node is a full member of the ring with all its data: then it owns what it takes over.
+    /// Whether this node is a full member of the ring (neither joining nor leaving) and all its copies are complete.
     pub fn is_settled(&self) -> bool {
         let topology = self.topology();
         let member = topology.layout().zip(topology.me()).and_then(|(layout, me)| layout.config.member(me));

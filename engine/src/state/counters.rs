@@ -397,8 +397,8 @@ impl CounterSets {
         sums
     }
 
-    /// How many commands since the start can have made a value in another ring outdated. A delete that finds nothing is
-    /// one.
+    /// Counts the commands since the start that change data. If this node's ring is later merged into another, they may
+    /// have outdated that ring's values. Misses count too, because the key may exist there.
     pub(crate) fn write_commands(&self) -> u64 {
         let writes = |set: &Arc<Counters>| {
             let numeric = [&set.incr_hits, &set.incr_misses, &set.decr_hits, &set.decr_misses];

@@ -1,4 +1,5 @@
-//! This node's progress in leaving the ring, and whether it can leave.
+//! This node's progress in leaving the ring (a *drain*), and whether it can leave. Leaving changes the ring config,
+//! which needs a majority of the *voters*, the members that vote on it. A *slot* is a member's number.
 
 use memring_protocol::level::majority;
 use memring_protocol::ring::MemberState;
@@ -37,25 +38,26 @@ pub enum DrainState {
     Drained,
 }
 
-impl DrainView {
-    pub(crate) fn of(state: DrainState, left: usize, total: usize) -> Self {
-        Self { state, partitions_total: total, partitions_left: left, error: None }
-    }
+#[derive(Default)]
+pub(super) struct DepartureProgress {
+    view: DrainView,
+    may_stop: bool,
 }
 
 impl Shared {
     /// Returns this node's progress in leaving the ring.
     pub fn drain_view(&self) -> DrainView {
-        self.lifecycle.departure.lock().0.clone()
+        self.lifecycle.departure.lock().view.clone()
     }
 
     /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
     pub fn may_stop(&self) -> bool {
-        self.lifecycle.departure.lock().1
+        self.lifecycle.departure.lock().may_stop
     }
 
     pub(crate) fn note_departure(&self, state: DrainState, (left, total): (usize, usize), may_stop: bool) {
-        *self.lifecycle.departure.lock() = (DrainView::of(state, left, total), may_stop);
+        let view = DrainView { state, partitions_total: total, partitions_left: left, error: None };
+        *self.lifecycle.departure.lock() = DepartureProgress { view, may_stop };
     }
 
     /// Why this node should not leave the ring now, unless that is forced; `None` if it may.
@@ -63,8 +65,8 @@ impl Shared {
         self.drain_obstacle().or_else(|| self.quorum_lost_by_drain())
     }
 
-    /// Whether a member is down, as far as an operator is concerned. A node that has lost all others without a reset of
-    /// their links has nobody to confirm their failure, so a suspect that does not answer counts too.
+    /// Whether a member is down, as far as an operator is concerned. Gossip declares a suspect failed only when others
+    /// confirm it. A node that is cut off gets no confirmation, so a suspect that does not answer counts too.
     pub(crate) fn is_down(&self, topology: &Topology, slot: Slot) -> bool {
         let is_suspect = topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Suspect);
         !topology.is_up(slot) || (is_suspect && !self.is_usable(topology, slot))
@@ -101,10 +103,10 @@ impl Shared {
             return Some("this is the last node of its ring: nobody can take over what it holds".to_owned());
         }
         let voters: Vec<_> = layout.config.voters().map(|member| member.slot).collect();
-        let here = voters.iter().filter(|slot| self.is_usable(&topology, **slot)).count();
-        if here < majority(voters.len()) {
+        let reachable = voters.iter().filter(|slot| self.is_usable(&topology, **slot)).count();
+        if reachable < majority(voters.len()) {
             return Some(format!(
-                "{here} of {} members can be reached: only a majority changes the ring",
+                "{reachable} of {} members can be reached: only a majority changes the ring",
                 voters.len()
             ));
         }

@@ -27,6 +27,7 @@ pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
 pub(crate) struct FlushSync {
     /// The minimum over all members, so that most writes check one number.
     all: AtomicU64,
+    /// By slot, which is a member's number.
     each: Box<[AtomicU64]>,
 }
 

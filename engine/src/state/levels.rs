@@ -1,6 +1,8 @@
 //! Resolves the *level* of a key: how many copies a read or write waits for (`one`, `quorum`, `all` or a number).
 //!
-//! The request's own level comes first, then that of the key's namespace, then the node's, then the default.
+//! The request's own level comes first, then that of the key's namespace, then the node's, then the default. N is the
+//! number of replicas. A *hint* is a note that a replica has missed a write. With *sloppy* quorums, hints may stand in
+//! for the copies of replicas that are down. An empty key stands for all keys without a namespace.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -68,8 +70,8 @@ impl Shared {
     }
 
     /// Whether the local copy alone can answer a read: one copy is enough, it is complete, and this node stays a
-    /// replica after any move under way. If that move has already ended, later writes need not reach a departing
-    /// replica.
+    /// replica after the ring change under way, if any. Other nodes may have finished that change already, and then no
+    /// longer send their writes to a departing replica.
     #[inline(always)]
     pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
@@ -87,10 +89,11 @@ impl Shared {
     }
 
     /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.
-    /// With sloppy quorums and too few usable replicas, one copy is enough for a write that needs no order, and the
-    /// other replicas get hints.
+    /// With sloppy quorums and too few usable replicas, one copy is enough for a plain set or delete, which does not
+    /// depend on the old item, and the other replicas get hints.
     pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+        // `Confirm` is a read through the leader. It changes nothing, so the write level does not apply to it.
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
         let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
         if can_be_sloppy && is_unordered_at_one(mutation) {

@@ -6,8 +6,7 @@ use crate::now::Mono;
 pub(crate) const VERSION: &str = "cluster_list_version";
 pub(crate) const DIGEST: &str = "cluster_list_digest";
 
-/// The version and digest of a node list. Version 0 means none. Clients parse versions as signed numbers of at least 32
-/// bits.
+/// The version and digest of a node list. Version 0 means none. It must fit into an `i32`, as clients parse it so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct ListVersion {
     pub(crate) version: u32,

@@ -1,4 +1,4 @@
-//! The configured levels, which can be replaced while the node serves.
+//! The configured *levels* (how many copies a read or write waits for), which can be replaced while the node serves.
 //!
 //! Every request reads them, so the node's own levels are single bytes that need no lock. A request that runs during a
 //! change can see some old and some new levels.
@@ -21,7 +21,7 @@ pub struct Levels {
     pub write: Option<Level>,
     /// What a read answers when too few copies can.
     pub unmet: UnmetPolicy,
-    /// Whether hints count as copies.
+    /// Whether hints (notes of a write, kept for replicas that are down) count as copies.
     pub sloppy: bool,
     /// Levels by key prefix. Their shares of the memory have no meaning here.
     pub namespaces: Vec<Namespace>,

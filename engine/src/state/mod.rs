@@ -1,6 +1,8 @@
 //! The state that all threads of a process share: store, clock, topology, terms, hints and counters.
 //!
-//! A thread holds at most one of these locks at a time, and calls nothing else while it holds it.
+//! A thread holds at most one of these locks at a time, and calls nothing else while it holds it. The *topology* is
+//! this node's view of the ring and of who is up. A *stamp* is the logical time of a write. A copy of a partition is
+//! *synced* when it is complete. A *hint* notes a write that a replica has missed.
 
 pub(crate) mod addresses;
 mod availability;
@@ -142,7 +144,7 @@ pub(crate) struct Lifecycle {
     pub(crate) saved: Mutex<Option<SavedCopies>>,
     /// A client has requested a drain, and the control thread has not started it yet.
     pub(crate) drain_requested: AtomicBool,
-    departure: Mutex<(DrainView, bool)>,
+    departure: Mutex<drain::DepartureProgress>,
     pub(crate) stopping: AtomicBool,
 }
 
@@ -215,8 +217,8 @@ impl Shared {
     }
 
     pub(crate) fn set_topology(&self, topology: Topology) {
-        // Store the version first: writers with an older topology must see it before any node copies from here by the
-        // new one.
+        // Store the version first. Once the topology is visible, a new replica may copy from this node. A write that
+        // misses that copy must then find in `is_current` that its topology is outdated.
         self.topology_version.store(topology.version(), Ordering::Release);
         self.topology.store(Arc::new(topology));
     }

@@ -2,8 +2,8 @@
 //! answers.
 //!
 //! Workers record what they see, and the control thread evaluates it once per tick. So a request that stays on its node
-//! pays nothing for it. A peer's circuit breaker is its `Trust`: `Trusted` (closed), `Doubted` (a last choice) or
-//! `Silent`.
+//! pays nothing for it. A peer's circuit breaker is its `Trust`: `Trusted` (used normally), `Doubted` (a last choice)
+//! or `Silent` (not used). A *slot* is a member's number. A member is *far* if it is in another zone.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 struct TrustMap {
     peers: SharedMap<SocketAddr, Trust>,
-    /// Their number. If it is 0, no request takes the lock, which all threads share.
+    /// The length of `peers`. While it is 0, no request takes the map's lock, which all threads share.
     count: AtomicUsize,
 }
 
@@ -69,6 +69,7 @@ impl TrustMap {
 #[derive(Debug, Default)]
 pub(crate) struct PeerHealth {
     doubted: TrustMap,
+    /// Used as a set: a slow peer is entered as `Doubted`.
     slow: TrustMap,
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
@@ -125,7 +126,7 @@ impl PeerHealth {
         (self.doubted.count.load(Ordering::Relaxed), self.slow.count.load(Ordering::Relaxed))
     }
 
-    /// The part of one worker. Only its own thread may write to it.
+    /// Returns the reply statistics of one worker. Only its own thread may write to it.
     pub(crate) fn replies_of(&self, worker: u16) -> Arc<ReplyStats> {
         Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(ReplyStats::new())))
     }
@@ -144,8 +145,8 @@ impl PeerHealth {
     pub(crate) fn latency_sums(&self, slot: Slot) -> (u64, u64) {
         let replies = self.replies.lock();
         let sums = replies.values().map(|replies| replies.of(slot));
-        sums.fold((0, 0), |(count, sum), of| {
-            (count + of.count.load(Ordering::Relaxed), sum.wrapping_add(of.took_us.load(Ordering::Relaxed)))
+        sums.fold((0, 0), |(count, sum), stats| {
+            (count + stats.count.load(Ordering::Relaxed), sum.wrapping_add(stats.took_us.load(Ordering::Relaxed)))
         })
     }
 }
@@ -163,10 +164,9 @@ const NOT_WAITING: u64 = u64::MAX;
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
 struct PeerReplyStats {
-    /// The number of open requests.
-    waiting: AtomicU64,
+    unanswered: AtomicU64,
     /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
-    since: AtomicU64,
+    silent_since: AtomicU64,
     last_sent: AtomicU64,
     /// When the member was last sent a request that it cannot answer alone.
     relied_on: AtomicU64,
@@ -176,8 +176,8 @@ struct PeerReplyStats {
 
 impl PeerReplyStats {
     fn waiting_since(&self) -> Option<Mono> {
-        let since = self.since.load(Ordering::Relaxed);
-        (self.waiting.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))
+        let since = self.silent_since.load(Ordering::Relaxed);
+        (self.unanswered.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))
     }
 
     fn used_at(&self) -> Option<Mono> {
@@ -202,12 +202,12 @@ impl ReplyStats {
     /// Records a request that the member can answer at once.
     #[inline]
     pub(crate) fn on_sent(&self, slot: Slot, now: Mono) {
-        let of = self.of(slot);
-        if of.waiting.load(Ordering::Relaxed) == 0 || of.since.load(Ordering::Relaxed) == NOT_WAITING {
-            of.since.store(now.0, Ordering::Relaxed);
+        let stats = self.of(slot);
+        if stats.unanswered.load(Ordering::Relaxed) == 0 || stats.silent_since.load(Ordering::Relaxed) == NOT_WAITING {
+            stats.silent_since.store(now.0, Ordering::Relaxed);
         }
-        of.last_sent.store(now.0, Ordering::Relaxed);
-        add(&of.waiting, 1);
+        stats.last_sent.store(now.0, Ordering::Relaxed);
+        add(&stats.unanswered, 1);
     }
 
     /// Records a request that needs other nodes too, so that its latency does not reflect on the member.
@@ -220,29 +220,29 @@ impl ReplyStats {
     #[inline]
     pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, measures_latency: bool) {
         self.on_abandoned(slot);
-        let of = self.of(slot);
-        let is_last = sent_at.0 >= of.last_sent.load(Ordering::Relaxed);
-        of.since.store(if is_last { NOT_WAITING } else { now.0 }, Ordering::Relaxed);
+        let stats = self.of(slot);
+        let is_last = sent_at.0 >= stats.last_sent.load(Ordering::Relaxed);
+        stats.silent_since.store(if is_last { NOT_WAITING } else { now.0 }, Ordering::Relaxed);
         if measures_latency {
-            add(&of.count, 1);
-            add(&of.took_us, now.since(sent_at).as_micros() as u64);
+            add(&stats.count, 1);
+            add(&stats.took_us, now.since(sent_at).as_micros() as u64);
         }
     }
 
     /// Records that part of a large message was transferred to or from the member.
     #[inline]
     pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
-        let of = self.of(slot);
-        if of.since.load(Ordering::Relaxed) != NOT_WAITING {
-            of.since.store(now.0, Ordering::Relaxed);
+        let stats = self.of(slot);
+        if stats.silent_since.load(Ordering::Relaxed) != NOT_WAITING {
+            stats.silent_since.store(now.0, Ordering::Relaxed);
         }
     }
 
     /// Records that one request to the member is no longer awaited.
     #[inline]
     pub(crate) fn on_abandoned(&self, slot: Slot) {
-        let of = self.of(slot);
-        of.waiting.store(of.waiting.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
+        let stats = self.of(slot);
+        stats.unanswered.store(stats.unanswered.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
     }
 }
 
@@ -288,7 +288,7 @@ impl Shared {
         self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
     }
 
-    /// Returns the mean latency of a member's replies since the sums `before`, if there were at least `least`, and the
+    /// Returns the mean latency of a member's replies since the sums `before`, if there were `least` or more, and the
     /// current sums of [`PeerHealth::latency_sums`].
     pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
         let after = self.peers.latency_sums(slot);

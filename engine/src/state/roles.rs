@@ -1,6 +1,7 @@
 //! This node's role in each partition: whether its copy is *synced* (complete), and who takes the partition's writes.
 //!
-//! A replica becomes the leader by a *takeover*, and then orders the writes for a *term*, which a *ballot* numbers.
+//! A replica becomes the leader by a *takeover*, and then orders the writes for a *term*, which a *ballot* numbers. In
+//! the takeover a majority of the replicas *promise* to refuse lower ballots. A *slot* is a member's number.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::now::Mono;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
-    /// Whether this node's copy equalled those of a majority when the term began. If so, no key needs a quorum lookup.
+    /// Whether this node's copy equalled those of a majority when the term began. If so, it has the newest version of
+    /// every key, and need not ask the other replicas before it changes one.
     pub(crate) digests_match: bool,
 }
 
@@ -169,7 +171,7 @@ impl PartitionRoles {
         LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
     }
 
-    /// Records the leader that a redirect has named.
+    /// Records the leader that another replica has named. Time 0 means that it has not answered a write yet.
     pub(crate) fn set_writer(&self, partition: Partition, slot: Slot) {
         self.note_written(partition, slot, Mono(0));
     }

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! All numbers are little-endian. A *ballot* numbers a leader's term, and an *eviction mark* bounds the versions that a
-//! copy has evicted. Recovery takes a missing key above the mark as never written, so nothing is used if a section is
-//! missing, and an entry that does not fit into memory raises the mark.
+//! copy has evicted. After the restart, recovery assumes that this node has never had a version above the mark that it
+//! lacks now. A silently lost entry would break that. So nothing is used if a section is missing, and an entry that
+//! cannot be loaded raises the mark.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -62,13 +63,13 @@ pub enum LoadError {
     Values(u64, u64),
 }
 
-/// Makes the sections of a node that was [sealed](crate::control::Control::seal).
+/// Makes the sections of a node that was [sealed](crate::control::Control::seal), so that it takes no more writes.
 pub struct SectionWriter<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
     handover: Option<Handover>,
     /// How many partitions have had their tombstones and on-disk items written; `None` after the last section.
-    walked: Option<usize>,
+    partitions_done: Option<usize>,
     sections: Sections,
 }
 
@@ -85,16 +86,17 @@ impl<'a> SectionWriter<'a> {
         first.bytes.put_u8(STOP);
         codec::encode(&saved, &mut first.bytes).expect("a ring config and the partitions fit into a control message");
         let sections = Sections { full: [first].into(), ..Sections::default() };
-        Self { shared, saved, handover: Some(Handover::default()), walked: Some(0), sections }
+        Self { shared, saved, handover: Some(Handover::default()), partitions_done: Some(0), sections }
     }
 
-    /// Adds some entries, or the last section. False after that.
+    /// Does one step of three phases: items in memory, then tombstones and items on disk, then the marks. Returns false
+    /// when all are done.
     fn write_more(&mut self) -> bool {
         let Self { shared: Shared { store, .. }, saved, sections, .. } = self;
         if let Some(handover) = &mut self.handover {
-            let put = |handed: &HandoverItem<'_>| {
-                if saved.partitions.binary_search(&handed.partition).is_ok() {
-                    sections.put_item(handed);
+            let put = |exported: &HandoverItem<'_>| {
+                if saved.partitions.binary_search(&exported.partition).is_ok() {
+                    sections.put_item(exported);
                 }
             };
             if !store.hand_over(saved.at, handover, put) {
@@ -102,10 +104,10 @@ impl<'a> SectionWriter<'a> {
             }
             return true;
         }
-        let Some(walked) = self.walked.take() else { return false };
-        if let Some(partition) = saved.partitions.get(walked) {
+        let Some(partitions_done) = self.partitions_done.take() else { return false };
+        if let Some(partition) = saved.partitions.get(partitions_done) {
             store.hand_over_valueless(saved.at, *partition, |key, entry| sections.put_valueless(key, entry));
-            self.walked = Some(walked + 1);
+            self.partitions_done = Some(partitions_done + 1);
             return true;
         }
         sections.close();
@@ -134,15 +136,15 @@ impl Iterator for SectionWriter<'_> {
 }
 
 impl Sections {
-    fn put_item(&mut self, handed: &HandoverItem<'_>) {
-        let head = ItemHead::of(handed, WallOffset(0));
-        if let Some(value) = handed.item.large_value() {
+    fn put_item(&mut self, exported: &HandoverItem<'_>) {
+        let head = ItemHead::of(exported, WallOffset(0));
+        if let Some(value) = exported.item.large_value() {
             let mut own = SnapshotPage { items: 0, bytes: BytesMut::new(), value };
-            put_head(&mut own, ITEM, handed.version.ballot, &head);
+            put_head(&mut own, ITEM, exported.version.ballot, &head);
             return self.full.push_back(own);
         }
-        put_head(&mut self.open, ITEM, handed.version.ballot, &head);
-        handed.item.copy_value(&mut self.open.bytes);
+        put_head(&mut self.open, ITEM, exported.version.ballot, &head);
+        exported.item.copy_value(&mut self.open.bytes);
         self.close_if_full();
     }
 
@@ -200,7 +202,7 @@ impl<'a> SectionLoader<'a> {
         if saved.name != shared.settings().name {
             return Err(LoadError::Owner(saved.name));
         }
-        // From now on the store marks what it evicts, and keeps tombstones.
+        // No write is known to be on all replicas (*settled*) yet, so the store keeps tombstones and marks evictions.
         saved.partitions.iter().for_each(|partition| shared.store.set_settled(*partition, Stamp::ZERO));
         Ok(Self { shared, saved, marks: Mutex::new(None), on_disk: AtomicU64::new(0), lost_on_disk: AtomicU64::new(0) })
     }
@@ -248,6 +250,7 @@ impl<'a> SectionLoader<'a> {
         let is_found = store.confirm_unverified(now, &key.to_key(), &entry.to_entry());
         self.on_disk.fetch_add(1, Ordering::Relaxed);
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
+        // The caller treats every outcome but `Stored` as an eviction, so `OutOfMemory` also stands for a lost value.
         if store.version(now, *key, false) == Some(entry.version) {
             ApplyOutcome::Stored
         } else {

@@ -14,12 +14,15 @@ use serde::{Deserialize, Serialize};
 pub struct SavedCopies {
     pub(crate) name: NodeName,
     pub(crate) config: RingConfig,
+    /// Where the copies come from, and during which time they took part in their ring.
     pub(crate) provenance: Provenance,
     /// Whether it acknowledged writes that only one replica held.
     pub(crate) single_copies: bool,
     /// The cluster time of the stop.
     pub(crate) at: UnixMillis,
+    /// How far the wall clock was ahead of cluster time.
     pub(crate) wall_ahead_ms: i64,
+    /// The highest stamp (logical time of a write) that the node had seen.
     pub(crate) latest: Stamp,
     pub(crate) flush: FlushState,
     pub(crate) prefixes: PrefixTable,

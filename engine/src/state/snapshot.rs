@@ -1,11 +1,13 @@
 //! Saves the items of a ring's only member page by page, and restores them at its next start.
 //!
-//! A member of a larger ring saves more than its items: see `saved`.
+//! A member of a larger ring saves more than its items: see `saved`. An item's *stamp* is the logical time of its
+//! write, and its *ballot* numbers the term of the leader that wrote it. `reads` is its access history, which keeps the
+//! eviction order: it is *promoted* if reads have moved it to the main eviction queue.
 //!
 //! ```text
 //! page: items, one after another; all numbers little-endian, all times by the wall clock, which the next run begins with
-//! item: key length u8, reads u8 (bits 0-1 how often, 2 fetched, 3 proven), marks u8, 0 u8, value length u32, flags u32,
-//!       last access u32 (unix seconds), stamp u64, cas token u64, expiry u64 (unix milliseconds; 0: never), key, value
+//! item: key length u8, reads u8 (bits 0-1 how often, 2 fetched, 3 promoted), marks u8, 0 u8, value length u32,
+//!       flags u32, last access u32 (unix seconds), stamp u64, cas token u64, expiry u64 (unix ms; 0: never), key, value
 //! ```
 
 use std::collections::VecDeque;
@@ -36,7 +38,7 @@ pub const ITEM_HEAD_BYTES_MAX: usize = FIXED_BYTES + KEY_BYTES_MAX;
 
 const FREQUENCY: u8 = 0b11;
 const FETCHED: u8 = 1 << 2;
-const PROVEN: u8 = 1 << 3;
+const PROMOTED: u8 = 1 << 3;
 
 /// A page of encoded items.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -104,7 +106,7 @@ impl Shared {
     pub fn next_snapshot_page(&self, now: UnixMillis, snapshot: &mut SnapshotCursor) -> Option<SnapshotPage> {
         let SnapshotCursor { handover, full, page } = snapshot;
         let ahead = self.wall_ahead();
-        while full.is_empty() && self.store.hand_over(now, handover, |handed| put(handed, ahead, page, full)) {}
+        while full.is_empty() && self.store.hand_over(now, handover, |exported| put(exported, ahead, page, full)) {}
         full.pop_front().or_else(|| Some(std::mem::take(page)).filter(|page| page.items > 0))
     }
 
@@ -181,18 +183,18 @@ pub fn item_head_len(page: &[u8]) -> usize {
 }
 
 /// Adds an item to a page. A large value that need not be copied gets a page of its own.
-fn put(handed: &HandoverItem<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
-    if let Some(value) = handed.item.large_value() {
+fn put(exported: &HandoverItem<'_>, ahead: WallOffset, page: &mut SnapshotPage, full: &mut VecDeque<SnapshotPage>) {
+    if let Some(value) = exported.item.large_value() {
         let mut own = SnapshotPage { items: 1, bytes: BytesMut::with_capacity(ITEM_HEAD_BYTES_MAX), value };
-        ItemHead::of(handed, ahead).put(&mut own.bytes);
+        ItemHead::of(exported, ahead).put(&mut own.bytes);
         full.push_back(own);
         return;
     }
     if page.items == 0 {
         page.bytes.reserve(PAGE_BYTES_MAX);
     }
-    ItemHead::of(handed, ahead).put(&mut page.bytes);
-    handed.item.copy_value(&mut page.bytes);
+    ItemHead::of(exported, ahead).put(&mut page.bytes);
+    exported.item.copy_value(&mut page.bytes);
     page.items += 1;
     if page.bytes.len() >= PAGE_BYTES {
         full.push_back(std::mem::take(page));
@@ -213,8 +215,8 @@ pub(super) struct ItemHead<'a> {
 
 impl<'a> ItemHead<'a> {
     /// Converts the times to a clock that is `ahead` of cluster time.
-    pub(super) fn of(handed: &HandoverItem<'a>, ahead: WallOffset) -> Self {
-        let HandoverItem { key, version, access: reads, item, .. } = handed;
+    pub(super) fn of(exported: &HandoverItem<'a>, ahead: WallOffset) -> Self {
+        let HandoverItem { key, version, access: reads, item, .. } = exported;
         Self {
             key,
             stamp: version.stamp,
@@ -231,7 +233,7 @@ impl<'a> ItemHead<'a> {
         let Self { key, reads, .. } = self;
         let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
         into.put_u8(key.len() as u8);
-        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROVEN));
+        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROMOTED));
         into.put_u8(self.marks.bits());
         into.put_u8(0);
         into.put_u32_le(self.value_len as u32);
@@ -244,7 +246,7 @@ impl<'a> ItemHead<'a> {
     }
 }
 
-/// Takes the first item off a page. Its value is `apart` if it follows the page.
+/// Takes the first item off a page. `apart` is its value if that is stored after the page, or else empty.
 pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, AccessState)> {
     let (mut head, rest) = page.split_at_checked(FIXED_BYTES)?;
     let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), ItemMarks::from_bits(head.get_u8())?, head.get_u8());
@@ -262,12 +264,8 @@ pub(super) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<
     }
     *page = rest;
     let expiry = if expiry == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry) };
-    let reads = AccessState {
-        promoted: bits & PROVEN != 0,
-        fetched: bits & FETCHED != 0,
-        frequency: bits & FREQUENCY,
-        accessed_s,
-    };
+    let (promoted, fetched) = (bits & PROMOTED != 0, bits & FETCHED != 0);
+    let reads = AccessState { promoted, fetched, frequency: bits & FREQUENCY, accessed_s };
     let body = BodyRef::Item(ItemRef { value, flags, cas, expiry, marks });
     Some((KeyRef::new(key).ok()?, EntryRef { version: Version { ballot: Ballot::NONE, stamp }, body }, reads))
 }

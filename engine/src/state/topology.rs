@@ -63,7 +63,7 @@ impl Layout {
         (next != self.replicas(partition)).then_some(next)
     }
 
-    /// Whether the move under way is a member's leave in a ring with one copy. Only that move is never taken back.
+    /// Whether a member is leaving a ring with one copy. Every other move can be cancelled before it ends.
     pub fn is_leave(&self) -> bool {
         self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == MemberStatus::Leaving)
     }
@@ -110,15 +110,9 @@ impl Topology {
     pub fn with_layout(&self, layout: Arc<Layout>, me: &NodeName) -> Self {
         let me = layout.config.member_named(me).map(|member| member.slot);
         let far = far_from(&layout.config, me).into();
-        Self {
-            previous: self.layout.clone(),
-            layout: Some(layout),
-            me,
-            far,
-            peers: Arc::default(),
-            address_changes: self.address_changes,
-            was_paused: self.was_paused,
-        }
+        let Self { address_changes, was_paused, .. } = *self;
+        let previous = self.layout.clone();
+        Self { previous, layout: Some(layout), me, far, peers: Arc::default(), address_changes, was_paused }
     }
 
     /// The view after a change of liveness.
@@ -158,8 +152,8 @@ impl Topology {
         self.layout.as_ref().map_or(Epoch(0), |layout| layout.config.epoch)
     }
 
-    /// Returns a number that changes with the epoch, and when a name passes to another process: whenever one replica
-    /// may lack what another holds.
+    /// Returns a number that changes whenever a partition may have got a new, empty replica: with the epoch (its upper
+    /// bits), and when a name passes to another process (its lower 16 bits).
     pub(crate) fn version(&self) -> u64 {
         self.epoch().0 << u16::BITS | u64::from(self.address_changes)
     }

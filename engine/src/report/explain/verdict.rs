@@ -39,8 +39,8 @@ impl Evidence<'_> {
 
     /// The replicas that serve reads, but run an older release that cannot report on a key.
     fn unsupporting_replicas(&self) -> Vec<&str> {
-        let older = self.replicas.iter().filter(|replica| replica.answer == MemberAnswer::Unsupported);
-        older.map(|replica| replica.name).collect()
+        let unsupporting = self.replicas.iter().filter(|replica| replica.answer == MemberAnswer::Unsupported);
+        unsupporting.map(|replica| replica.name).collect()
     }
 
     fn evicting_replicas(&self) -> Vec<&str> {
@@ -59,9 +59,9 @@ impl Evidence<'_> {
         let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
         let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
         let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
-        let older = self.unsupporting_replicas();
-        let caveat = if !older.is_empty() {
-            format!("; {}", cannot_answer(&older))
+        let unsupporting = self.unsupporting_replicas();
+        let caveat = if !unsupporting.is_empty() {
+            format!("; {}", cannot_answer(&unsupporting))
         } else if holders < self.needed {
             ", so a read may miss it".to_owned()
         } else {
@@ -73,8 +73,8 @@ impl Evidence<'_> {
 
     /// The latest expiry, flush or deletion that a replica remembers. At equal times a deletion ranks last.
     fn latest_removal(&self) -> Option<KeyEvent> {
-        // Once most replicas have evicted a key, a read can replace the last copy by a tombstone that no client has
-        // requested. The leader reports that, unless it has forgotten.
+        // Once half of the replicas have evicted a key, a read can replace the last copy by a tombstone. That looks
+        // like a client's delete unless the leader still remembers it (as `Dropped`), so a deletion is then ignored.
         let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
         let removals = self.reports().filter_map(|(_, report)| report.removal);
         let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted));
@@ -135,11 +135,11 @@ impl Evidence<'_> {
     }
 
     fn unknown(&self) -> MissReason {
-        let older = self.unsupporting_replicas();
-        let summary = if older.is_empty() {
+        let unsupporting = self.unsupporting_replicas();
+        let summary = if unsupporting.is_empty() {
             "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
         } else {
-            format!("No replica that answers has a trace of the key; {}.", cannot_answer(&older))
+            format!("No replica that answers has a trace of the key; {}.", cannot_answer(&unsupporting))
         };
         (Some("unknown"), summary)
     }
@@ -157,8 +157,8 @@ pub(super) fn describe(event: KeyEvent, now: UnixMillis) -> String {
     format!("{what} {}", ago(event.at_ms, now))
 }
 
-fn cannot_answer(older: &[&str]) -> String {
-    format!("{} cannot answer (older release)", older.join(", "))
+fn cannot_answer(unsupporting: &[&str]) -> String {
+    format!("{} cannot answer (older release)", unsupporting.join(", "))
 }
 
 fn ago(at_ms: u64, now: UnixMillis) -> String {

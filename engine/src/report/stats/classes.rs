@@ -1,7 +1,9 @@
 //! `stats items`, `stats slabs` and `stats cachedump`: the store by size class.
 //!
-//! A class has no pages of its own, so its chunks are its items and none is free. memcached's "hot" and "warm" stand
-//! for the small and the main eviction queue.
+//! memcached divides memory into pages, and a class's pages into equal chunks of one item each. memring has neither,
+//! but tools expect these lines. So each item is reported as one chunk, none is free, and what has no equivalent is 0.
+//! "hot" stands for the queue of new items (small), and "warm" for that of often read ones (main). In `ClassStats`,
+//! `number` counts the stored items, and `used` is 1 once the class has held any.
 
 use std::borrow::Cow;
 
@@ -11,7 +13,7 @@ use memring_protocol::text::{ErrorReply, Response, put_key_as_sent};
 
 use super::ReportLines;
 use crate::state::Shared;
-use crate::store::{CLASSES, ClassStats, class_bytes};
+use crate::store::{CLASSES, class_bytes};
 
 /// The page size that memcached's statistics assume, in bytes.
 const PAGE_BYTES: usize = 1 << 20;
@@ -25,15 +27,11 @@ const DUMP_BYTES_MAX: usize = 2 << 20;
 /// The most items of one dump. Even with the shortest lines, the byte limit is reached first.
 const DUMP_ITEMS_MAX: usize = DUMP_BYTES_MAX / 16;
 
-fn numbered(stats: &[ClassStats]) -> impl Iterator<Item = (u32, &ClassStats)> {
-    (1..).zip(stats)
-}
-
 pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
-    for (number, class) in numbered(&shared.store.class_stats(now)).filter(|(_, class)| class.number > 0) {
+    for (class_id, class) in (1_u32..).zip(&shared.store.class_stats(now)).filter(|(_, class)| class.number > 0) {
         let mut put = |name: &str, value: u64| {
-            lines.push((Cow::Owned(format!("items:{number}:{name}")), value.to_string()));
+            lines.push((Cow::Owned(format!("items:{class_id}:{name}")), value.to_string()));
         };
         put("number", class.number);
         put("number_hot", class.small);
@@ -70,10 +68,11 @@ pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
 pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
     let (stats, counters) = (shared.store.class_stats(now), shared.telemetry.counters.sums());
-    for (number, class) in numbered(&stats).filter(|(_, class)| class.used > 0) {
-        let counters = counters.class(number);
-        let mut put = |name: &str, value: u64| lines.push((Cow::Owned(format!("{number}:{name}")), value.to_string()));
-        let chunk = class_bytes(number);
+    for (class_id, class) in (1_u32..).zip(&stats).filter(|(_, class)| class.used > 0) {
+        let counters = counters.class(class_id);
+        let mut put =
+            |name: &str, value: u64| lines.push((Cow::Owned(format!("{class_id}:{name}")), value.to_string()));
+        let chunk = class_bytes(class_id);
         put("chunk_size", chunk as u64);
         put("chunks_per_page", (PAGE_BYTES / chunk).max(1) as u64);
         put("total_pages", class.bytes.div_ceil(PAGE_BYTES as u64));
@@ -99,8 +98,8 @@ pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
 /// `stats cachedump <class> <limit>`: `ITEM <key> [<bytes> b; <expiry> s]` for each item. A limit of 0 means none.
 pub(super) fn dump(shared: &Shared, now: UnixMillis, class: Option<&[u8]>, limit: Option<&[u8]>) -> Response {
     let (Some(class), Some(limit)) = (class, limit) else { return Response::Failed(ErrorReply::BadLine) };
-    let number = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u32>().ok();
-    let (Some(class), Some(limit)) = (number(class), number(limit)) else {
+    let parse = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u32>().ok();
+    let (Some(class), Some(limit)) = (parse(class), parse(limit)) else {
         return Response::Failed(ErrorReply::BadLineFormat);
     };
     if class > CLASS_NUMBER_MAX {
@@ -114,8 +113,8 @@ pub(super) fn dump(shared: &Shared, now: UnixMillis, class: Option<&[u8]>, limit
     for item in listed {
         key.clear();
         put_key_as_sent(&item.key, item.marks.has(ItemMarks::BINARY_KEY), &mut key);
-        let end = item.expiry.on_wall(shared.wall_ahead()).unix_seconds().unwrap_or(0);
-        let rest = format!(" [{} b; {end} s]\r\n", item.value_bytes);
+        let expiry_s = item.expiry.on_wall(shared.wall_ahead()).unix_seconds().unwrap_or(0);
+        let rest = format!(" [{} b; {expiry_s} s]\r\n", item.value_bytes);
         if out.len() + key.len() + rest.len() > DUMP_BYTES_MAX {
             break;
         }

@@ -1,5 +1,6 @@
-//! The reads, items and evictions of each namespace: `stats namespaces`, and the sums over all nodes for
-//! `config get status`.
+//! The reads, items and evictions of each *namespace* (the keys with one configured prefix). `stats namespaces` shows
+//! this node's. For `config get status`, each node sends its own as `namespace:<statistic>:<prefix>` with a value
+//! (`counts`). The asking node combines the values of equal names (`add`), and groups them by prefix (`rows`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,8 +14,8 @@ use crate::store::MemoryShare;
 /// The prefix of these statistics' names in messages between nodes.
 const NAME_PREFIX: &str = "namespace:";
 
-/// The one statistic that is combined over nodes as a maximum, not a sum.
-const AGE: &str = "evicted_age";
+/// The idle seconds of the item that was evicted last. Ages do not add up, so the nodes' maximum is taken.
+const EVICTED_AGE: &str = "evicted_age";
 
 /// A namespace over all nodes that answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -36,7 +37,7 @@ fn prefix_of(namespace: &NamespaceReport) -> String {
 }
 
 /// Returns a namespace's statistics. The memory limits appear only if they are configured.
-fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+fn statistics_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
     let (held, share) = (namespace.held, namespace.share);
     let min = (share.min != MemoryShare::NONE.min).then_some(("memory_min", share.min as u64));
     let max = (share.max != MemoryShare::NONE.max).then_some(("memory_max", share.max as u64));
@@ -46,7 +47,7 @@ fn counts_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str,
         ("items", held.items),
         ("bytes", held.bytes),
         ("evictions", held.evictions),
-        (AGE, held.evicted_age_s),
+        (EVICTED_AGE, held.evicted_age_s),
     ];
     counts.into_iter().chain(min).chain(max)
 }
@@ -56,9 +57,11 @@ pub(super) fn lines(shared: &Shared) -> ReportLines {
     let stats = namespace_stats(shared);
     let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
         let prefix = Some(prefix_of(namespace)).filter(|prefix| !prefix.is_empty());
-        let name = move |what: &str| Cow::Owned(format!("{number}:{what}"));
+        let name = move |statistic: &str| Cow::Owned(format!("{number}:{statistic}"));
         let prefix = prefix.map(|prefix| (name("prefix"), prefix));
-        prefix.into_iter().chain(counts_of(namespace).map(move |(what, count)| (name(what), count.to_string())))
+        prefix
+            .into_iter()
+            .chain(statistics_of(namespace).map(move |(statistic, count)| (name(statistic), count.to_string())))
     });
     lines.collect()
 }
@@ -71,22 +74,22 @@ pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     let stats = namespace_stats(shared);
     let named = stats.iter().flat_map(|namespace| {
         let prefix = prefix_of(namespace);
-        counts_of(namespace).map(move |(what, count)| (format!("{NAME_PREFIX}{what}:{prefix}"), count))
+        statistics_of(namespace).map(move |(statistic, count)| (format!("{NAME_PREFIX}{statistic}:{prefix}"), count))
     });
     named.collect()
 }
 
 /// Adds a count of another node to the sum.
 pub(crate) fn add(name: &str, sum: &mut u64, count: u64) {
-    let is_age = name.strip_prefix(NAME_PREFIX).is_some_and(|name| name.starts_with(AGE));
+    let is_age = name.strip_prefix(NAME_PREFIX).is_some_and(|name| name.starts_with(EVICTED_AGE));
     *sum = if is_age { count.max(*sum) } else { sum.saturating_add(count) };
 }
 
 pub(crate) fn rows(sums: &BTreeMap<String, u64>) -> Vec<NamespaceRow> {
     let mut rows = BTreeMap::<&str, BTreeMap<String, u64>>::new();
     for (name, sum) in sums {
-        if let Some((what, prefix)) = name.strip_prefix(NAME_PREFIX).and_then(|name| name.split_once(':')) {
-            rows.entry(prefix).or_default().insert(what.to_owned(), *sum);
+        if let Some((statistic, prefix)) = name.strip_prefix(NAME_PREFIX).and_then(|name| name.split_once(':')) {
+            rows.entry(prefix).or_default().insert(statistic.to_owned(), *sum);
         }
     }
     rows.into_iter().map(|(prefix, counts)| NamespaceRow { prefix: prefix.to_owned(), counts }).collect()
