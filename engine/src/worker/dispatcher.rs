@@ -20,9 +20,9 @@ use super::runtime::loads::Waiter;
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
-use super::write::WriteTarget;
 use super::write::leader::WriteOrigin;
 use super::write::replay::Replays;
+use super::write::{WriteResult, WriteTarget};
 use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
 
@@ -45,10 +45,11 @@ impl Dispatcher {
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
                 match &write.parent.requester {
-                    Requester::Replay(missed) => replays.on_confirmed(ctx, missed, end.is_done()),
+                    Requester::Replay(missed) => replays.on_confirmed(ctx, missed, matches!(end, WriteResult::Done(_))),
                     _ => commands.end_write(ctx, write, end),
                 }
             } else if commands.writes.take_local_reply(ctx) {
+                // The call has handled a reply of this thread's leader side.
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
                 commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
@@ -68,7 +69,8 @@ impl Dispatcher {
         }
     }
 
-    /// Resumes the operations that wait for a disk read, whether it succeeded or not.
+    /// Resumes the operations that wait for a disk read, whether it succeeded or not. The value goes back into memory,
+    /// unless only background work wants it.
     pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &LoadOutcome) {
         let Some((key, waiters)) = ctx.loads.end(read) else { return };
         if let LoadOutcome::Value(value) = loaded
@@ -96,7 +98,7 @@ impl Dispatcher {
     /// item.
     fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
-            Waiter::Read(read_id) => !self.commands.reads.is_noticed(*read_id),
+            Waiter::Read(read_id) => !self.commands.reads.is_access(*read_id),
             Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.noticed),
             Waiter::Replay(_) => true,
             Waiter::LeaderWrite(_) | Waiter::Touch(..) => false,
@@ -156,21 +158,18 @@ impl Dispatcher {
         }
     }
 
-    /// Passes the reply to a call to its operation. `reply` is `None` if the call was lost.
+    /// Passes the reply to a call to its operation. `reply` is `None` if the call was lost, which for a replicated
+    /// write counts as a refusal (`Busy`).
     pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: PeerCall, reply: Option<Reply>) {
         let Self { commands, replays } = self;
         let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
         match (call.purpose, reply) {
             (Purpose::Read(read_ids), Some(reply)) => reads.on_reply(ctx, &read_ids, from, reply),
-            (Purpose::Read(read_ids), None) => {
-                for read_id in read_ids {
-                    reads.on_lost(ctx, read_id, from);
-                }
-            }
+            (Purpose::Read(read_ids), None) => read_ids.into_iter().for_each(|id| reads.on_lost(ctx, id, from)),
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
-            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true),
+            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true), // true: it may have arrived
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
                 Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
@@ -200,17 +199,9 @@ impl Dispatcher {
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
             // These messages and their answers are short.
-            Purpose::Compare(_)
-            | Purpose::Fetch(_)
-            | Purpose::Touch(_)
-            | Purpose::Prepare(..)
-            | Purpose::FlushSync(_)
-            | Purpose::FlushProbe(_)
-            | Purpose::FlushCommit(_)
-            | Purpose::Sum(_)
-            | Purpose::List(_)
-            | Purpose::Explain(_)
-            | Purpose::Replay(..) => {}
+            Purpose::Compare(_) | Purpose::Fetch(_) | Purpose::Touch(_) | Purpose::Prepare(..) => {}
+            Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
+            Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) => {}
         }
     }
 

@@ -1,4 +1,5 @@
-//! Serves peers' requests to this node as a replica. Keys and values may still be borrowed from the link's buffer.
+//! Serves other nodes' requests from this node's own copies: reads, writes that a leader *replicates*, and comparisons
+//! of versions. `Refusal::Busy` is also the answer to a request that is unsupported or has implausible timestamps.
 
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
@@ -39,45 +40,46 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
     if results.iter().any(|result| *result != ReadResult::Later) {
         return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
+    // Load as many keys as fit into one reply, and at least one. The rest stay `Later`.
     let mut bytes = 0;
     let fits = |key: &&Key| {
         let before = bytes;
         bytes += ctx.shared.store.version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
         before < READ_REPLY_BYTES
     };
-    let missing = request.keys.iter().take_while(fits).count();
+    let loads_left = request.keys.iter().take_while(fits).count();
     let options = ReadOptions { epoch: request.epoch, want: request.mode, noticed: request.is_access };
-    let read = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
-    ctx.loads.peer_reads.insert(read, PeerRead { link, id, options, results, missing });
-    for (index, key) in request.keys[..missing].iter().enumerate() {
-        if !ctx.load(key, Waiter::Peer { read, index }) {
-            on_loaded(ctx, read, index, key, None);
+    let read_id = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
+    ctx.loads.peer_reads.insert(read_id, PeerRead { link, id, options, results, loads_left });
+    for (index, key) in request.keys[..loads_left].iter().enumerate() {
+        if !ctx.load(key, Waiter::Peer { read: read_id, index }) {
+            on_loaded(ctx, read_id, index, key, None);
         }
     }
 }
 
-/// Fills in one result of a peer's read after its disk read has finished. The value is read at once, because later
-/// loads may evict it again.
+/// Fills in result `index` of a peer's read when its disk read ends, and replies after the last one. The value is taken
+/// at once, because later loads may evict it again. `from_disk` is the entry if it was not put into memory.
 pub(super) fn on_loaded(
     ctx: &mut Context<'_>,
-    number: u64,
+    read_id: u64,
     index: usize,
     key: &Key,
     from_disk: Option<&(Entry, AccessInfo)>,
 ) {
-    let Some(read) = ctx.loads.peer_reads.get_mut(&number) else { return };
-    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, read.options, key);
-    read.results[index] = replica::or_from_disk(result, from_disk);
-    read.missing -= 1;
-    if read.missing == 0
-        && let Some(PeerRead { link, id, results, .. }) = ctx.loads.peer_reads.remove(&number)
+    let Some(pending) = ctx.loads.peer_reads.get_mut(&read_id) else { return };
+    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, pending.options, key);
+    pending.results[index] = replica::or_from_disk(result, from_disk);
+    pending.loads_left -= 1;
+    if pending.loads_left == 0
+        && let Some(PeerRead { link, id, results, .. }) = ctx.loads.peer_reads.remove(&read_id)
     {
         ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
 }
 
 impl Worker {
-    /// Like [`Worker::on_peer_request`] for a replicate. Key and value may lie in the link's buffer.
+    /// Stores a write that another replica has sent, and acknowledges it. Key and value may borrow the link's buffer.
     pub fn on_peer_replicate(
         &mut self,
         now: Now,
@@ -101,22 +103,23 @@ impl Worker {
             self.tracer().effects(&effects[before..]);
         }
         if self.shared.watched().has(WatchKinds::EVICTIONS) {
-            self.run_step(now, effects, |_, _| {});
+            self.run_step(now, effects, |_, _| {}); // an empty step reports the evictions that this write caused
         }
     }
 
-    /// Like [`Worker::on_peer_request`] for a comparison. The keys may lie in the link's buffer.
+    /// Tells a peer whether this node holds exactly these `versions` of the keys. `epoch` numbers the peer's ring
+    /// config, and `is_access` says whether the comparison counts as a read of the items.
     pub fn on_peer_compare<'k>(
         &mut self,
         now: Now,
         link: LinkId,
         id: RequestId,
-        options: (Epoch, bool),
-        holdings: impl Iterator<Item = KeyVersion<'k>>,
+        (epoch, is_access): (Epoch, bool),
+        versions: impl Iterator<Item = KeyVersion<'k>>,
         effects: &mut Vec<Effect>,
     ) {
         let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
-        let same = holds_versions(&self.shared, view.load(), now.cluster, options, holdings);
+        let same = holds_versions(&self.shared, view.load(), now.cluster, (epoch, is_access), versions);
         effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);

@@ -16,22 +16,22 @@ pub(crate) struct MetaCall {
     pub(super) quiet: bool,
     /// Flag `v`: return the value.
     pub(super) wants_value: bool,
-    /// `C` of mg: the value is not sent again if it still has this token.
+    /// Flag `C` of `mg`: the value is not sent again if it still has this cas token.
     pub(super) known_token: Option<u64>,
     /// Flag `T`: the item's new expiry.
-    pub(super) touched: Option<Expiry>,
+    pub(super) new_expiry: Option<Expiry>,
     /// Flag `N`: the expiry of an item that is created on a miss.
-    pub(super) vivified: Option<Expiry>,
+    pub(super) expiry_if_created: Option<Expiry>,
     /// Flag `u`: the read does not count as an access of the item.
-    pub(super) unnoticed: bool,
+    pub(super) is_peek: bool,
     /// Whether the client may win a lease: the right to recompute a missing or stale value.
     pub(super) takes_lease: bool,
     /// Flag `L`: the consistency level of this request.
     pub(super) level: Option<Level>,
     /// Why the read found nothing. Only determined while a client watches fetches.
-    pub(super) missing: MissReason,
+    pub(super) miss_reason: MissReason,
     /// The item's access state from the first read, if the leader was called for a lease afterwards.
-    pub(super) seen: Option<AccessInfo>,
+    pub(super) first_access: Option<AccessInfo>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,8 +39,9 @@ pub(super) enum MetaKind {
     Get,
     /// `ms`, with the length of the value.
     Set(usize),
-    /// `md`, and whether it marks the item stale instead of deleting it.
-    Delete(bool),
+    Delete {
+        marks_stale: bool,
+    },
     Arithmetic,
     Debug,
 }
@@ -60,13 +61,13 @@ impl MetaCall {
             quiet: request.is_quiet(),
             wants_value: request.wants_value(),
             known_token: request.compare(),
-            touched: request.exptime().map(&expiry),
-            vivified: request.vivify().map(&expiry),
-            unnoticed: request.is_peek(),
+            new_expiry: request.exptime().map(&expiry),
+            expiry_if_created: request.vivify().map(&expiry),
+            is_peek: request.is_peek(),
             takes_lease: !request.only_reads(),
             level: request.level(),
-            missing: MissReason::Absent,
-            seen: None,
+            miss_reason: MissReason::Absent,
+            first_access: None,
         }
     }
 
@@ -80,7 +81,7 @@ impl MetaCall {
     }
 
     /// Whether this read counts as an access of the item.
-    pub(crate) fn is_noticed(&self) -> bool {
-        !self.unnoticed && self.kind != MetaKind::Debug
+    pub(crate) fn is_access(&self) -> bool {
+        !self.is_peek && self.kind != MetaKind::Debug
     }
 }

@@ -32,8 +32,8 @@ use crate::worker::runtime::purpose::Purpose;
 /// How long the probe round waits for silent members if it lacks a majority.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long the commit round waits after the last answer. A replica that misses the flush stops ordering writes before
-/// that (`state::flush_sync`).
+/// How long the commit round waits after the last answer. A replica may order writes only for `FLUSH_SYNC_TTL` after it
+/// last asked the others for their flushes. So after this time it has either learned of the flush or stopped.
 const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,7 +50,9 @@ pub(crate) enum FlushSchedule {
 pub(crate) struct FlushOp {
     ticket: Ticket,
     schedule: FlushSchedule,
+    /// The highest stamp that the probe round has found.
     highest: Stamp,
+    /// A majority of the ring's members.
     needed: usize,
     /// The number of ring members when this round began.
     members: usize,
@@ -68,7 +70,7 @@ impl Commands {
         };
         if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster_time()).is_some()
         {
-            // A second paced flush would have to do the rest of the first at once.
+            // Only one gradual (paced) flush can run. A second would force the rest of the first to happen at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
             return ctx.effects.push(Effect::Respond(ticket, refusal));
         }
@@ -187,14 +189,14 @@ impl Commands {
     fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.close(id, ctx) else { return };
         let FlushOp { acked, needed, committing, ticket, .. } = flush;
-        let refused = |text: String| Response::ServerError(text);
         let response = match ctx.topology.layout() {
             Some(layout) if committing && acked.len() >= needed => {
                 if is_on_each_majority(layout, &acked) {
                     Response::Ok
                 } else {
                     let members = layout.config.members.len();
-                    refused(format!("flushed on {} of {members} nodes, on the others when they return", acked.len()))
+                    let text = format!("flushed on {} of {members} nodes, on the others when they return", acked.len());
+                    Response::ServerError(text)
                 }
             }
             _ => Response::Unmet(format!("quorum not reached ({} of {needed})", acked.len())),

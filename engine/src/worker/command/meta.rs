@@ -1,13 +1,16 @@
-//! Translates meta commands into reads and mutations, and counts and answers their results.
+//! Translates memcached's meta commands (`mg` get, `ms` set, `md` delete, `ma` arithmetic, `me` debug) into reads and
+//! mutations, and counts and answers their results. One-letter flags modify a command. A `token` is always a cas value:
+//! `compare` (flag `C`) is the one that the item must have, and `token` (`E`) the one that it gets.
 //!
-//! An `mg` that cannot change the item is an ordinary read. Any other `mg` runs at the key's leader, so exactly one
-//! client in the cluster wins the *lease*: the right to recompute a missing or stale value (the mark `WON`).
+//! An `mg` that cannot change the item is an ordinary read. Any other `mg` is a mutation and runs at the key's
+//! *leader*, the replica that orders its writes. So exactly one client in the cluster wins the *lease*: the right to
+//! recompute a missing or stale value. A command is *unmet* if too few replicas answer for its consistency level.
 
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    ArithmeticMutation, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue,
-    RemoveMutation, StoreMode, StoreMutation,
+    ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue, RemoveMutation,
+    StoreMode, StoreMutation,
 };
 use memring_protocol::text::{
     Direction, EchoFlags, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line,
@@ -15,7 +18,7 @@ use memring_protocol::text::{
 
 use super::call::{MetaCall, MetaKind};
 use super::meta_answers::{debug_response, hit_response, respond};
-use super::{Commands, Requester};
+use super::{Commands, Requester, step_of};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
@@ -26,22 +29,22 @@ use crate::worker::write::{WriteResult, WriteTarget};
 
 impl Commands {
     pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let call = MetaCall::new(ticket, MetaKind::Get, request, expiry);
+        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+        let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
-        // `N` creates a missing item, `R` asks for a lease shortly before the expiry, and `T` sets a new expiry.
+        // `N` (vivify) creates a missing item, `R` (recache) asks for a lease before the expiry, `T` (touch) sets it.
         if request.has_any(b"NRT") {
-            let touched = request.exptime().map(expiry);
-            let fetch = GetMutation {
-                expiry: touched,
-                // A limit in the past matches no item.
-                recache: request.recache().map(expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
+            let new_expiry = request.exptime().map(to_expiry);
+            let get = GetMutation {
+                expiry: new_expiry,
+                // The lease is won if the item expires before this time. No live item does so if the time is past.
+                recache: request.recache().map(to_expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
                 recache_after_touch: request.recaches_after_touch(),
-                create: request.vivify().map(|exptime| created_expiry(request, expiry(exptime), touched)),
+                create: request.vivify().map(|exptime| created_expiry(request, to_expiry(exptime), new_expiry)),
                 token: request.token(),
                 is_peek: request.is_peek(),
             };
-            self.start_write(ctx, target, Mutation::MetaGet(fetch), Requester::Meta(call), None);
+            self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
         } else {
             self.start_meta_read(ctx, target.key, call);
         }
@@ -55,27 +58,27 @@ impl Commands {
             quiet: false,
             wants_value: false,
             known_token: None,
-            touched: None,
-            vivified: None,
-            unnoticed: true,
+            new_expiry: None,
+            expiry_if_created: None,
+            is_peek: true,
             takes_lease: false,
             level: None,
-            missing: MissReason::Absent,
-            seen: None,
+            miss_reason: MissReason::Absent,
+            first_access: None,
         };
         ctx.counters.cmd_meta.increment();
         self.start_meta_read(ctx, key.to_key(), call);
     }
 
-    /// A read that changes nothing, unless it finds an item that is stale or has a lease.
+    /// Starts an ordinary read: from this node's copy if that is enough, and otherwise from the replicas.
     fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
-        call.missing = ctx.miss_reason(&key);
-        let (noticed, target) = (call.is_noticed(), WriteTarget::at(key, call.level));
-        match self.reads.read_at_once(ctx, &target, noticed) {
+        call.miss_reason = ctx.miss_reason(&key);
+        let (is_access, target) = (call.is_access(), WriteTarget::at(key, call.level));
+        match self.reads.read_at_once(ctx, &target, is_access) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => {
                 let reads = KeyReads::from_buf([KeyRead::of(target.key)]);
-                self.reads.start(ctx, ReplyShape::Meta(call), reads, target.level, noticed);
+                self.reads.start(ctx, ReplyShape::Meta(call), reads, target.level, is_access);
             }
         }
     }
@@ -90,15 +93,17 @@ impl Commands {
     ) {
         let marked = |item: &Item| item.marks.has(ItemMarks::STALE) || item.marks.has(ItemMarks::WON);
         match found {
-            Ok(Some((item, seen))) if call.takes_lease && marked(&item) => {
-                call.seen = Some(seen);
-                let fetch = GetMutation { is_peek: call.unnoticed, ..GetMutation::default() };
+            // The item is stale, or a client has `WON` its lease. Only the leader can say who holds the lease, so the
+            // `mg` runs again there. Keep the access statistics from before this read changed them, for the response.
+            Ok(Some((item, access))) if call.takes_lease && marked(&item) => {
+                call.first_access = Some(access);
+                let get = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
                 let target = WriteTarget::at(key, call.level);
-                self.start_write(ctx, target, Mutation::MetaGet(fetch), Requester::Meta(call), None);
+                self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
-                ctx.emit_fetch(call.ticket, &key, size.ok_or(call.missing));
+                ctx.emit_fetch(call.ticket, &key, size.ok_or(call.miss_reason));
                 let fetched = found.map(|(item, access)| {
                     let old_expiry = item.expiry;
                     ItemResult { item, access, old_expiry, won: false, created: false }
@@ -119,21 +124,22 @@ impl Commands {
     ) {
         let target = WriteTarget::at(request.key().to_key(), request.level());
         ctx.tally.count_store(target.key.len(), value.len());
-        let expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let call = MetaCall::new(ticket, MetaKind::Set(value.len()), request, expiry);
+        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+        let call = MetaCall::new(ticket, MetaKind::Set(value.len()), request, to_expiry);
         let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
+        // An append or prepend keeps the item's expiry. It needs one only for an item that `N` creates.
         let exptime = if concatenates { request.vivify() } else { request.exptime() };
         let new = NewValue {
             value: ctx.owned(value),
             flags: request.flags(),
-            expiry: exptime.map_or(Expiry::NEVER, expiry),
+            expiry: exptime.map_or(Expiry::NEVER, to_expiry),
             binary_key: request.key().needs_base64(),
         };
         let store = StoreMutation {
             mode,
             new,
             compare: request.compare().filter(|_| mode != StoreMode::Add),
-            accept_older: request.invalidates(),
+            accept_older: request.invalidates(), // flag `I`
             // For memcached a token of 0 means none.
             token: request.token().filter(|&token| token != 0),
             create: concatenates && request.vivify().is_some(),
@@ -142,16 +148,17 @@ impl Commands {
     }
 
     pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster_time());
+        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+        // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
         let keeps_item = request.invalidates() || request.empties();
         let invalidate = keeps_item.then(|| Invalidate {
             stale: request.invalidates(),
             empty: request.empties().then(|| request.flags()),
-            expiry: request.exptime().map(expiry),
+            expiry: request.exptime().map(to_expiry),
             token: request.token(),
         });
         let remove = RemoveMutation { compare: request.compare(), invalidate };
-        let call = MetaCall::new(ticket, MetaKind::Delete(request.invalidates()), request, expiry);
+        let call = MetaCall::new(ticket, MetaKind::Delete { marks_stale: request.invalidates() }, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
     }
@@ -163,22 +170,19 @@ impl Commands {
         request: &MetaRequest<'_>,
         direction: Direction,
     ) {
-        let expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let touched = request.exptime().map(expiry);
-        let created = |exptime| created_expiry(request, expiry(exptime), touched);
-        let count = ArithmeticMutation {
-            step: match direction {
-                Direction::Increase => ArithmeticStep::Up(request.delta()),
-                Direction::Decrease => ArithmeticStep::Down(request.delta()),
-            },
+        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+        let new_expiry = request.exptime().map(to_expiry);
+        let created = |exptime| created_expiry(request, to_expiry(exptime), new_expiry);
+        let arithmetic = ArithmeticMutation {
+            step: step_of(direction, request.delta()),
             compare: request.compare(),
             token: request.token(),
-            expiry: touched,
+            expiry: new_expiry,
             create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
         };
-        let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, expiry);
+        let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
-        self.start_write(ctx, target, Mutation::Arithmetic(count), Requester::Meta(call), None);
+        self.start_write(ctx, target, Mutation::Arithmetic(arithmetic), Requester::Meta(call), None);
     }
 
     /// Answers a meta command that ran at the leader.
@@ -210,19 +214,21 @@ impl Commands {
         }
     }
 
-    /// Too few copies could answer: mg is a miss without a lease, the other commands are in doubt.
+    /// Answers an unmet command with an error, or a read with a miss if the node is configured so. `copies` holds the
+    /// numbers of copies acknowledged and needed, if the command ran at the leader.
     fn answer_meta_unmet(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, copies: Option<(usize, usize)>) {
-        let reads = call.is_read();
-        if reads && ctx.shared.levels.unmet() == UnmetPolicy::Miss {
+        let is_read = call.is_read();
+        if is_read && ctx.shared.levels.unmet() == UnmetPolicy::Miss {
             return self.answer_fetched(ctx, key, call, None);
         }
-        if !reads {
+        if !is_read {
             ctx.counters.writes_unmet.increment();
         }
         let text = ctx.shared.unmet_text(ctx.topology, copies);
         ctx.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
     }
 
+    /// Answers an `mg` or `me` with its item or a miss. As in memcached, a hit with `T` counts as a touch, not a get.
     fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<ItemResult>) {
         let response = match (call.kind, fetched) {
             (MetaKind::Debug, Some(fetched)) => debug_response(ctx.cluster_time(), key, &fetched),
@@ -230,18 +236,18 @@ impl Commands {
                 Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
-                if call.touched.is_some() {
+                let is_touch = call.new_expiry.is_some();
+                if is_touch {
                     ctx.counters.cmd_touch.increment();
-                }
-                ctx.tally.count_reads(call.touched.is_some(), 1, 0);
-                ctx.tally.count_hit(call.touched.is_some(), key.len(), fetched.item.value.len());
-                if call.touched.is_none() {
+                } else {
                     ctx.tally.count_in_namespace(key.as_bytes(), true);
                 }
+                ctx.tally.count_reads(is_touch, 1, 0); // one hit, no miss
+                ctx.tally.count_hit(is_touch, key.len(), fetched.item.value.len());
                 hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
-                ctx.tally.count_reads(false, 0, 1);
+                ctx.tally.count_reads(false, 0, 1); // a miss counts as a get, even with `T`
                 ctx.tally.count_in_namespace(key.as_bytes(), false);
                 if call.quiet {
                     Response::Hidden
@@ -255,19 +261,20 @@ impl Commands {
     }
 }
 
+/// Counts the outcome of `ms`, `md` or `ma` as memcached does. `Exists` means that the cas value did not match.
 fn count_meta(ctx: &Context<'_>, mutation: &Mutation, kind: MetaKind, outcome: &MutationOutcome) {
     match (kind, outcome) {
         (_, MutationOutcome::OutOfMemory) => ctx.tally.count_write(mutation, outcome),
-        // An invalidated item is not deleted.
-        (MetaKind::Delete(true), MutationOutcome::Deleted) => {}
-        (MetaKind::Delete(_), MutationOutcome::Exists) => ctx.counters.delete_misses.increment(),
+        // An item that was only marked stale is no delete hit.
+        (MetaKind::Delete { marks_stale: true }, MutationOutcome::Deleted) => {}
+        (MetaKind::Delete { .. }, MutationOutcome::Exists) => ctx.counters.delete_misses.increment(),
         (MetaKind::Arithmetic, MutationOutcome::Exists) => {}
-        (MetaKind::Set(_), _) if !counts_as_cas(mutation) => {}
+        (MetaKind::Set(_), _) if !counts_as_cas(mutation) => {} // already counted when it started
         _ => ctx.tally.count_write(mutation, outcome),
     }
 }
 
-/// The expiry that `T` and `N` give an absent key: the last flag decides.
-fn created_expiry(request: &MetaRequest<'_>, vivified: Expiry, touched: Option<Expiry>) -> Expiry {
-    touched.filter(|_| request.touches_after_vivify()).unwrap_or(vivified)
+/// Returns the expiry of an item that `N` creates. If the request has `T` too, the later of the two flags decides.
+fn created_expiry(request: &MetaRequest<'_>, expiry_if_created: Expiry, new_expiry: Option<Expiry>) -> Expiry {
+    new_expiry.filter(|_| request.touches_after_vivify()).unwrap_or(expiry_if_created)
 }

@@ -1,4 +1,5 @@
-//! Formats the responses to meta commands.
+//! Formats the responses to meta commands. Each function fills in all fields that it knows, and `meta_line` prints
+//! those that the request's flags ask for. `token` is the item's cas value.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
@@ -8,22 +9,22 @@ use memring_protocol::text::{ErrorReply, MetaCode, MetaReplyFields, Response, me
 
 use super::call::{MetaCall, MetaKind};
 
-/// Whole seconds left; -1 for ever, 0 for the past.
+/// Returns the whole seconds until the expiry: -1 if the item never expires, and 0 if it has expired.
 pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
     expiry.seconds_left(now).map_or(-1, |left| left.max(0))
 }
 
-/// The answer to an mg that found an item.
+/// The answer to an `mg` that found an item. `won` and `lost` say who has the right to recompute its value.
 pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: ItemResult) -> Response {
     let ItemResult { item, access: seen, old_expiry: before, won, created } = fetched;
-    let seen = call.seen.unwrap_or(seen);
+    let seen = call.first_access.unwrap_or(seen);
     let fields = MetaReplyFields {
         key: key.as_bytes(),
         binary_key: Some(item.marks.has(ItemMarks::BINARY_KEY)),
         size: Some(item.value.len()),
         ttl: Some(ttl(before, now)),
-        ttl_touched: call.touched.map(|expiry| ttl(expiry, now)),
-        ttl_created: call.vivified.filter(|_| created).map(|expiry| ttl(expiry, now)),
+        ttl_touched: call.new_expiry.map(|expiry| ttl(expiry, now)),
+        ttl_created: call.expiry_if_created.filter(|_| created).map(|expiry| ttl(expiry, now)),
         token: Some(item.cas),
         flags: Some(item.flags),
         idle: Some(seen.idle_s),
@@ -53,7 +54,7 @@ pub(super) fn respond(
         fields.size = Some(bytes);
         fields.token = Some(0);
     }
-    let numbered = |number: u64| {
+    let code_and_value = |number: u64| {
         let value = call.wants_value.then(|| Bytes::from(number.to_string()));
         (value.as_ref().map_or(MetaCode::Done, |value| MetaCode::Value(value.len())), value)
     };
@@ -62,12 +63,13 @@ pub(super) fn respond(
         _ => None,
     };
     let (code, value) = match outcome {
+        // An `ma` has created the missing item with its initial number.
         MutationOutcome::Stored { token, .. } if let Some((number, _)) = created => {
             fields.token = Some(*token);
             fields.ttl = Some(ttl(Expiry::NEVER, now));
-            fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
-            fields.ttl_created = call.vivified.map(|expiry| ttl(expiry, now));
-            numbered(number)
+            fields.ttl_touched = call.new_expiry.map(|expiry| ttl(expiry, now));
+            fields.ttl_created = call.expiry_if_created.map(|expiry| ttl(expiry, now));
+            code_and_value(number)
         }
         MutationOutcome::Stored { token, bytes } => {
             fields.size = Some(*bytes as usize);
@@ -77,8 +79,8 @@ pub(super) fn respond(
         MutationOutcome::Number(counted) => {
             fields.token = Some(counted.token);
             fields.ttl = Some(ttl(counted.old_expiry, now));
-            fields.ttl_touched = call.touched.map(|expiry| ttl(expiry, now));
-            numbered(counted.number)
+            fields.ttl_touched = call.new_expiry.map(|expiry| ttl(expiry, now));
+            code_and_value(counted.number)
         }
         MutationOutcome::Deleted | MutationOutcome::Touched | MutationOutcome::Item(_) | MutationOutcome::Miss => {
             (MetaCode::Done, None)

@@ -106,8 +106,8 @@ fn next_version(digest: u64, min_version: u32, own: ListVersion, others: &[ListV
     ListVersion { version: if is_this_list { highest } else { (highest + 1).max(min_version) }, digest }
 }
 
-/// Whole seconds since 2025, which fit until 2093. A ring that is founded anew has forgotten its versions. Its next
-/// version is higher all the same, because its nodes have started since.
+/// Returns the lowest version for a list whose newest member started at `unix_ms`: the seconds since 2025. If all nodes
+/// restart and forget their versions, the next version is thus still higher than those that clients remember.
 fn seconds_of(unix_ms: u64) -> u32 {
     let seconds = unix_ms.saturating_sub(STAMP_EPOCH_UNIX_MS) / 1000;
     u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, i32::MAX as u32 / 2)

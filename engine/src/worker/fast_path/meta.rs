@@ -10,10 +10,11 @@ use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError, is_only
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::command::meta_answers::ttl;
 
-/// Flags of mg that may change the item, or that need more than this copy.
+/// Flags of `mg` that need the general path: create on a miss (`N`), recache (`R`), touch (`T`), cas (`C`), level
+/// (`L`).
 const RARE_GET_FLAGS: &[u8] = b"NRTCL";
 
-/// Flags of ms that make it more than a plain set.
+/// Flags of `ms` beyond a plain set: compare cas (`C`), set cas (`E`), invalidate (`I`), level (`L`), create (`N`).
 const RARE_SET_FLAGS: &[u8] = b"CEILN";
 
 impl FastPath<'_> {
@@ -33,7 +34,7 @@ impl FastPath<'_> {
         }
         let put = |item: &ItemView<'_>| {
             let (value_len, marks) = (item.value_len(), item.marks());
-            // The leader serves stale items and items with a lease.
+            // Only the key's leader can say which client may recompute a stale item, or has `WON` that right.
             let is_plain = !marks.has(ItemMarks::STALE) && !marks.has(ItemMarks::WON);
             if value_len > COPIED_VALUE_BYTES_MAX || !is_plain {
                 return None;

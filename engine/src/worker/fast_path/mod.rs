@@ -1,9 +1,10 @@
 //! The fast path: commands that need no other node are answered from the store straight into the reply buffer.
 //!
 //! It serves reads for which this node's copy is enough, and plain sets of keys that have no other replica. That is
-//! nearly all traffic of a single node or of a cluster at level `one`. The fast path creates no operation, no owned key
-//! or value, and no response to encode later. It declines other commands, which take the general path and get the same
-//! answers there.
+//! nearly all traffic of a single node or of a cluster at level `one` (a *level* is the number of copies that a command
+//! waits for, and may differ by *namespace*, a key prefix). The fast path creates no operation, no owned key or value,
+//! and no response to encode later. It *declines* other commands by returning `None`: they then take the general path,
+//! and get the same answers there.
 
 mod binary;
 mod meta;
@@ -88,7 +89,8 @@ pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
 }
 
 impl FastPath<'_> {
-    /// Implements [`Worker::answer_batch`](super::Worker::answer_batch).
+    /// Answers commands until one is declined, and returns the number answered. `hashed_key` saves hashing the key of a
+    /// single command again. A larger batch hashes all its keys first, and prefetches their memory.
     #[inline(always)]
     pub(crate) fn answer_all<'c>(
         &self,
@@ -102,13 +104,13 @@ impl FastPath<'_> {
                 Some(key) if std::ptr::eq(key.as_bytes(), bytes) => key,
                 _ => key_of(bytes),
             };
-            return usize::from(self.answer_next(command, only_key(command).map(hashed), out, &mut on_answered));
+            return usize::from(self.answer_next(command, single_key(command).map(hashed), out, &mut on_answered));
         }
-        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(commands.iter().filter_map(only_key));
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(commands.iter().filter_map(single_key));
         self.shared.store.prefetch(&keys);
         let (mut keys, mut answered) = (keys.into_iter(), 0);
         for command in commands {
-            let key = only_key(command).and_then(|_| keys.next());
+            let key = single_key(command).and_then(|_| keys.next());
             if !self.answer_next(command, key, out, &mut on_answered) {
                 break;
             }
@@ -155,15 +157,16 @@ impl FastPath<'_> {
         }
     }
 
-    /// `only` is the key with its hash, if there is exactly one.
-    fn get(&self, keys: &Keys<'_>, only: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<FastAnswer> {
+    /// Answers a get. `sole` is its key with the hash, if it has exactly one key.
+    fn get(&self, keys: &Keys<'_>, sole: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<FastAnswer> {
         let start = out.len();
         let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
-        let has_one_level = only.is_some() || self.tally.namespace_reads.is_empty();
+        // Without namespaces (`namespace_reads` is then empty), all keys have the level of the first.
+        let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();
         let (hits, misses, namespace_hits) = (0, 0, Vec::new());
         let mut get =
             PartialGet { with_cas, start, level: has_one_level.then_some(level), hits, misses, namespace_hits };
-        if let Some(key) = only {
+        if let Some(key) = sole {
             if let Some(value_len) = self.put_value(&mut get, key, out)? {
                 self.tally.count_hit(false, key.len(), value_len);
             }
@@ -205,15 +208,15 @@ impl FastPath<'_> {
         true
     }
 
-    /// Appends one value and returns its length. `Some(None)` is a miss, and `None` needs the general path.
+    /// Appends one key's value. Returns `Some(Some(value_len))` for a hit, `Some(None)` for a miss, `None` to decline.
     fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
         if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;
         }
         let put = |item: &ItemView<'_>| {
-            let (value_len, before) = (item.value_len(), out.len() - get.start);
-            let is_too_much = before > 0 && before + value_len > self.reply_bytes_max;
-            if value_len > COPIED_VALUE_BYTES_MAX || is_too_much {
+            let (value_len, written) = (item.value_len(), out.len() - get.start);
+            let exceeds_reply = written > 0 && written + value_len > self.reply_bytes_max;
+            if value_len > COPIED_VALUE_BYTES_MAX || exceeds_reply {
                 return None;
             }
             put_block(item, value_len, key, get.with_cas, out);
@@ -254,13 +257,15 @@ impl FastPath<'_> {
         let Self { topology, now, .. } = *self;
         let partition = key.partition();
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(SetError::Declined) };
-        let is_ours = is_only_replica(layout, me, partition)
+        let can_write_alone = is_only_replica(layout, me, partition)
             && level.needed(1) == 1
             && self.shared.counts_in_quorum(topology, partition);
-        if !is_ours || key.len() + new.value.len() > self.shared.settings().store.item_bytes_max {
+        if !can_write_alone || key.len() + new.value.len() > self.shared.settings().store.item_bytes_max {
             return Err(SetError::Declined);
         }
         let (updated, token) = self.shared.store.update(now, key, |held| {
+            // Versions order a key's writes by ballot (a leader's term number), then by stamp (a logical clock). The
+            // new version must be above the old one. Its stamp is also the item's cas token.
             let before = held.version().unwrap_or_default();
             let stamp = self.shared.clock.stamp(now, me, before.stamp);
             let version = Version { ballot: held.promised().max(before.ballot), stamp };
@@ -270,7 +275,7 @@ impl FastPath<'_> {
             (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
         if !self.shared.is_current(topology) {
-            // A new replica may have copied the partition before this set. The general path replicates the set to it.
+            // The ring has changed, and a new replica may lack this set. The general path repeats and replicates it.
             return Err(SetError::Declined);
         }
         self.tally.count_store(key.len(), new.value.len());
@@ -296,7 +301,7 @@ fn is_only_replica(layout: &Layout, me: Slot, partition: Partition) -> bool {
 }
 
 /// Returns the key of a single-key command that the fast path supports. Base64 keys take the general path.
-fn only_key<'a>(command: &Command<'a>) -> Option<&'a [u8]> {
+fn single_key<'a>(command: &Command<'a>) -> Option<&'a [u8]> {
     match command {
         Command::Get { keys, .. } if keys.count() == 1 => keys.iter().next(),
         Command::Store { verb: StoreVerb::Set, key, .. } => Some(key),

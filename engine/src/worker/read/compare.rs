@@ -32,7 +32,7 @@ const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// A get whose reply is ready and waits for the other replicas' confirmation.
 #[derive(Debug)]
 pub(crate) struct ComparedGet {
-    ticket: Ticket,
+    pub(super) ticket: Ticket,
     with_cas: bool,
     /// The encoded reply: a `VALUE` line and the value for each hit.
     blocks: BytesMut,
@@ -43,17 +43,11 @@ pub(crate) struct ComparedGet {
     waiting: usize,
 }
 
-impl ComparedGet {
-    pub(super) fn ticket(&self) -> Ticket {
-        self.ticket
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 struct ComparedKey {
     key_len: u8,
-    /// Bytes of the value; `None` if there is none.
-    found: Option<u32>,
+    /// `None` for a miss.
+    value_len: Option<u32>,
 }
 
 /// The compare requests to send: one or more for each replica.
@@ -122,9 +116,9 @@ impl<M> Reads<M> {
         let (mut hits, mut at) = (0, 0);
         for row in &get.rows {
             let end = at + usize::from(row.key_len);
-            ctx.tally.count_in_namespace(&get.keys[at..end], row.found.is_some());
+            ctx.tally.count_in_namespace(&get.keys[at..end], row.value_len.is_some());
             at = end;
-            if let Some(value_len) = row.found {
+            if let Some(value_len) = row.value_len {
                 hits += 1;
                 ctx.tally.count_hit(false, row.key_len.into(), value_len as usize);
             }
@@ -134,6 +128,7 @@ impl<M> Reads<M> {
         ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 
+    /// Discards the prepared reply, and reads each key from its replicas instead.
     pub(crate) fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
@@ -160,7 +155,7 @@ struct LocalReader<'a, 't> {
     rows: Vec<ComparedKey>,
     batches: CompareBatches,
     keys_bytes: &'a Bytes,
-    /// Where the next key begins.
+    /// The offset of the next key in `keys_bytes`.
     at: usize,
 }
 
@@ -176,7 +171,7 @@ impl LocalReader<'_, '_> {
             }
             // In a large cluster most gets have a key with other replicas. Find that out before any work.
             let (Some(layout), Some(me)) = (self.ctx.topology.layout(), self.ctx.topology.me()) else { return false };
-            // While a member moves, each key must be read by itself.
+            // While a partition moves to other replicas (`next_replicas`), each key must be read by itself.
             let is_here =
                 |partition| layout.replicas(partition).contains(&me) && layout.next_replicas(partition).is_none();
             if !batch.iter().all(|key| is_here(key.partition())) {
@@ -192,18 +187,19 @@ impl LocalReader<'_, '_> {
         }
     }
 
+    /// Appends one key to the reply and to the compare requests. Returns false if the get cannot be compared.
     fn read(&mut self, key: KeyRef<'_>, replicas: &[Slot], me: Slot) -> bool {
         let needed = self.shared.read_level(self.ctx.topology, key.as_bytes()).needed(replicas.len());
         // If one copy is enough, there is nothing to compare, and the fast path has already declined this get.
         if needed < 2 || !self.shared.roles.is_synced(key.partition()) {
             return false;
         }
-        let Some((version, found)) = self.append_value(key) else { return false };
+        let Some((version, value_len)) = self.append_value(key) else { return false };
         if !self.add_to_batches(replicas, me, needed - 1, (key, version)) {
             return false;
         }
         self.at += key.len();
-        self.rows.push(ComparedKey { key_len: key.len() as u8, found });
+        self.rows.push(ComparedKey { key_len: key.len() as u8, value_len });
         true
     }
 
@@ -247,6 +243,7 @@ impl LocalReader<'_, '_> {
             *last = leader;
         }
         for slot in &chosen {
+            // Add the key to the replica's last request. If there is none, or it is full, begin a new one.
             let message = self.batches.iter_mut().rev().find(|(queried, _)| queried == slot);
             if !message.is_some_and(|(_, versions)| versions.push(self.at, key_version)) {
                 let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);

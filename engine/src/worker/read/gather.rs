@@ -2,8 +2,9 @@
 //!
 //! For each key a `ReadOp` decides which replica to query next and what the answers mean; this file orders the
 //! candidates and runs the queries. A key ends with a result, as *unmet* if too few replicas answer, or needs the
-//! partition's leader to *confirm* the newest version because the replicas differ. To *hedge* is to query one more
-//! replica when a read is slow. A read is `noticed` if it counts as an access of the item.
+//! partition's *leader* (the replica that orders its writes) to *confirm* the newest version because the replicas
+//! differ. To *hedge* is to query one more replica when a read is slow. A read is `noticed` if it counts as an access
+//! of the item. A read `has_missed` if one copy was enough but lacked the item, so that a second replica is asked.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::{Key, Partition};
@@ -37,8 +38,8 @@ pub(crate) struct Gather<M> {
     pub(super) noticed: bool,
     pub(super) reads: KeyReads,
     /// Why each key would be missing. Empty unless a client watches fetches.
-    pub(super) missing: Vec<MissReason>,
-    pub(super) waiting: usize,
+    pub(super) miss_reasons: Vec<MissReason>,
+    pub(super) waiting: usize, // keys without a result
     pub(super) unmet: bool,
     /// When other replicas were first queried.
     pub(super) started_at: Option<Mono>,
@@ -65,7 +66,7 @@ pub(crate) enum KeyReadState {
     /// value found, as it was before the replicas counted this read.
     Confirming(Option<(u64, AccessInfo)>),
     /// The read has not started, or a write (`gat`) supplies its result.
-    Written,
+    Idle,
     Done(ReadHit),
 }
 
@@ -102,8 +103,8 @@ impl KeyReader<'_> {
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
         let is_local = shared.can_read_locally(topology, (&read.key).into(), Some(level));
-        // One copy is enough, and it is here: the store counts this as a client's read.
-        let found = if is_local { self.fetch(&read.key) } else { None };
+        // If this node's copy is enough, a hit is final. A miss is final only if there is no other replica.
+        let found = if is_local { self.local_item(&read.key) } else { None };
         if found.is_some() || (is_local && replicas.len() == 1) {
             read.state = KeyReadState::Done(found);
             return NextStep::Done;
@@ -112,11 +113,12 @@ impl KeyReader<'_> {
             read.state = KeyReadState::Done(None);
             return NextStep::Unmet;
         }
-        shared.demand.note(partition);
+        shared.demand.note(partition); // recovery copies the partitions in demand first
         if topology.me().is_none_or(|me| !replicas.contains(&me)) {
             counters.reads_forwarded.increment();
         }
         let next = layout.and_then(|layout| layout.next_replicas(partition));
+        // If one copy is enough, prefer the replica that took the last write, so that clients read what they wrote.
         let writer = if needed == 1 { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another replica may answer sooner, but may lack the last write.
@@ -126,7 +128,7 @@ impl KeyReader<'_> {
         self.advance(read_id, read)
     }
 
-    fn fetch(&self, key: &Key) -> ReadHit {
+    fn local_item(&self, key: &Key) -> ReadHit {
         match self.from_disk {
             Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
             None => self.shared.store.fetch(self.now.cluster, key, self.noticed),
@@ -147,7 +149,7 @@ impl KeyReader<'_> {
                 }
                 Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
                 Some(ReadStep::Answer(found)) => {
-                    // This node's copy has no item. Another replica may not know of a flush yet.
+                    // The first replica may lack the item because of a flush that the second does not know of yet.
                     let is_flushed = |version: Version| {
                         op.has_missed() && self.shared.store.is_flushed(self.now.cluster, &read.key, version.stamp)
                     };
@@ -210,8 +212,9 @@ impl KeyReader<'_> {
         self.advance(read_id, read)
     }
 
-    /// The read of a key from its replicas. `writer`, the replica that takes the writes, comes right after this node if
-    /// its copy may be ahead. While a member moves, replicas that stay come first.
+    /// Plans the read of a key from `needed` of its replicas. `writer`, the replica that takes the writes, comes right
+    /// after this node if its copy may be ahead. While the partition moves to the replicas `next`, those that stay come
+    /// first. If its only replica is leaving the ring, the read may fall back to the nodes that take over.
     fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<LastWriter>) -> ReadOp {
         let mut candidates = self.candidates(replicas);
         if let Some(writer) = writer.filter(|writer| self.shared.prefers_writer(self.topology, *writer, self.now.mono))
@@ -244,6 +247,7 @@ impl KeyReader<'_> {
                 let is_me = Some(*slot) == topology.me();
                 let usable = self.shared.is_usable(topology, *slot);
                 let slow = self.shared.is_slow(topology, *slot);
+                // `false` sorts first. A `far` replica is in another zone.
                 (!is_me, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
             });
         }
@@ -264,7 +268,7 @@ pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: 
 
 impl KeyRead {
     pub(crate) fn of(key: Key) -> Self {
-        Self { key, hedge_at: NEVER, state: KeyReadState::Written }
+        Self { key, hedge_at: NEVER, state: KeyReadState::Idle }
     }
 
     pub(super) fn found(&self) -> Option<&(Item, AccessInfo)> {

@@ -102,7 +102,7 @@ impl<M> Reads<M> {
 
     /// Returns the ticket of the client that waits for a compared get.
     pub(crate) fn compared_for(&self, id: OpId) -> Option<Ticket> {
-        self.comparisons.get(id).map(ComparedGet::ticket)
+        self.comparisons.get(id).map(|get| get.ticket)
     }
 
     /// Whether an operation has a timer for exactly this moment.
@@ -164,8 +164,8 @@ impl<M> Reads<M> {
             }
             match reader.begin(read_id, read, level, counters) {
                 NextStep::Wait => {}
-                // The local copy alone can cause this, if the key is moving away from this node, its only replica. The
-                // leader knows whether the move has ended.
+                // No peer was queried yet, but the key is moving away from this node, its only replica. The local copy
+                // may be outdated if that move has ended, which only the leader knows.
                 NextStep::Confirm => disputed.push(read_id),
                 NextStep::Done => gather.waiting -= 1,
                 NextStep::Unmet => {
@@ -182,7 +182,7 @@ impl<M> Reads<M> {
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
         for read_id in disputed {
-            self.after_steps(ctx, read_id, NextStep::Confirm);
+            self.act_on(ctx, read_id, NextStep::Confirm);
         }
     }
 
@@ -202,9 +202,9 @@ impl<M> Reads<M> {
     ) -> Gather<M> {
         let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
-        let missing = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
+        let miss_reasons = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
         let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
-        Gather { shape, level, noticed, reads, missing, waiting, unmet: false, started_at: None, deadline }
+        Gather { shape, level, noticed, reads, miss_reasons, waiting, unmet: false, started_at: None, deadline }
     }
 
     /// Reads the local copy if one copy is enough, and it is complete and has the item. After `None` the caller must
@@ -214,6 +214,7 @@ impl<M> Reads<M> {
         if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, noticed) } else { None }
     }
 
+    /// Handles a replica's results. A reply that defers every key (`Later`) counts as lost, so that retries end.
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, read_ids: &[KeyReadId], from: Slot, reply: Reply) {
         match reply {
             Reply::Read(results)
@@ -232,6 +233,7 @@ impl<M> Reads<M> {
         }
     }
 
+    /// Treats a query without a reply like a refusal, so that the read tries another replica.
     pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot) {
         self.on_read_result(ctx, read_id, from, ReadResult::Refused(Refusal::Busy));
     }
@@ -254,18 +256,19 @@ impl<M> Reads<M> {
         let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
         let next = reader.advance(read_id, read);
         let wake_at = read.hedge_at;
-        self.wait_or_end(ctx, read_id, next, wake_at);
+        self.reschedule_and_act(ctx, read_id, next, wake_at);
     }
 
+    /// Acts on `next`. If the key keeps waiting, first moves the gather's timer forward to `wake_at` if necessary.
     #[inline(always)]
-    fn wait_or_end(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep, wake_at: Mono) {
+    fn reschedule_and_act(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep, wake_at: Mono) {
         if matches!(next, NextStep::Wait) && self.gathers.wake_at(read_id.gather).is_some_and(|at| at > wake_at) {
             self.gathers.set_timer(wake_at, read_id.gather, ctx);
         }
-        self.after_steps(ctx, read_id, next);
+        self.act_on(ctx, read_id, next);
     }
 
-    fn after_steps(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep) {
+    fn act_on(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep) {
         match next {
             NextStep::Wait => {}
             NextStep::Done => self.end_read(ctx, read_id.gather, false),
@@ -332,13 +335,13 @@ impl<M> Reads<M> {
 
     fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(gather) = self.gathers.close(id, ctx) else { return };
-        let Gather { shape, mut reads, missing, unmet, started_at, .. } = gather;
+        let Gather { shape, mut reads, miss_reasons, unmet, started_at, .. } = gather;
         if let Some(started_at) = started_at {
             self.hedging.on_ended(ctx.mono().since(started_at));
         }
         match shape {
             ReplyShape::Values { ticket, with_cas, touching } => {
-                for (read, why) in reads.iter().zip(&missing) {
+                for (read, why) in reads.iter().zip(&miss_reasons) {
                     let size = read.found().map(|(item, _)| item.value.len());
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
                 }

@@ -39,13 +39,12 @@ impl<M> Reads<M> {
                     wake_at = wake_at.min(read.hedge_at);
                 }
                 KeyReadState::Querying(_) => wake_at = wake_at.min(read.hedge_at),
-                KeyReadState::Loading | KeyReadState::Confirming(_) | KeyReadState::Written | KeyReadState::Done(_) => {
-                }
+                KeyReadState::Loading | KeyReadState::Confirming(_) | KeyReadState::Idle | KeyReadState::Done(_) => {}
             }
         }
         self.gathers.set_timer(wake_at, id, ctx);
         for (read_id, next) in decided {
-            self.after_steps(ctx, read_id, next);
+            self.act_on(ctx, read_id, next);
         }
     }
 
@@ -61,7 +60,7 @@ impl<M> Reads<M> {
     }
 
     /// Whether a read counts as a use of its item.
-    pub(crate) fn is_noticed(&self, read_id: KeyReadId) -> bool {
+    pub(crate) fn is_access(&self, read_id: KeyReadId) -> bool {
         self.gathers.get(read_id.gather).is_some_and(|gather| gather.noticed)
     }
 
@@ -84,6 +83,6 @@ impl<M> Reads<M> {
             KeyReader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
         let next = reader.begin(read_id, read, level, ctx.counters);
         let wake_at = read.hedge_at;
-        self.wait_or_end(ctx, read_id, next, wake_at);
+        self.reschedule_and_act(ctx, read_id, next, wake_at);
     }
 }

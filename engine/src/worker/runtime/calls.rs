@@ -1,7 +1,8 @@
 //! Tracks this thread's *calls*: requests to peers that wait for a reply, each with the operation that sent it.
 //!
 //! When a peer becomes silent, its calls are abandoned at once and the operations retry elsewhere. A call without a
-//! reply within [`CALL_TIMEOUT`] counts as lost, unless its large request or reply is still making progress.
+//! reply within [`CALL_TIMEOUT`] counts as lost, unless its large request or reply is still making progress. A call is
+//! *prompt* if the peer needs no other node to answer it; only those calls measure the peer's latency.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -38,7 +38,7 @@ pub(crate) struct PeerRead {
     pub(crate) id: RequestId,
     pub(crate) options: ReadOptions,
     pub(crate) results: Vec<ReadResult>,
-    pub(crate) missing: usize,
+    pub(crate) loads_left: usize,
 }
 
 /// A thread's disk reads in flight, with their waiters.

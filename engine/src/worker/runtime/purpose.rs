@@ -57,9 +57,9 @@ pub(crate) type KeyReadIds = SmallVec<[KeyReadId; 3]>;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ReplayKind {
-    /// It missed the write.
+    /// The replica did not acknowledge the write.
     Hint,
-    /// Comparing copies has found that it lacks the entry.
+    /// Comparing copies has found that the replica lacks the entry.
     Repair,
 }
 
@@ -78,21 +78,10 @@ impl Purpose {
     /// Whether the peer can answer without waiting for other nodes. Only then does a late reply show that it is slow.
     pub(super) fn is_prompt(&self) -> bool {
         match self {
-            Self::Read(_)
-            | Self::Compare(_)
-            | Self::Lookup(..)
-            | Self::Fetch(_)
-            | Self::Replicate(_)
-            | Self::Touch(_)
-            | Self::Prepare(..)
-            | Self::FlushSync(_)
-            | Self::Replay(..) => true,
-            Self::Write(_)
-            | Self::FlushProbe(_)
-            | Self::FlushCommit(_)
-            | Self::Sum(_)
-            | Self::List(_)
-            | Self::Explain(_) => false,
+            Self::Read(_) | Self::Compare(_) | Self::Lookup(..) | Self::Fetch(_) | Self::FlushSync(_) => true,
+            Self::Replicate(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
+            Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
+            Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
         }
     }
 

@@ -3,7 +3,7 @@
 //! The node that the client talks to counts a command. Only the leader that orders a write knows the size class of the
 //! old item, so it counts the hits by class.
 
-use memring_protocol::message::{ArithmeticMutation, ArithmeticStep, Mutation, MutationOutcome};
+use memring_protocol::message::{ArithmeticStep, Mutation, MutationOutcome};
 
 use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
@@ -58,14 +58,12 @@ impl CommandCounters<'_> {
             outcome => *outcome != MutationOutcome::NotFound,
         };
         let counter = match mutation {
-            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }) if found => {
-                &counters.incr_hits
-            }
-            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }) => &counters.incr_misses,
-            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Down(_), .. }) if found => {
-                &counters.decr_hits
-            }
-            Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Down(_), .. }) => &counters.decr_misses,
+            Mutation::Arithmetic(arithmetic) => match arithmetic.step {
+                ArithmeticStep::Up(_) if found => &counters.incr_hits,
+                ArithmeticStep::Up(_) => &counters.incr_misses,
+                ArithmeticStep::Down(_) if found => &counters.decr_hits,
+                ArithmeticStep::Down(_) => &counters.decr_misses,
+            },
             Mutation::Touch(_) if found => &counters.touch_hits,
             Mutation::Touch(_) => &counters.touch_misses,
             Mutation::Remove(_) if found => &counters.delete_hits,
@@ -79,7 +77,7 @@ impl CommandCounters<'_> {
         counter.increment();
     }
 
-    /// Counts an ordered mutation in the size class of the old item.
+    /// Counts a mutation at the node that applies it, in the size class of the old value of `held_len` bytes.
     pub(crate) fn count_ordered(
         self,
         key_len: usize,
@@ -89,14 +87,10 @@ impl CommandCounters<'_> {
     ) {
         let class = |value_len| self.counters.class_of(item_size(key_len, value_len));
         match (mutation, outcome, held_len) {
-            (
-                Mutation::Arithmetic(ArithmeticMutation { step: ArithmeticStep::Up(_), .. }),
-                MutationOutcome::Number(_),
-                Some(held),
-            ) => {
-                class(held).incr_hits.increment();
-            }
-            (Mutation::Arithmetic(_), MutationOutcome::Number(_), Some(held)) => class(held).decr_hits.increment(),
+            (Mutation::Arithmetic(arithmetic), MutationOutcome::Number(_), Some(held)) => match arithmetic.step {
+                ArithmeticStep::Up(_) => class(held).incr_hits.increment(),
+                ArithmeticStep::Down(_) => class(held).decr_hits.increment(),
+            },
             (Mutation::Touch(_), MutationOutcome::Touched, Some(held)) => class(held).touch_hits.increment(),
             (Mutation::Remove(remove), MutationOutcome::Deleted, Some(held))
                 if remove.invalidate.is_none_or(|it| !it.stale) =>

@@ -202,6 +202,7 @@ impl Timers {
         Some((level, self.occupied[level].trailing_zeros() as usize))
     }
 
+    /// Returns the first and the last microsecond of a bucket. `>> n << n` rounds down to a multiple of 2^n.
     fn span(&self, level: usize, index: usize) -> (Mono, Mono) {
         let width = TICK_BITS + LEVEL_BITS * level as u32;
         let begins = if level == LEVELS {

@@ -5,10 +5,12 @@
 //! lack: it may have missed a write of an earlier term, or evicted the key. It then first makes a *lookup* on other
 //! replicas.
 //!
-//! They evict too, so each reports its *eviction mark*, a bound on the versions that it has evicted. A version is
-//! *proven* if enough replicas cannot have stored a newer one (`cluster::lookup`). Without a proof the key counts as
-//! absent, and a write stores a tombstone so that the unproven copy cannot return. A key that no replica holds needs no
-//! tombstone.
+//! Those replicas evict too, so each reports its *eviction mark*, a bound on the versions that it has evicted. A
+//! version is *proven* if enough replicas cannot have stored a newer one (`cluster::lookup`). Without a proof the key
+//! counts as absent, and a write stores a *tombstone* (a deletion with a version) so that the unproven copy cannot
+//! return. A key that no replica holds needs no tombstone. A plain set or delete at level one, which waits for a single
+//! copy, is *unordered*: any replica applies it, without a leader. In this file `held` is the key's entry in the local
+//! store.
 
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
@@ -25,13 +27,14 @@ use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 pub(crate) enum ApplyResult {
-    /// The term is over.
+    /// The term is over: this node has promised to follow a leader with a later ballot.
     Deposed,
     /// A quorum lookup is needed first: this term has not seen the key, or the leader may have evicted it.
     NeedsLookup,
     /// The old value is needed, and is only on disk.
     OnDisk,
-    /// The key has this new entry, which the other replicas must hold.
+    /// The key has this new entry, which the other replicas must hold. Even a touch is a change, because a client may
+    /// see its effect although a retry then finds no item.
     Changed(MutationOutcome, Entry),
     /// The other replicas must confirm the term and hold the entry, which was the key's newest at this stamp.
     Unchanged(MutationOutcome, Option<(Entry, Stamp)>),
@@ -47,7 +50,8 @@ pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
     pub(super) look: QuorumLookup,
-    /// The partition's count of finished changes. If the count of begun ones still equals it, no write has interfered.
+    /// How many changes of the partition had finished replicating when the lookup began. If the number of changes ever
+    /// begun still equals this, no write was in flight during the lookup (`was_idle`).
     pub(super) changes_ended: u32,
 }
 
@@ -79,6 +83,8 @@ enum Certainty {
     Incomplete,
 }
 
+/// Applies a write as the leader of `term`: finds the key's newest entry (`base`), computes the mutation's outcome and
+/// change from it, and stores the change under a new version. If the store has no room, nothing changes.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let (me, partition, ignores_old) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
@@ -96,12 +102,12 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         } else {
             return (Keep, ApplyResult::NeedsLookup);
         };
-        let is_proven = certainty == Certainty::Newest;
-        // A plain delete does not look at the value.
-        if is_proven && !ignores_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
+        let uses_old = certainty == Certainty::Newest && !ignores_old;
+        // A plain delete, the only unordered mutation that gets here, does not need the old value.
+        if uses_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
             return (Keep, ApplyResult::OnDisk);
         }
-        let base = if is_proven && !ignores_old { newest(held.entry(), found.cloned()) } else { None };
+        let base = if uses_old { newest(held.entry(), found.cloned()) } else { None };
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
@@ -111,7 +117,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
             // `Confirm` comes from a read, which may miss now and hit later. A write's answer must be final.
             Certainty::Incomplete => request.mutation != Mutation::Confirm,
         };
-        let (change, is_dropped) =
+        let (change, drops_unproven) =
             if must_stay_absent && change == KeyChange::Keep { (KeyChange::Delete, true) } else { (change, false) };
         // The new stamp must be above every version that was found, even an unproven one.
         let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
@@ -121,9 +127,8 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         let counts_as_read = change == KeyChange::MarkRead;
         let version = |stamp| Version { ballot: term.ballot, stamp };
         match build_update(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
-            // A touch counts as a change too: a client may see its effect, even if a retry then finds no item.
             KeyUpdate::New(outcome, change, entry) => {
-                if is_dropped {
+                if drops_unproven {
                     shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
                 (change, ApplyResult::Changed(outcome, entry))
@@ -131,7 +136,8 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => (Keep, ApplyResult::Absent(outcome)),
             KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => (Keep, ApplyResult::Undecided(outcome)),
             KeyUpdate::Same(outcome) => {
-                // Move the unchanged entry into this term, so that later writes need no lookup.
+                // Give the entry this term's ballot, so that later writes need no lookup. Background work does not
+                // store it here if that might undo an eviction.
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept = entry.as_ref().filter(|new| !request.is_background || !held.may_have_evicted(new.version));
                 let change = keep_or_amend(held, kept, counts_as_read);
@@ -150,7 +156,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
     ApplyResult::Unchanged(outcome, None)
 }
 
-/// Returns the store's change for a write without a new version. `Bump` records a read of the item.
+/// Returns the store's change for a write without a new stamp. `Amend` updates in place, and `Bump` records a read.
 fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_read: bool) -> store::EntryChange<'a> {
     match entry {
         // Store the entry under this term's ballot, so that it replaces older entries on the other replicas.
@@ -163,7 +169,8 @@ fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_r
 }
 
 /// Whether the leader knows the newest version of a key without a lookup. Every write of its term has passed through
-/// its store, and `digests_match` means that it had missed no earlier write when it took over.
+/// its store, and `digests_match` means that it had missed no earlier write when it took over. For a key that it lacks,
+/// it must also have evicted nothing that another replica could still hold.
 fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
         Some(version) => term.digests_match || version.ballot == term.ballot,
@@ -179,7 +186,7 @@ fn assess_lookup(
     held: &CurrentEntry<'_>,
 ) -> Certainty {
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
-    // A replica that joins may have copied the key, and was not queried.
+    // If the ring has changed or is changing, a new replica may have copied the key, and was not queried.
     let is_stable = ctx.topology.epoch() == lookup.epoch
         && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_idle;
@@ -194,9 +201,9 @@ fn assess_lookup(
     }
 }
 
-/// Schedules another `Confirm` of the key after an undecided background one, whose sender will not retry although a
-/// replica may still be outdated. Each silent replica gets a hint (a note to send it the key later) with a ballot just
-/// below this term's. Replaying a hint from before the current term always ends in a `Confirm`.
+/// Schedules another `Confirm` (a write that only makes the replicas agree) after an undecided background one, whose
+/// sender will not retry although a replica may still be outdated. Each silent replica gets a hint (a note to send it
+/// the key later) with a ballot just below this term's, because replaying such a hint always ends in a `Confirm`.
 #[cold]
 pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
     let (Some(lookup), Some(me), true) = (&write.lookup, ctx.topology.me(), write.request.is_background) else {

@@ -6,7 +6,8 @@
 //! The leader applies a write to the key's newest version, after a *lookup* on the other replicas if its own copy may
 //! be outdated. It answers the *coordinator*, the node that the client talks to, when a majority holds the result, or
 //! more if the level requires it. If nothing changed, a majority must still confirm the term, so a deposed leader never
-//! gives a false answer. A write carries its coordinator's timeout, and the leader gives up at the same time.
+//! gives a false answer. A write carries its coordinator's timeout; at that time the leader refuses it as `Busy`,
+//! unless it was applied. A plain set or delete that waits for one copy (level one) is *unordered*: it needs no leader.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -138,10 +139,11 @@ impl Leader {
         }
         let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
+        // Writes that wait for news of flushes came first, so they must be ordered first.
         if !self.flush_sync.is_empty() {
             self.resume_flush_synced(ctx);
         }
-        let unordered = is_unordered(&request);
+        let unordered = request.copies == 1 && is_unordered_at_one(&request.mutation);
         let (phase, notified_at) = (WritePhase::AwaitTerm, ctx.mono());
         let write = LeaderWrite { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
         let id = self.writes.insert(write);
@@ -160,7 +162,7 @@ impl Leader {
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let partition = write.request.key.partition();
-        // The copy must be complete, and this node must know the latest flushes.
+        // The copy must be complete, and this node must know of recent `flush_all`s, or it would build on flushed data.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
@@ -207,7 +209,8 @@ impl Leader {
         }
     }
 
-    /// Handles a write for a partition that this node does not lead: redirects it to the leader, or takes over.
+    /// Handles a write for a partition that this node does not lead. Redirects it to the `holder` of the highest known
+    /// ballot, or takes over if that node is unusable or the coordinator asks for a `takeover`.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
@@ -224,7 +227,7 @@ impl Leader {
                 self.answer(ctx, origin, WriteReply::Redirect(slot));
             }
             _ => {
-                // One takeover is enough: if another node takes over later, this one must follow it.
+                // Obey the request only once: if another node takes over later, redirect there instead of competing.
                 write.request.takeover = false;
                 let deadline = write.deadline;
                 let (above, upto) = (write.request.above, write.request.upto);
@@ -309,7 +312,7 @@ impl Leader {
             Some(ReadResult::MaybeEvicted(mark))
                 if mark.ballot == Ballot::NONE && ctx.shared.store.is_flushed(now, &write.request.key, mark.stamp) =>
             {
-                // The replica's eviction mark, a bound on the versions that it has evicted, covers only flushed ones.
+                // The replica has evicted only versions up to `mark`, and all of those were flushed anyway.
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
@@ -331,6 +334,7 @@ impl Leader {
         self.check_lookup(ctx, id, false);
     }
 
+    /// Ends a lookup that a majority has answered, unless more answers within [`LOOKUP_GRACE`] could prove a version.
     fn check_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Lookup(lookup) = &write.phase else { return };
@@ -399,8 +403,4 @@ impl Leader {
         }
         Some((origin, must_notify))
     }
-}
-
-fn is_unordered(request: &WriteRequest) -> bool {
-    request.copies == 1 && is_unordered_at_one(&request.mutation)
 }

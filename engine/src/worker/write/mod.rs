@@ -4,9 +4,10 @@
 //! writes, for a *term* that is numbered by a *ballot*. A write counts only once the leader has ordered it, even if the
 //! coordinator has a copy. An attempt without a clear answer is *in doubt*: it may or may not have been applied.
 //!
-//! A set or delete is then retried. An increment must not run twice, so it stays in doubt. A lost attempt may still
-//! arrive, and must not overwrite a newer write. So each attempt may be ordered only in a ballot in `(above, upto]`,
-//! and the retry of a lost attempt gets a range above that. Once the retry is ordered, the old range has no valid term.
+//! A set or delete is then retried. An increment must not run twice, so it stays in doubt (`Unmet`). A lost attempt may
+//! still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a ballot in the range
+//! `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry therefore takes a new
+//! term, which ends all terms in which the lost attempt could be ordered.
 
 mod apply;
 mod flush_sync;
@@ -141,11 +142,10 @@ impl<P> Writes<P> {
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
-            let needed = write.copies;
-            let Some(write) = self.writes.close(id, ctx) else { return };
-            return self.end(write, WriteResult::Unmet(0, needed));
+            return self.give_up(ctx, id);
         }
         let redirect = write.redirect.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
+        // `takeover` asks the replica to make itself the leader. The target of a redirect is not asked by default.
         let target = redirect.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
         let Some(write) = self.writes.get_mut(id) else { return };
         write.redirect = None;
@@ -204,6 +204,7 @@ impl<P> Writes<P> {
                 self.end_remote(ctx, write, from, outcome);
             }
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
+            // `from` applied the write, but was replaced as the leader before enough replicas had it.
             WriteReply::Deposed(slot) => {
                 write.in_doubt = true;
                 self.on_redirect(ctx, id, from, slot);
@@ -279,9 +280,7 @@ impl<P> Writes<P> {
             return;
         }
         if sent && !is_idempotent(&write.mutation) {
-            let Some(write) = self.writes.close(id, ctx) else { return };
-            let needed = write.copies;
-            return self.end(write, WriteResult::Unmet(0, needed));
+            return self.give_up(ctx, id);
         }
         if sent {
             write.in_doubt = true;
@@ -310,12 +309,14 @@ impl<P> Writes<P> {
                     self.writes.set_timer(retry_at, id, ctx);
                 }
             }
-            Some(_) => {
-                let Some(write) = self.writes.close(id, ctx) else { return };
-                let needed = write.copies;
-                self.end(write, WriteResult::Unmet(0, needed));
-            }
+            Some(_) => self.give_up(ctx, id),
         }
+    }
+
+    fn give_up(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.close(id, ctx) else { return };
+        let needed = write.copies;
+        self.end(write, WriteResult::Unmet(0, needed));
     }
 
     /// Handles one queued reply from this thread's own leader side. Returns false if there is none.

@@ -43,13 +43,14 @@ pub(crate) struct WriteOp<P> {
     pub(crate) mutation: Mutation,
     /// The requester that waits for the result.
     pub(crate) parent: P,
+    /// How many replicas must hold the write.
     pub(super) copies: usize,
     /// `copies` as it is sent to the leader, with a special value for level `all`.
     pub(super) copies_requested: u8,
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
     pub(super) replica_count: u8,
-    pub(crate) sent_to: Option<Slot>,
+    pub(crate) sent_to: Option<Slot>, // `None` between attempts
     /// Replicas that could not take the write. They are retried only when no other replica is left.
     pub(super) tried: Slots,
     /// The replica to try next, such as the leader that a redirect has named.
@@ -58,9 +59,10 @@ pub(crate) struct WriteOp<P> {
     pub(super) not_found_at: u64,
     pub(super) is_background: bool,
     pub(super) redirects: u8,
+    /// Whether the next replica must make itself the leader, because the present one seems unreachable.
     pub(super) takeover: bool,
     pub(crate) attempt: u32,
-    pub(super) doubts: u8,
+    pub(super) doubts: u8, // retries after a reply that was in doubt
     /// Every earlier attempt is ordered in a term up to this one, or never.
     pub(super) above: Ballot,
     /// The highest term that may order the present attempt.
@@ -75,12 +77,6 @@ pub(crate) enum WriteResult {
     Done(MutationOutcome),
     /// In doubt, with how many copies are known and how many are needed.
     Unmet(usize, usize),
-}
-
-impl WriteResult {
-    pub(crate) fn is_done(&self) -> bool {
-        matches!(self, Self::Done(_))
-    }
 }
 
 /// Whether this is a set or delete at level one, which one replica does alone.
@@ -103,12 +99,14 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> Wr
         (Mutation::Remove(remove), MutationOutcome::NotFound) if *remove == RemoveMutation::default() => {
             WriteResult::Done(MutationOutcome::Deleted)
         }
-        // If this miss comes from a write in doubt, the item may return, and the earlier attempt may have touched it.
+        // The miss may rest on another write in doubt, so the item may reappear, and the earlier attempt may have
+        // changed its expiry. The client therefore cannot be told that nothing happened.
         (
             Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),
             MutationOutcome::NotFound | MutationOutcome::Miss,
         ) => WriteResult::Unmet(0, write.copies),
-        // The earlier attempt may have won the lease. The client must not be made to wait for itself.
+        // The earlier attempt may have won the lease (the right to recompute the value). If this reply said that
+        // another client holds it, the client would wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
             if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {

@@ -1,10 +1,11 @@
-//! Gives clients read-your-writes at read level `one`, by updating the coordinator's copy before it answers a write
-//! that another replica has applied.
+//! Lets a client read its own writes when reads need only one copy (level `one`).
 //!
-//! If one copy is enough for a read, this node answers from its own, but the replicated entry may arrive after the
-//! acknowledgement. So a set at level one is stored here too, with the timestamp that the acknowledgement carries as
-//! its cas token. Other changes, such as a delete, are fetched unless they have arrived. Querying a replica before
-//! every get, or waiting for both copies on every set, would cost more.
+//! This node, the *coordinator* that the client talks to, then answers reads from its own copy. If another replica has
+//! applied a write, its reply may arrive here before the replicated entry, and the client's next read would see the old
+//! value. So this node updates its copy before it answers the write. It stores a set at level one itself, with the same
+//! timestamp, which the reply carries as the cas token. For any other write it fetches the entry from that replica,
+//! unless it has already arrived. Querying a replica before every get, or waiting for both copies on every set, would
+//! cost more.
 
 use std::time::Duration;
 
@@ -61,7 +62,8 @@ impl<P> Writes<P> {
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
-            // This is safe because replication delivers the same entry with the same ballot, only later.
+            // The store refuses an entry whose `fence` (the term number of its leader) is outdated. Replication sends
+            // the same entry with the same fence, so this has the effect of that message arriving early.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
             ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
@@ -75,12 +77,13 @@ impl<P> Writes<P> {
         self.end(write, WriteResult::Done(outcome));
     }
 
-    /// Whether reads of the key through this node use its own copy, which the acknowledgement does not cover.
+    /// Whether this node answers reads of the key from its own copy, and that copy may still lack the write.
     fn is_read_here(&self, ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
         let replicas = layout.replicas(write.key.partition());
-        let holders = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
-        let is_everywhere = holders >= replicas.len();
+        // A set or delete at level one is acknowledged by one replica, and any other write by at least a majority.
+        let sure_copies = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
+        let is_everywhere = sure_copies >= replicas.len();
         !is_everywhere
             && replicas.contains(&me)
             && ctx.shared.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
@@ -96,33 +99,28 @@ impl<P> Writes<P> {
         {
             return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
         }
-        let look = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
-        let held = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, look).1 {
-            ItemLookup::Found(held) => held,
-            ItemLookup::Absent => return true,
-            // The local value is on disk, and may be the one from before the write.
-            ItemLookup::Declined => return false,
-        };
+        let metadata = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
+        let (cas, expiry, marks) =
+            match ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, metadata).1 {
+                ItemLookup::Found(held) => held,
+                ItemLookup::Absent => return true,
+                // The local value is on disk, and may be the one from before the write.
+                ItemLookup::Declined => return false,
+            };
         match (outcome, &write.mutation) {
-            (_, Mutation::Confirm) => true,
+            (_, Mutation::Confirm) => true, // part of a read: the client has written nothing
             (MutationOutcome::Stored { token, .. } | MutationOutcome::Number(ArithmeticResult { token, .. }), _) => {
-                held.0 == *token
+                cas == *token
             }
-            (MutationOutcome::Item(ItemResult { item, .. }), _) => held == (item.cas, item.expiry, item.marks),
-            (MutationOutcome::Touched, Mutation::Touch(expiry)) => held.1 == *expiry,
-            (MutationOutcome::Deleted, _) => false,
+            (MutationOutcome::Item(ItemResult { item, .. }), _) => {
+                (cas, expiry, marks) == (item.cas, item.expiry, item.marks)
+            }
+            (MutationOutcome::Touched, Mutation::Touch(new_expiry)) => expiry == *new_expiry,
+            (MutationOutcome::Deleted, _) => false, // the deleted item is still here
             // These outcomes name no state that the local copy could lack.
-            (
-                MutationOutcome::Touched
-                | MutationOutcome::NotStored
-                | MutationOutcome::Exists
-                | MutationOutcome::NotFound
-                | MutationOutcome::Miss
-                | MutationOutcome::NonNumeric
-                | MutationOutcome::TooLarge
-                | MutationOutcome::OutOfMemory,
-                _,
-            ) => true,
+            (MutationOutcome::Touched | MutationOutcome::NotStored | MutationOutcome::Exists, _) => true,
+            (MutationOutcome::NotFound | MutationOutcome::Miss | MutationOutcome::NonNumeric, _) => true,
+            (MutationOutcome::TooLarge | MutationOutcome::OutOfMemory, _) => true,
         }
     }
 }

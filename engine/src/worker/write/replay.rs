@@ -60,11 +60,10 @@ fn queue(kind: ReplayKind, shared: &Shared) -> &Mutex<Hints> {
     }
 }
 
-fn in_flight_max(kind: ReplayKind) -> usize {
-    match kind {
-        ReplayKind::Hint => HINTS_IN_FLIGHT,
-        ReplayKind::Repair => REPAIRS_IN_FLIGHT,
-    }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReplayEnd {
+    Done,
+    Retry,
 }
 
 /// The hints or repairs in flight to one target, and the last key that was taken from its queue.
@@ -133,9 +132,10 @@ impl Replays {
         let window = self.windows.entry((kind, target)).or_default();
         let rate = ctx.shared.settings().hint_rate_bytes;
         window.pace.fill(ctx.mono(), rate);
-        let capacity = in_flight_max(kind).saturating_sub(window.keys.len());
+        let in_flight_max = if kind == ReplayKind::Hint { HINTS_IN_FLIGHT } else { REPAIRS_IN_FLIGHT };
+        let capacity = in_flight_max.saturating_sub(window.keys.len());
         if capacity == 0 || self.must_wait(kind, target) {
-            return capacity.max(1);
+            return capacity.max(1); // not 0, because the end of the queue was not reached
         }
         let after = self.windows.get(&(kind, target)).and_then(|window| window.last_key.as_ref());
         let batch = queue(kind, ctx.shared).lock().batch(target, after, capacity);
@@ -172,19 +172,19 @@ impl Replays {
         let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
         if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
             // The target is no longer a replica: it misses nothing.
-            return self.end(ctx, &missed, true);
+            return self.end(ctx, &missed, ReplayEnd::Done);
         }
         let is_mine = ctx.topology.me().is_some_and(is_replica);
         if missed.inherited && is_mine && !ctx.shared.roles.is_synced(partition) {
             // The local copy is incomplete, so the hint waits until it has recovered.
-            return self.end(ctx, &missed, false);
+            return self.end(ctx, &missed, ReplayEnd::Retry);
         }
         let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, false) {
             ItemLookup::Found((entry, _)) => Some(entry),
             ItemLookup::Absent => None,
             ItemLookup::Declined if from_disk.is_some() => from_disk.cloned(),
             // The value is on disk and could not be loaded in time, so a later round retries.
-            ItemLookup::Declined => return self.end(ctx, &missed, false),
+            ItemLookup::Declined => return self.end(ctx, &missed, ReplayEnd::Retry),
         };
         // Charge the bytes even if a confirmation follows instead, because that sends the value too.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
@@ -207,7 +207,7 @@ impl Replays {
                 return self.confirm(missed);
             }
             (None, ReplayKind::Hint) => covering_tombstone(missed.version),
-            (None, ReplayKind::Repair) => return self.end(ctx, &missed, true),
+            (None, ReplayKind::Repair) => return self.end(ctx, &missed, ReplayEnd::Done),
         };
         let (to, fence) = (missed.target, entry.version.ballot);
         self.send_missed(ctx, missed, entry, to, fence);
@@ -221,7 +221,7 @@ impl Replays {
         let request = Replicate { epoch: ctx.topology.epoch(), fence: Some(fence), key, entry: Some(entry), resend };
         let purpose = Purpose::Replay(Box::new(missed.clone()), value_bytes);
         if !ctx.call(to, purpose, Request::Replicate(request)) {
-            return self.end(ctx, &missed, false);
+            return self.end(ctx, &missed, ReplayEnd::Retry);
         }
         let window = self.windows.entry((missed.kind, missed.target)).or_default();
         window.bytes += value_bytes;
@@ -250,7 +250,7 @@ impl Replays {
     /// entry, and the replay is retried.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
         let held = ctx.shared.store.version(ctx.cluster_time(), &missed.key, false);
-        self.end(ctx, missed, is_done && held != Some(missed.version));
+        self.end(ctx, missed, if is_done && held != Some(missed.version) { ReplayEnd::Done } else { ReplayEnd::Retry });
     }
 
     /// Handles the reply to a replayed entry. If it was lost (`None`), the entry is sent again. The next hints leave
@@ -269,7 +269,7 @@ impl Replays {
     }
 
     fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, reply: Option<Reply>) {
-        let Some(Reply::Replicate(ack)) = reply else { return self.end(ctx, &missed, false) };
+        let Some(Reply::Replicate(ack)) = reply else { return self.end(ctx, &missed, ReplayEnd::Retry) };
         let partition = missed.key.partition();
         match ack {
             // An offer was accepted, so the confirmation follows. The later leader may be the target itself.
@@ -280,7 +280,7 @@ impl Replays {
                 if missed.kind == ReplayKind::Hint {
                     ctx.counters.hints_replayed.increment();
                 }
-                self.end(ctx, &missed, true);
+                self.end(ctx, &missed, ReplayEnd::Done);
             }
             Acknowledgement::Fenced(ballot) => {
                 ctx.shared.store.raise_promised(partition, ballot);
@@ -289,17 +289,17 @@ impl Replays {
                     _ => self.confirm(missed),
                 }
             }
-            // The replica is out of memory, or is no longer a replica: the same as an eviction.
+            // The target is out of memory (`Busy`) or no longer a replica. It would not keep the entry, so give up.
             Acknowledgement::Refused(Refusal::Busy | Refusal::NotReplica) if missed.kind == ReplayKind::Repair => {
-                self.end(ctx, &missed, true);
+                self.end(ctx, &missed, ReplayEnd::Done);
             }
-            Acknowledgement::Refused(_) => self.end(ctx, &missed, false),
+            Acknowledgement::Refused(_) => self.end(ctx, &missed, ReplayEnd::Retry),
         }
     }
 
-    /// Removes a replay from the window. With `is_settled` it leaves the queue too; otherwise it is retried later.
-    fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, is_settled: bool) {
-        if is_settled {
+    /// Removes a replay from the window, and from the queue too if it is done.
+    fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, end: ReplayEnd) {
+        if end == ReplayEnd::Done {
             queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
         }
         if let Some(window) = self.windows.get_mut(&(missed.kind, missed.target)) {

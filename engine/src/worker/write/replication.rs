@@ -4,9 +4,10 @@
 //! answers `Fenced`, so a replaced leader cannot reach a quorum. For a replica that does not acknowledge, the leader
 //! keeps a *hint*: a note to send it the key later.
 //!
-//! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The ring is
-//! checked after the entry was stored. If it is unchanged, a replica that joins later will copy the entry. Otherwise
-//! one may have copied the partition too early, so the write is resent with the new ring.
+//! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The *ring* (the
+//! placement of partitions, numbered by an *epoch*) is checked after the entry was stored. If it is unchanged, a
+//! replica that joins later will copy the entry. Otherwise one may have copied the partition too early, so the write is
+//! resent with the new ring. The *coordinator* is the node that sent the write to the leader and waits for the answer.
 
 use std::time::Duration;
 
@@ -40,6 +41,7 @@ const RESENDS_MAX: u8 = 60;
 #[derive(Clone, Debug)]
 pub(crate) struct Replication {
     quorum: Quorum,
+    /// `None` for a write at level one, which needs no leader.
     fence: Option<Ballot>,
     outcome: MutationOutcome,
     entry: Option<Entry>,
@@ -47,7 +49,9 @@ pub(crate) struct Replication {
     touched: Option<Box<(Version, Version)>>,
     /// Set if the entry is not new: the stamp at which it was the newest of its key.
     newest_at: Option<Stamp>,
+    /// False if the write changed nothing, so that the replicas only confirm the term.
     changed: bool,
+    /// Whether the coordinator has its answer. Replication to the remaining replicas goes on after that.
     answered: bool,
     /// A replica has another ring config, or this node's has changed: send again when both have the same.
     outdated: bool,
@@ -158,7 +162,7 @@ impl Leader {
         let resend = replication.newest_at.filter(|_| !write.request.is_background).map(Resend::Restore);
         let me = ctx.topology.me();
         if let Some(me) = me {
-            replication.quorum.yes(me, true);
+            replication.quorum.yes(me, true); // true: this node's copy is complete
         }
         replication.outdated = !ctx.shared.is_current(ctx.topology);
         let (replicas, answered, outdated) =
@@ -193,8 +197,8 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Handles replicas that are no first choice. One that may still answer gets the write if the quorum needs it. All
-    /// others get a hint at once.
+    /// Handles replicas that are `avoided` because they are down or have failed recently. One that may still answer
+    /// gets the write if the quorum cannot do without it. All others get a hint at once.
     fn replicate_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
         let (may_answer, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
@@ -280,7 +284,7 @@ impl Leader {
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
             if *changed && fence.is_some() {
-                ctx.shared.roles.end_change(partition);
+                ctx.shared.roles.end_change(partition); // pairs with `begin_change` when the write was applied
             }
             reply = Some(match verdict {
                 QuorumState::Reached => WriteReply::Done(outcome.clone()),

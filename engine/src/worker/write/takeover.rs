@@ -5,9 +5,9 @@
 //! can be acknowledged. Every acknowledged write is on a majority, so the new leader finds it on any majority that it
 //! queries.
 //!
-//! A promise carries a digest of the partition and not its entries, because a crash hands over thousands of partitions
-//! and most of their keys are never written again. Instead, the leader looks a key up on a majority before it first
-//! changes it (`leader`). If all promised digests equal its own, it needs no lookups at all.
+//! A promise carries a *digest* (a hash) of the partition and not its entries, because a crash hands over thousands of
+//! partitions and most of their keys are never written again. Instead, the leader looks a key up on a majority before
+//! it first changes it (`leader`). If all promised digests equal its own, it needs no lookups at all.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::worker::runtime::timers::Timer;
 /// A takeover that lacks promises after this time is abandoned. The writes that wait for it retry.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// The round of a term that begins now.
+/// Returns the round of a term that begins now: the milliseconds since 2025.
 pub(crate) fn round_at(now: UnixMillis) -> u64 {
     now.0.saturating_sub(STAMP_EPOCH_UNIX_MS)
 }

@@ -40,8 +40,8 @@ impl<P> Writes<P> {
         Some((slot, holder.is_some_and(|holder| holder != slot)))
     }
 
-    /// Whether a delete at level one that found nothing goes to another replica. Any of them may still have what the others
-    /// have evicted, and a later read would find it. This node's own copy comes first.
+    /// Redirects a delete at level one that found nothing to another replica, this node first. Any replica may still
+    /// have what the others have evicted, and a later read would find it. Returns false if none is left to try.
     pub(super) fn deletes_elsewhere(&mut self, ctx: &Context<'_>, id: OpId, from: Slot) -> bool {
         let Some(write) = self.writes.get_mut(id).filter(|write| is_unordered(write)) else { return false };
         let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(write.key.partition()));
