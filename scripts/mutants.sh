@@ -168,8 +168,8 @@ mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/c
 
 # Repairs left out.
 mutant read_repair_skipped rules/a_value_that_was_read engine/src/cluster/read.rs \
-  'self.differs |= self.version != version;' \
-  'self.differs |= self.version != version && (wanted_value || version > self.newest.version());'
+  'self.differs |= self.first_version != version;' \
+  'self.differs |= self.first_version != version && (wanted_value || version > self.newest.version());'
 mutant read_repair_reversed sim engine/src/worker/write/apply.rs \
   'if version(&other) > version(&one) { other } else { one }' \
   'if one.is_none() || (other.is_some() && version(&other) < version(&one)) { other } else { one }'
@@ -181,8 +181,8 @@ mutant evicted_comes_back repair/while_copies engine/src/cluster/repair/differen
   'local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted)' \
   'local: list.agreed.max(Stamp(evicted.0 & 0)), remote: list.agreed'
 mutant older_version_mends repair/copies_that_differ engine/src/cluster/repair/difference.rs \
-  'their_newest.max(my_newest),' \
-  'their_newest.min(my_newest).or(their_newest).or(my_newest),'
+  'their_newest.max(my_newest);' \
+  'their_newest.min(my_newest).or(their_newest).or(my_newest);'
 mutant all_holders_send repair/copies_that_differ engine/src/replica/anti_entropy.rs \
   'if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {' \
   'if false && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {'

@@ -157,6 +157,7 @@ impl RingSnapshot<'_> {
         let (partitions, weight) = if all_are_ready { (1, usize::from(PARTITIONS)) } else { (usize::MAX, 1) };
         for replicas in Partition::all().take(partitions).map(self.replicas) {
             let up = replicas.iter().filter(|slot| self.presence_of(**slot).is_up()).count();
+            // Above level one a write always needs a majority, so that the next leader sees it.
             let needed = match self.level.needed(replicas.len()) {
                 1 => 1,
                 needed => needed.max(majority(replicas.len())),
@@ -166,22 +167,17 @@ impl RingSnapshot<'_> {
             self.note_indispensable(replicas, |presence| presence == Presence::Ready, &mut totals);
         }
         let voters: Vec<Slot> = self.config.voters().map(|voter| voter.slot).collect();
-        self.note_indispensable(
-            &voters,
-            |presence| matches!(presence, Presence::Ready | Presence::Copying),
-            &mut totals,
-        );
+        let can_vote = |presence| matches!(presence, Presence::Ready | Presence::Copying);
+        self.note_indispensable(&voters, can_vote, &mut totals);
         totals
     }
 
-    /// Adds the members of `group` that cannot stop without leaving too few for which `counts` is true.
-    fn note_indispensable(&self, group: &[Slot], counts: fn(Presence) -> bool, totals: &mut QuorumTotals) {
-        let counting = group.iter().filter(|slot| counts(self.presence_of(**slot))).count();
-        let needed = needed_to_stop(group.len());
-        if counting <= needed {
-            totals
-                .indispensable
-                .extend(group.iter().filter(|slot| counting < needed || counts(self.presence_of(**slot))));
+    /// Adds the members of `group` that cannot stop without leaving too few usable ones: all, if too few are left now.
+    fn note_indispensable(&self, group: &[Slot], is_usable: fn(Presence) -> bool, totals: &mut QuorumTotals) {
+        let is_usable = |slot: &&Slot| is_usable(self.presence_of(**slot));
+        let (usable, needed) = (group.iter().filter(is_usable).count(), needed_to_stop(group.len()));
+        if usable <= needed {
+            totals.indispensable.extend(group.iter().filter(|slot| usable < needed || is_usable(slot)));
         }
     }
 

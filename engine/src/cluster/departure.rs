@@ -61,10 +61,11 @@ struct ReportedCopies {
     all: bool,
     /// The partition at which the next query starts.
     next: Option<Partition>,
+    /// The earliest time of the next query.
     request_at: Mono,
 }
 
-/// The copies of other replicas, as they have reported them for one ring config.
+/// The complete copies that other replicas have reported, by slot (member number), for one epoch (config number).
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,

@@ -58,6 +58,7 @@ pub struct PeerHealth {
     last_ping: Option<Mono>,
     open: Option<OpenBreaker>,
     closed_at: Option<Mono>,
+    /// How often in a row the breaker has opened again within [`RELAPSE_WINDOW`] after it closed.
     relapses: u32,
     trips: u64,
 }

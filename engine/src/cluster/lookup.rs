@@ -108,6 +108,7 @@ impl QuorumLookup {
         let is_witness = |mark: EvictionMark| !mark.covers(newest);
         let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
         let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
+        // If the leader is no witness, it may have evicted a newer write that is still on its way to the others.
         others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_idle)
     }
 

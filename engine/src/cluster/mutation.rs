@@ -1,8 +1,9 @@
 //! What each command does to a key's value: memcached's rules as one pure function.
 //!
-//! The partition's leader passes in the newest live item, and applies and replicates the result. A *stamp* is the
-//! logical time of a write, and by default its cas token. A *lease* is the meta protocol's right to refill a missing,
-//! stale or expiring item: the first reader wins it, and the mark `WON` on the item shows that it is taken.
+//! The partition's leader passes in the newest live item, and applies and replicates the result. Every `token` here is
+//! a cas token, by default the write's *stamp* (its logical time). A *lease* is the meta protocol's right to refill a
+//! missing, stale or expiring item: the first reader wins it, and the mark `WON` on the item shows that it is taken.
+//! The mark `STALE` means that a client has invalidated the item, which is still served until it is refilled.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
@@ -53,7 +54,7 @@ pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
 
 /// Whether applying the mutation twice is as good as once, so that it may be retried if its outcome is unknown.
 ///
-/// A fetch qualifies: if the first attempt took the lease, the second one finds it taken, and the client learns that
+/// An `mg` qualifies: if the first attempt took the lease, the second one finds it taken, and the client learns that
 /// the outcome is in doubt.
 pub fn is_idempotent(mutation: &Mutation) -> bool {
     match mutation {
@@ -84,47 +85,47 @@ pub fn with_token(outcome: MutationOutcome, token: u64) -> MutationOutcome {
     }
 }
 
-/// Applies `mutation` to `held`, the newest live item. `seen` is that item's read history. `value_bytes_max` is the
+/// Applies `mutation` to `held`, the newest live item. `access` is that item's read history. `value_bytes_max` is the
 /// item size limit minus the key's length.
 pub fn mutate(
     mutation: &Mutation,
     held: Option<&Item>,
-    seen: AccessInfo,
+    access: AccessInfo,
     value_bytes_max: usize,
 ) -> (MutationOutcome, KeyChange) {
     match mutation {
         Mutation::Store(new) => store(new, held, value_bytes_max),
-        Mutation::Arithmetic(by) => count(by, held),
-        Mutation::MetaGet(options) => fetch(options, held, seen),
+        Mutation::Arithmetic(by) => apply_arithmetic(by, held),
+        Mutation::MetaGet(options) => meta_get(options, held, access),
         Mutation::Touch(expiry) => match held {
-            Some(item) => {
-                (MutationOutcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, false, true))
-            }
+            Some(item) => (MutationOutcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, true)),
             None => (MutationOutcome::NotFound, KeyChange::Keep),
         },
         Mutation::GetAndTouch(expiry) => match held {
             Some(item) => {
                 let touched = Item { expiry: *expiry, ..item.clone() };
-                (item_outcome(touched.clone(), item.expiry, seen), update_item(touched, false, true))
+                (item_outcome(touched.clone(), item.expiry, access), update_item(touched, true))
             }
             None => (MutationOutcome::Miss, KeyChange::Keep),
         },
         Mutation::Remove(options) => remove(options, held),
         Mutation::Confirm => match held {
-            Some(item) => (item_outcome(item.clone(), item.expiry, seen), KeyChange::Keep),
+            Some(item) => (item_outcome(item.clone(), item.expiry, access), KeyChange::Keep),
             None => (MutationOutcome::Miss, KeyChange::Keep),
         },
     }
 }
 
-fn item_outcome(item: Item, before: Expiry, seen: AccessInfo) -> MutationOutcome {
-    MutationOutcome::Item(ItemResult { item, access: seen, old_expiry: before, won: false, created: false })
+fn item_outcome(item: Item, before: Expiry, access: AccessInfo) -> MutationOutcome {
+    MutationOutcome::Item(ItemResult { item, access, old_expiry: before, won: false, created: false })
 }
 
-fn update_item(item: Item, stamped: bool, counts_as_read: bool) -> KeyChange {
-    KeyChange::Put(NewItem { item, stamped, is_update: true, counts_as_read })
+fn update_item(item: Item, counts_as_read: bool) -> KeyChange {
+    KeyChange::Put(NewItem { item, stamped: false, is_update: true, counts_as_read })
 }
 
+/// The storage commands. `compare` is the client's cas token. As in memcached, 0 never matches, except that append and
+/// prepend take it as no token. `accept_older` is the flag `I` of `ms`.
 fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
     match (new.mode, held, new.compare) {
         (StoreMode::Add, Some(_), _) => (MutationOutcome::NotStored, KeyChange::Keep),
@@ -206,7 +207,7 @@ fn concatenate(
 /// incr, decr and ma: flags and expiry stay. The text never gets shorter: spaces fill it up (protocol.txt,
 /// "Increment/Decrement"). Marks stay unless the text gets longer, because memcached then makes a new item. A number
 /// that is created is Stored and not counted up or down.
-fn count(by: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
+fn apply_arithmetic(by: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
     let (number, width, item) = match (held, by.create) {
         (None, None) => return (MutationOutcome::NotFound, KeyChange::Keep),
         (None, Some((number, expiry))) => {
@@ -251,13 +252,13 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 }
 
 /// Applies an `mg`. The first client wins the lease, and a mark on the item shows later ones that it is taken.
-fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (MutationOutcome, KeyChange) {
+fn meta_get(options: &GetMutation, held: Option<&Item>, access: AccessInfo) -> (MutationOutcome, KeyChange) {
     let counts_as_read = !options.is_peek;
     let Some(item) = held else {
         let Some(expiry) = options.create else { return (MutationOutcome::Miss, KeyChange::Keep) };
         let put = replacing(Item { marks: ItemMarks::WON, ..empty(expiry) }, options.token);
-        let (item, seen) = (put.item.clone(), AccessInfo::default());
-        let fetched = ItemResult { item, access: seen, old_expiry: Expiry::NEVER, won: true, created: true };
+        let (item, access) = (put.item.clone(), AccessInfo::default());
+        let fetched = ItemResult { item, access, old_expiry: Expiry::NEVER, won: true, created: true };
         return (MutationOutcome::Item(fetched), KeyChange::Put(NewItem { counts_as_read, ..put }));
     };
     let expiry = options.expiry.unwrap_or(item.expiry);
@@ -268,14 +269,11 @@ fn fetch(options: &GetMutation, held: Option<&Item>, seen: AccessInfo) -> (Mutat
     let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };
     let next = Item { expiry, marks, ..item.clone() };
     let change = match (expiry == item.expiry && !won, counts_as_read) {
-        (false, counts_as_read) => update_item(next.clone(), false, counts_as_read),
+        (false, counts_as_read) => update_item(next.clone(), counts_as_read),
         (true, true) => KeyChange::MarkRead,
         (true, false) => KeyChange::Keep,
     };
-    (
-        MutationOutcome::Item(ItemResult { item: next, access: seen, old_expiry: item.expiry, won, created: false }),
-        change,
-    )
+    (MutationOutcome::Item(ItemResult { item: next, access, old_expiry: item.expiry, won, created: false }), change)
 }
 
 fn remove(options: &RemoveMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
@@ -289,6 +287,7 @@ fn remove(options: &RemoveMutation, held: Option<&Item>) -> (MutationOutcome, Ke
     }
 }
 
+/// An `md` that keeps the key: it empties the value (flag `x`), marks it as stale and frees the lease (`I`), or both.
 fn invalidate(instead: &Invalidate, item: &Item) -> KeyChange {
     let mut next = match instead.empty {
         Some(flags) => Item { flags, cas: item.cas, ..empty(instead.expiry.unwrap_or(Expiry::NEVER)) },

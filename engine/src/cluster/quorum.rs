@@ -32,6 +32,7 @@ pub enum QuorumState {
 struct ReplicaSet {
     replicas: Slots,
     needed: usize,
+    /// Bit masks of the votes, by index in `replicas`.
     yes: u64,
     no: u64,
     /// The replicas that voted yes, whether or not the vote counts.

@@ -8,7 +8,8 @@
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
 //! this one has not received or has evicted. So one more replica is queried, and the newer reply counts.
 //!
-//! The worker sends the queries, passes in the replies, and handles timeouts.
+//! A *tombstone* is the entry of a deleted key. A *move* is a change of the ring's members, during which the key has
+//! current and next replicas. The worker sends the queries, passes in the replies, and handles timeouts.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::level::majority;
@@ -63,17 +64,18 @@ enum MissRetry {
 #[derive(Clone, Debug)]
 pub struct ReadOp {
     candidates: Slots,
+    /// How many of the candidates, from the first, have been queried, and how many answers the level needs.
     queried: usize,
     needed: u32,
     /// The replicas that have not answered, and those of them that were queried for the value.
     waiting: u64,
     waiting_for_value: u64,
     answered: u64,
-    /// How many replicas have answered, and how many still may.
+    /// The numbers of bits in `answered` and in `waiting`. A refusal is no answer.
     answers: u32,
     pending: u32,
     /// The first answer's version, and whether another answer differs.
-    version: Option<Version>,
+    first_version: Option<Version>,
     differs: bool,
     newest: NewestValue,
     miss_retry: MissRetry,
@@ -104,7 +106,7 @@ impl ReadOp {
             answered: 0,
             answers: 0,
             pending: 0,
-            version: None,
+            first_version: None,
             differs: false,
             newest: NewestValue::Unknown,
             miss_retry: if needed > 1 { MissRetry::Never } else { MissRetry::IfMissing },
@@ -128,9 +130,8 @@ impl ReadOp {
 
     /// Adapts the read to a move in progress; `next` are the replicas after the move.
     ///
-    /// A move changes the ring's members, and with them the key's replicas. This node and the replicas that it queries
-    /// may not know that the move has ended, after which writes no longer reach the outgoing replicas. So the staying
-    /// replicas that answer must overlap every majority of `next`. With fewer, the read goes to the leader.
+    /// The move may have ended unknown to this node and to those it queries. Writes then go only to a majority of
+    /// `next`. To see them, `next.len() - majority + 1` staying replicas must answer, or the read goes to the leader.
     pub fn during_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);
@@ -156,20 +157,22 @@ impl ReadOp {
         }
         debug_assert_eq!(self.answers, self.answered.count_ones(), "each replica counts once");
         debug_assert_eq!(self.pending, self.waiting.count_ones(), "each replica has one query in flight");
-        if self.answers >= self.needed && !self.retries_miss() {
+        if self.answers >= self.needed && !self.start_miss_retry() {
             return self.conclude();
         }
         if self.answers + self.pending >= self.needed {
             return None;
         }
+        // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
         let Some(index) = self.next_candidate().or_else(|| self.next_successor()) else {
             if self.has_missed() && !self.is_disputed {
                 return self.conclude();
             }
-            // The replicas will have the newest config in a moment, and then the leader can decide.
+            // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
             let step = if self.is_disputed { ReadStep::Confirm } else { ReadStep::Unmet };
             return Some(self.finish(step));
         };
+        // One value is enough, so the other replicas send only their version, the "digest".
         let value_is_coming =
             !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, NewestValue::Unknown));
         Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
@@ -191,14 +194,14 @@ impl ReadOp {
                 self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
                 return;
             }
-            // The worker requests the missing part again.
+            // The replica has deferred this key, and the worker requests it again.
             ReadResult::Later => return,
             ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
             ReadResult::Digest(version) => Some(version),
-            ReadResult::Found(entry, seen) => {
+            ReadResult::Found(entry, access) => {
                 let version = Some(entry.version);
                 if version >= self.newest.version() {
-                    self.newest = NewestValue::Found(entry, seen);
+                    self.newest = NewestValue::Found(entry, access);
                 }
                 version
             }
@@ -207,9 +210,9 @@ impl ReadOp {
             self.newest = NewestValue::Absent;
         }
         if self.answers == 0 {
-            (self.version, self.differs) = (version, false);
+            (self.first_version, self.differs) = (version, false);
         } else {
-            self.differs |= self.version != version;
+            self.differs |= self.first_version != version;
         }
         self.answered |= bit;
         self.answers += 1;
@@ -217,6 +220,7 @@ impl ReadOp {
 
     /// Records that a replica could not be queried, or will not answer.
     pub fn on_lost(&mut self, from: Slot) {
+        // `Busy` stands for any refusal that does not dispute the placement.
         self.on_result(from, ReadResult::Refused(Refusal::Busy));
     }
 
@@ -247,20 +251,20 @@ impl ReadOp {
     /// The cas token of the newest value, and its read history before this read.
     pub fn seen_before(&self) -> Option<(u64, AccessInfo)> {
         match &self.newest {
-            NewestValue::Found(Entry { body: Body::Item(item), .. }, seen) => Some((item.cas, *seen)),
+            NewestValue::Found(Entry { body: Body::Item(item), .. }, access) => Some((item.cas, *access)),
             _ => None,
         }
     }
 
     /// Starts the retry if the only replica that has answered has no item. Returns whether it did.
-    fn retries_miss(&mut self) -> bool {
+    fn start_miss_retry(&mut self) -> bool {
         if self.miss_retry != MissRetry::IfMissing || (self.answered & self.staying).count_ones() < self.staying_needed
         {
             return false;
         }
         let has_item = match &self.newest {
             NewestValue::Found(entry, _) => matches!(entry.body, Body::Item(_)),
-            NewestValue::Unknown | NewestValue::Absent => self.version.is_some(),
+            NewestValue::Unknown | NewestValue::Absent => self.first_version.is_some(),
         };
         if !has_item {
             self.miss_retry = MissRetry::Taken;
@@ -291,27 +295,29 @@ impl ReadOp {
         ReadStep::Query(self.candidates[index], want)
     }
 
+    /// Ends the read once it has enough answers, unless the value that they agree on has not arrived yet.
     fn conclude(&mut self) -> Option<ReadStep> {
         if self.has_missed() {
             let newest = std::mem::replace(&mut self.newest, NewestValue::Unknown);
-            let found = if let NewestValue::Found(entry, seen) = newest { Some((entry, seen)) } else { None };
+            let found = if let NewestValue::Found(entry, access) = newest { Some((entry, access)) } else { None };
             return Some(self.finish(ReadStep::Answer(found)));
         }
         if self.differs || (self.answered & self.staying).count_ones() < self.staying_needed {
             return Some(self.finish(ReadStep::Confirm));
         }
-        if self.version.is_none() {
+        if self.first_version.is_none() {
             return Some(self.finish(ReadStep::Answer(None)));
         }
-        if self.newest.version() == self.version
-            && let NewestValue::Found(entry, seen) = std::mem::replace(&mut self.newest, NewestValue::Unknown)
+        if self.newest.version() == self.first_version
+            && let NewestValue::Found(entry, access) = std::mem::replace(&mut self.newest, NewestValue::Unknown)
         {
-            return Some(self.finish(ReadStep::Answer(Some((entry, seen)))));
+            return Some(self.finish(ReadStep::Answer(Some((entry, access)))));
         }
         if self.waiting_for_value != 0 {
             return None;
         }
-        // All replicas agree on a version whose value was lost on the way. One of them has it.
+        // The replica that was queried for the value has failed. Query the first that has answered, this time for the
+        // value, and take its answer back until then.
         let index = self.answered.trailing_zeros() as usize;
         self.answered &= !(1 << index);
         self.answers -= 1;

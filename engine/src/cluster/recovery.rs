@@ -70,8 +70,9 @@ pub struct Recovery {
     order: Vec<Partition>,
     /// Partitions were added since the order was made.
     is_order_stale: bool,
+    /// The earliest time of the next fetch from each replica. A reply ends the wait.
     busy_until: BTreeMap<Slot, Mono>,
-    /// For each replica, where in that order the last search began.
+    /// For each replica, the index in `order` at which its last fetch began.
     search_from: BTreeMap<Slot, usize>,
     /// The number of collected tokens, as of the last [`Recovery::take_recovered`] and the pages since.
     tokens: usize,
@@ -80,6 +81,7 @@ pub struct Recovery {
     /// Replicas that refused their whole last fetch. They claim no partitions, because two that are retried continually
     /// could otherwise block each other's partitions for ever.
     refusing: BTreeSet<Slot>,
+    /// The counter from which each start of a partition takes its number: see [`Recovery::attempt`].
     attempts: u64,
 }
 
@@ -87,7 +89,7 @@ impl Recovery {
     /// Starts to recover a partition, or continues with other sources, keeping the progress of those that stay.
     ///
     /// `sources` are the current replicas without this node, and `needed` of them must send their copies. `is_incoming`
-    /// means that this node becomes a replica only after the current move.
+    /// means that this node becomes a replica only when the current ring change ends.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_incoming: bool) {
         let before = self.pending.get(partition);
         let is_stale = before.is_some_and(|progress| progress.is_stale);
@@ -98,30 +100,21 @@ impl Recovery {
         self.is_order_stale |= before.is_none();
         self.attempts += 1;
         let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
-        let progress = PartitionRecovery {
-            needed,
-            witnesses: 0,
-            is_stale,
-            is_incoming,
-            cover: None,
-            attempt,
-            claimed_by,
-            sources,
-        };
-        self.pending.insert(partition, progress);
+        let progress = PartitionRecovery { sources, sources_needed: needed, is_incoming, ..Default::default() };
+        self.pending.insert(partition, PartitionRecovery { is_stale, attempt, claimed_by, ..progress });
     }
 
     /// Marks this node's copy of a pending partition as a saved one. Call it after each [`Recovery::begin`].
     pub fn require_cover(&mut self, partition: Partition, cover: SavedCopyQuorum) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.cover = Some(cover);
+            progress.saved_quorum = Some(cover);
         }
     }
 
     /// Sets how many sources must be witnesses of each entry of a pending partition.
     pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.witnesses = witnesses;
+            progress.witnesses_needed = witnesses;
         }
     }
 
@@ -143,8 +136,8 @@ impl Recovery {
     pub fn restart(&mut self, partition: Partition, witnesses: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
-        (progress.is_stale, progress.cover, progress.witnesses, progress.attempt) =
-            (false, None, witnesses, self.attempts);
+        (progress.is_stale, progress.saved_quorum) = (false, None);
+        (progress.witnesses_needed, progress.attempt) = (witnesses, self.attempts);
         progress.sources.iter_mut().for_each(|source| *source = RecoverySource::new(source.slot));
     }
 
@@ -153,7 +146,7 @@ impl Recovery {
         self.pending.get(partition).map(|progress| progress.attempt)
     }
 
-    /// The buckets in which a source has reported that it differs from this node's copy.
+    /// A bit for each bucket (a 64th of the partition) in which a source has reported that it differs from this copy.
     pub fn differing(&self, partition: Partition, slot: Slot) -> Option<u64> {
         self.pending.get(partition)?.sources.iter().find(|source| source.slot == slot)?.differing
     }
@@ -223,8 +216,8 @@ impl Recovery {
             let round = (first..self.order.len()).chain(0..first);
             let fetchable = round.filter_map(|index| {
                 let partition = self.order[index];
-                let progress =
-                    self.pending.get(partition).filter(|pending| self.tokens < TOKENS_MAX || pending.tokens() > 0)?;
+                let progress = self.pending.get(partition)?;
+                let progress = (self.tokens < TOKENS_MAX || progress.token_count() > 0).then_some(progress)?;
                 let source = progress.sources.iter().find(|source| source.slot == slot)?;
                 let cursor = source.next_cursor()?;
                 let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
@@ -277,7 +270,8 @@ impl Recovery {
             if let Ok(state) = fetched.state {
                 source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
                 // Tokens matter only if the source has evicted: otherwise it is a witness of every entry.
-                if (progress.witnesses > 0 || progress.cover.is_some()) && state.eviction_mark != EvictionMark::NONE {
+                let checks_witnesses = progress.witnesses_needed > 0 || progress.saved_quorum.is_some();
+                if checks_witnesses && state.eviction_mark != EvictionMark::NONE {
                     let first = tokens.partition_point(|token| token.partition() < fetched.partition);
                     let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
                     source.copy.tokens.extend(&tokens[first..end]);
@@ -285,7 +279,7 @@ impl Recovery {
                 }
             }
             match (fetched.state, fetched.cursor) {
-                (Ok(_), None) => source.transfer = Transfer::Complete,
+                (Ok(_), None) => source.transfer = Transfer::Finished,
                 (Ok(_), Some(cursor)) => source.transfer = Transfer::Upto(cursor),
                 (Err(refusal), _) => {
                     if refusal == Refusal::Recovering {
@@ -318,11 +312,12 @@ impl Recovery {
         }
     }
 
-    /// The saved copies that will not be covered. `single_copies` means that one replica alone may have acknowledged
-    /// writes.
+    /// The saved copies that will never be covered: too few sources have finished, and no other is expected to.
+    /// `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
         let is_uncovered = |progress: &PartitionRecovery| {
-            progress.cover.as_ref().is_some_and(|cover| progress.complete().count() < cover.needed(single_copies))
+            let finished = progress.finished_sources().count();
+            progress.saved_quorum.as_ref().is_some_and(|quorum| finished < quorum.needed(single_copies))
                 && !progress.awaits(SourceStatus::Reachable, &status)
                 && !progress.awaits(SourceStatus::Down, &status)
         };
@@ -337,20 +332,22 @@ impl Recovery {
     ) -> Vec<RecoveredPartition> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
-            let complete = progress.complete().count();
-            let (done, needed, witnesses) = match progress.cover.as_ref().map(|cover| cover.needed(single_copies)) {
+            let complete = progress.finished_sources().count();
+            let needed_if_saved = progress.saved_quorum.as_ref().map(|quorum| quorum.needed(single_copies));
+            let (done, needed, witnesses) = match needed_if_saved {
                 // A saved copy is its own witness, because the store refuses entries that it may have evicted before.
+                // `needed` already leaves that copy out, so it is both the number of sources and of other witnesses.
                 Some(needed) => {
                     (complete >= needed && !progress.awaits(SourceStatus::Reachable, &status), needed, needed)
                 }
-                None => (progress.is_copied(&status), progress.needed, progress.witnesses),
+                None => (progress.is_fetch_over(&status), progress.sources_needed, progress.witnesses_needed),
             };
             if done {
                 debug_assert!(
                     complete >= needed || !progress.awaits(SourceStatus::Reachable, &status),
                     "a partition is re-founded only when no reachable source has more"
                 );
-                let copies = progress.complete().map(|source| source.copy.clone()).collect();
+                let copies = progress.finished_sources().map(|source| source.copy.clone()).collect();
                 recovered.push(RecoveredPartition {
                     partition,
                     refounded: complete < needed,
@@ -363,7 +360,7 @@ impl Recovery {
         if self.is_empty() {
             self.refusing.clear();
         }
-        self.tokens = self.pending.iter().map(|(_, progress)| progress.tokens()).sum();
+        self.tokens = self.pending.iter().map(|(_, progress)| progress.token_count()).sum();
         recovered
     }
 }

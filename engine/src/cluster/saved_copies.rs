@@ -45,6 +45,7 @@ pub enum SavedCopyError {
 pub struct SavedCopyQuorum {
     /// The replicas that can count, by their slots in the running ring.
     pub replicas: Slots,
+    /// How many of them are needed if every write reached a majority, and if one replica alone may have had a write.
     for_quorum: usize,
     for_single_copies: usize,
 }
@@ -57,7 +58,7 @@ impl SavedCopyQuorum {
     }
 }
 
-/// The placement in which the last writes were acknowledged.
+/// The placement (which members hold each partition) in which the last writes were acknowledged.
 pub struct SavedPlacement {
     current: Placement,
     /// Set if a move may have ended without the knowledge of the returning nodes.
@@ -78,6 +79,7 @@ impl SavedPlacement {
         running: &RingConfig,
         stops: &BTreeMap<NodeName, LastStop>,
     ) -> Result<Self, SavedCopyError> {
+        // Find the newest config of the old ring that any returning node has stopped in.
         let mut last = saved;
         for (name, stop) in stops {
             match stop {
@@ -117,6 +119,8 @@ impl SavedPlacement {
     pub fn quorum_for(&self, partition: Partition, me: Slot) -> Option<SavedCopyQuorum> {
         let current = self.current.replicas_of(partition);
         let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));
+        // Either replica set may have had the last writes, so only the members of both can count. Slots (member
+        // numbers) may differ in the running ring, and are translated.
         let in_both = current.iter().filter(|slot| next.contains(slot));
         let mut replicas: Slots = in_both.filter_map(|slot| self.slots.get(slot).copied()).collect();
         replicas.remove(replicas.iter().position(|slot| *slot == me)?);

@@ -45,18 +45,21 @@ pub(super) struct HintLog {
     unwritten_bytes: usize,
     has_requested_list: bool,
     /// The number of the next segment, once the present ones are known.
-    next: Option<SegmentId>,
+    next_id: Option<SegmentId>,
+    /// The files that an earlier run has left (*inherited* segments). They are scanned for damage, one at a time.
     unscanned: VecDeque<SegmentId>,
     scanning: bool,
-    sizes: BTreeMap<SegmentId, u64>,
+    unscanned_bytes: BTreeMap<SegmentId, u64>,
     /// Segments that are scanned but not assigned to a target yet, because the ring is unknown.
     unassigned: BTreeMap<SegmentId, SegmentSummary>,
     targets: BTreeMap<Slot, TargetLog>,
+    /// The files still to remove, and those being removed, with their sizes. Until they are gone they count in `bytes`.
     removals: Vec<(SegmentId, u64)>,
     removing: BTreeMap<SegmentId, u64>,
+    /// The targets and partitions whose hints were lost, and which repair must therefore compare.
     lost: BTreeSet<(Slot, Partition)>,
     lost_hints: u64,
-    damaged: u64,
+    damaged_segments: u64,
 }
 
 impl HintLog {
@@ -155,7 +158,7 @@ impl HintLog {
     }
 
     fn write(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<HintDiskCall>) {
-        let Some(next) = &mut self.next else { return };
+        let Some(next) = &mut self.next_id else { return };
         for (slot, log) in &mut self.targets {
             let Some(member) = config.member(*slot) else { continue };
             if log.unwritten.bytes.is_empty() || log.writing.is_some() {
@@ -164,8 +167,8 @@ impl HintLog {
             let WriteBuffer { bytes: records, hints, partitions } = std::mem::take(&mut log.unwritten);
             // `put` has reserved space for the longest header. The real one, if any, is counted below.
             self.bytes -= HEADER_BYTES_MAX as u64;
-            let (bytes, open) = (records.len(), log.open_for(records.len(), now));
-            let (segment, new_header, written) = match open {
+            let bytes = records.len();
+            let (segment, new_header, written) = match log.open_for(bytes, now) {
                 Some(id) => (id, None, records),
                 None => {
                     let header =
@@ -197,10 +200,10 @@ impl HintLog {
 
     pub(super) fn on_listed(&mut self, segments: Vec<(SegmentId, u64)>) {
         let last = segments.iter().map(|(id, _)| id.0).max();
-        self.next = Some(SegmentId(last.map_or(1, |last| last.saturating_add(1))));
+        self.next_id = Some(SegmentId(last.map_or(1, |last| last.saturating_add(1))));
         self.bytes += segments.iter().map(|(_, bytes)| bytes).sum::<u64>();
         self.unscanned = segments.iter().map(|(id, _)| *id).collect();
-        self.sizes = segments.into_iter().collect();
+        self.unscanned_bytes = segments.into_iter().collect();
     }
 
     /// Handles the result of a scan. Returns the damage in the segment, if any.
@@ -210,19 +213,20 @@ impl HintLog {
         summary: Result<SegmentSummary, SegmentError>,
     ) -> Option<SegmentError> {
         self.scanning = false;
-        let listed = self.sizes.remove(&id).unwrap_or_default();
+        let listed = self.unscanned_bytes.remove(&id).unwrap_or_default();
         match summary {
             Ok(mut summary) => {
                 let damage = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
-                self.damaged += u64::from(summary.is_corrupt);
+                self.damaged_segments += u64::from(summary.is_corrupt);
                 // Use the listed size, so that removing the segment subtracts what was added.
                 summary.file_bytes = listed;
                 self.unassigned.insert(id, summary);
                 damage
             }
             Err(error) => {
+                // A file that ends within its header is what a killed process leaves, and is no damage.
                 let is_damaged = error != SegmentError::Truncated;
-                self.damaged += u64::from(is_damaged);
+                self.damaged_segments += u64::from(is_damaged);
                 self.removals.push((id, listed));
                 is_damaged.then_some(error)
             }
@@ -238,6 +242,7 @@ impl HintLog {
             self.lost.extend(partitions.iter().map(|partition| (*slot, partition)));
             self.lost_hints += hints;
             self.bytes -= bytes as u64;
+            // The file may now end in a partial record: write no more to it, or remove it if this write created it.
             match (new_header, log.segments.get_mut(&id)) {
                 (None, Some(segment)) => segment.open = false,
                 (Some((header, _)), _) => self.removals.push((id, header)),
@@ -271,17 +276,19 @@ impl HintLog {
             segment.read_to += length as u64;
             rest = &rest[length..];
         }
-        segment.outstanding += batch.hints.len() as u64;
+        segment.in_memory += batch.hints.len() as u64;
         let is_complete = segment.read_to == segment.records_end;
+        // A read may end within a record, and the next one continues there. Without progress, the file is damaged.
         let is_corrupt = !is_complete && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
         segment.is_read = is_complete || is_corrupt;
         let mut damage = None;
         if is_corrupt {
             damage = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
-            self.damaged += 1;
+            self.damaged_segments += 1;
             self.lost.extend(segment.partitions.iter().map(|partition| (slot, partition)));
-            self.lost_hints += segment.undelivered - segment.outstanding;
-            segment.undelivered = segment.outstanding;
+            // The hints that were read into memory can still be delivered. The rest of the segment is lost.
+            self.lost_hints += segment.undelivered - segment.in_memory;
+            segment.undelivered = segment.in_memory;
         }
         self.drop_delivered(slot, id);
         (batch, damage)
@@ -298,7 +305,7 @@ impl HintLog {
     pub(super) fn mark_delivered(&mut self, target: Slot, id: SegmentId) {
         let log = self.targets.get_mut(&target);
         if let Some(segment) = log.and_then(|log| log.segments.get_mut(&id)) {
-            segment.outstanding -= 1;
+            segment.in_memory -= 1;
             segment.undelivered -= 1;
             self.drop_delivered(target, id);
         }
@@ -306,7 +313,7 @@ impl HintLog {
 
     fn drop_delivered(&mut self, target: Slot, id: SegmentId) {
         let Some(log) = self.targets.get_mut(&target) else { return };
-        if log.segments.get(&id).is_some_and(|segment| segment.is_read && segment.outstanding == 0) {
+        if log.segments.get(&id).is_some_and(|segment| segment.is_read && segment.in_memory == 0) {
             let bytes = log.segments.remove(&id).map_or(0, |segment| segment.file_bytes);
             self.removals.push((id, bytes));
         }
@@ -357,6 +364,6 @@ impl HintLog {
     }
 
     pub(super) fn damaged(&self) -> u64 {
-        self.damaged
+        self.damaged_segments
     }
 }

@@ -75,7 +75,7 @@ struct TargetHints {
     bytes: usize,
     /// The bytes of the hints that were read from disk, and their number.
     read_bytes: usize,
-    read: usize,
+    read_count: usize,
     /// The last key that was spilled in this pass over the hints.
     spilled_to: Option<Key>,
 }
@@ -83,7 +83,7 @@ struct TargetHints {
 impl TargetHints {
     fn insert(&mut self, key: Key, stored: StoredHint) {
         match stored.read_from {
-            Some(_) => (self.read_bytes, self.read) = (self.read_bytes + cost(&key), self.read + 1),
+            Some(_) => (self.read_bytes, self.read_count) = (self.read_bytes + cost(&key), self.read_count + 1),
             None => self.bytes += cost(&key),
         }
         *self.partitions.entry(key.partition()).or_default() += 1;
@@ -93,7 +93,7 @@ impl TargetHints {
     fn remove(&mut self, key: &Key) -> Option<StoredHint> {
         let stored = self.hints.remove(key)?;
         match stored.read_from {
-            Some(_) => (self.read_bytes, self.read) = (self.read_bytes - cost(key), self.read - 1),
+            Some(_) => (self.read_bytes, self.read_count) = (self.read_bytes - cost(key), self.read_count - 1),
             None => self.bytes -= cost(key),
         }
         let partition = key.partition();
@@ -107,6 +107,7 @@ impl TargetHints {
 
     /// The next batch of hints that are only in memory, wrapping around at the last key.
     fn next_to_spill(&mut self) -> Vec<(Key, Version)> {
+        // The second try starts at the first key, if no hint was left after `spilled_to`.
         for _ in 0..2 {
             let from = self.spilled_to.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let rest = self.hints.range((from, Bound::Unbounded));
@@ -334,7 +335,7 @@ impl Hints {
 
     /// The number of hints that are only in memory.
     pub fn len(&self) -> usize {
-        self.by_target.values().map(|queue| queue.hints.len() - queue.read).sum()
+        self.by_target.values().map(|queue| queue.hints.len() - queue.read_count).sum()
     }
 
     /// Whether there are no hints in memory, including those read from disk.

@@ -1,4 +1,6 @@
-//! One target's part of the hint log: the files (*segments*) and buffers that record the writes that it has missed.
+//! One target's part of the hint log. A *hint* records a write that another replica, its *target*, has missed.
+//!
+//! Hints go from a buffer into files (*segments*), and are read back into memory to be delivered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use super::segment::{PartitionSet, SEGMENT_BYTES_MAX, SegmentId, SegmentSummary}
 /// How long a segment is written to, so that its hints are of similar age.
 const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct HintSegment {
     pub(super) created: UnixMillis,
     pub(super) records_end: u64,
@@ -28,23 +30,13 @@ pub(super) struct HintSegment {
     /// Whether everything readable has been read.
     pub(super) is_read: bool,
     /// The number of undelivered hints that have been read into memory.
-    pub(super) outstanding: u64,
+    pub(super) in_memory: u64,
 }
 
 impl HintSegment {
     pub(super) fn new(created: UnixMillis, header_bytes: u64) -> Self {
-        Self {
-            created,
-            records_end: header_bytes,
-            file_bytes: header_bytes,
-            open: true,
-            inherited: false,
-            partitions: PartitionSet::default(),
-            undelivered: 0,
-            read_to: header_bytes,
-            is_read: false,
-            outstanding: 0,
-        }
+        let (records_end, file_bytes, read_to) = (header_bytes, header_bytes, header_bytes);
+        Self { created, records_end, file_bytes, read_to, open: true, ..Self::default() }
     }
 
     pub(super) fn inherited(summary: SegmentSummary) -> Self {
@@ -58,7 +50,7 @@ impl HintSegment {
             undelivered: summary.hints,
             read_to: summary.records_start,
             is_read: false,
-            outstanding: 0,
+            in_memory: 0,
         }
     }
 }

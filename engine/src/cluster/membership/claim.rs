@@ -127,6 +127,7 @@ impl Membership {
     ) -> bool {
         if self.claim.is_held() {
             match holder {
+                // The host knows an earlier run of this node: take a generation above that run's.
                 Some(holder) if !holder.is_rival_of(&self.me) => self.supersede(now, holder, out),
                 Some(holder) if holder.win_addr_conflict(&self.me) => {
                     self.claim.remember(host.clone());
@@ -141,6 +142,7 @@ impl Membership {
         match holder {
             Some(holder) => self.check_holder(now, holder, remarks, out),
             None if self.claim.conflict.is_some() => {}
+            // An established host would know a holder. A newcomer may not, so more hosts get time to answer.
             None if !remarks.has(PacketFlags::RECENTLY_STARTED) => self.acquire_name(now, out),
             None if is_first => {
                 self.timers.arm(TimerKind::Claim, now.after(NEWCOMERS_WAIT), None);
@@ -151,6 +153,7 @@ impl Membership {
         false
     }
 
+    /// Takes the name at once from an earlier run or a stopped process, and otherwise finds out if the holder is alive.
     fn check_holder(&mut self, now: Mono, holder: &NodeId, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let is_earlier_generation = !holder.is_rival_of(&self.me) && self.claim.owns_address;
         if is_earlier_generation || remarks.has(PacketFlags::STOPPED_CLEANLY) {
@@ -167,7 +170,7 @@ impl Membership {
         }
     }
 
-    /// Starts to query a process that may have this node's name. If this node held the name, its copies are in doubt.
+    /// Starts to query a process that may have this node's name. If this node held the name, its data may be outdated.
     pub(super) fn start_conflict(&mut self, now: Mono, holder: &NodeId, out: &mut Vec<MembershipEffect>) {
         match &mut self.claim.conflict {
             Some(conflict) if conflict.holder.win_addr_conflict(holder) => return,
@@ -219,6 +222,7 @@ impl Membership {
             return;
         }
         let is_later = other.win_addr_conflict(&self.me);
+        // A process that holds the name beats one that only claims it. Of two that hold it, the later one wins.
         let other_wins = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
             (true, is_claiming) => !is_claiming && is_later,
             // If two processes claim the name at the same time, the one that started first wins.
@@ -228,7 +232,7 @@ impl Membership {
         if !other_wins {
             return;
         }
-        // Only an answer counts, because anybody can send a packet.
+        // Yield only to an address that this node has queried, because anybody can send a packet. Otherwise query it.
         let was_queried = self.claim.conflict.as_ref().is_some_and(|conflict| conflict.holder.peer == other.peer)
             || other.peer == self.me.peer
             || self.discovery.kind_of(other.peer).is_some();
@@ -263,6 +267,7 @@ impl Membership {
 
     /// Gives the name up to another process. This one no longer receives or sends.
     fn yield_name(&mut self, to: &NodeId, out: &mut Vec<MembershipEffect>) {
+        // A node with a `goodbye` has left. This one is empty, because a goodbye would be taken for the other process.
         self.goodbye = Some(Vec::new());
         self.timers.clear();
         out.push(MembershipEffect::NameLost { to: to.clone(), had_name: self.claim.is_held() });
@@ -281,7 +286,7 @@ impl Membership {
     }
 }
 
-/// A later process with this node's name among `mentioned`, which foca would take for another generation of this node.
+/// A later process with this node's name among `mentioned`, which the gossip library would mistake for this node.
 pub(super) fn later_rival<'a>(me: &NodeId, mentioned: &'a [NodeId]) -> Option<&'a NodeId> {
     mentioned.iter().find(|id| id.is_rival_of(me) && id.win_addr_conflict(me))
 }

@@ -70,6 +70,7 @@ const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(10).expect("not zero");
 impl MembershipConfig {
     pub(super) fn to_foca(&self) -> foca::Config {
         let every = |frequency, members| Some(foca::PeriodicParams { frequency, num_members: members });
+        let two = NonZeroUsize::MIN.saturating_add(1);
         foca::Config {
             probe_period: self.probe_period,
             probe_rtt: self.probe_rtt,
@@ -82,10 +83,7 @@ impl MembershipConfig {
             max_packet_size: NonZeroUsize::new(GOSSIP_BYTES_MAX).expect("not zero"),
             notify_down_members: true,
             periodic_announce: every(self.announce_period, NonZeroUsize::MIN),
-            periodic_announce_to_down_members: every(
-                self.announce_to_failed_period,
-                NonZeroUsize::MIN.saturating_add(1),
-            ),
+            periodic_announce_to_down_members: every(self.announce_to_failed_period, two),
             periodic_gossip: every(self.gossip_period, FANOUT),
         }
     }

@@ -52,6 +52,7 @@ pub struct JoinList {
     pub digest: u64,
 }
 
+/// The latest reply to a *probe*, which asks which ring is at the address `probe.via`. `tag` names that ring.
 #[derive(Clone, Debug)]
 pub(super) struct ProbeAnswer {
     pub(super) probe: Probe,
@@ -70,10 +71,10 @@ impl ProbeAnswer {
 
 #[derive(Debug, Default)]
 pub(super) struct Discovery {
-    /// `None` without `--join`.
+    /// A hash of `--join`, by which nodes recognize that theirs is the same; `None` without `--join`.
     digest: Option<u64>,
     addresses: BTreeMap<SocketAddr, JoinKind>,
-    is_complete: bool,
+    all_resolved: bool,
     resolved_at: Mono,
     /// The addresses that lead to this node.
     own: BTreeSet<SocketAddr>,
@@ -90,7 +91,8 @@ impl Discovery {
         for (address, kind) in list.addresses.iter().take(ADDRESSES_MAX) {
             self.addresses.entry(*address).and_modify(|known| *known = (*known).min(*kind)).or_insert(*kind);
         }
-        (self.digest, self.is_complete, self.resolved_at) = (Some(list.digest), list.is_complete, now);
+        (self.digest, self.all_resolved, self.resolved_at) = (Some(list.digest), list.is_complete, now);
+        // Answers through `--join` and invitations are trusted by different rules, so drop those that change sides.
         self.answers.retain(|address, _| before.contains_key(address) == self.addresses.contains_key(address));
         self.own.insert(own);
         self.own.retain(|address| self.addresses.contains_key(address));
@@ -117,7 +119,7 @@ impl Discovery {
 
     /// Whether there is no `--join`, or every entry has resolved to this node alone.
     pub(super) fn resolves_only_to_self(&self) -> bool {
-        self.digest.is_none() || (self.is_complete && self.others().next().is_none())
+        self.digest.is_none() || (self.all_resolved && self.others().next().is_none())
     }
 
     /// Records that an address leads to this node, which has received its own probe.
@@ -153,6 +155,7 @@ impl Discovery {
     fn is_invitation(&self, answer: &ProbeAnswer) -> bool {
         let is_probed =
             self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);
+        // A ring that lists only this node's name may mean another node, unless its `--join` has led here too.
         let is_invited = match answer.probe.report.map_or(RingListing::No, |report| report.listed) {
             RingListing::No => false,
             RingListing::Name => is_probed,
@@ -190,6 +193,7 @@ impl Discovery {
         let is_same_join = self.has_same_join(answer);
         match self.kind_of(answer.probe.via) {
             Some(JoinKind::Address) => true,
+            // An invitation. It may have come through a stale name in the other node's `--join`.
             None => self.digest.is_none() || is_same_join || self.reached_for(answer) >= REMOTE_NAME_STALE_MAX,
             Some(kind) if (is_same_join || kind == JoinKind::Host) && !self.is_contradicted(answer) => {
                 answer.last.since(answer.since) >= ANSWERS_WAIT
@@ -199,7 +203,7 @@ impl Discovery {
         }
     }
 
-    /// Whether another address leads to another ring that is at least as likely to be the right one.
+    /// Whether another address leads to another ring that is as likely to be right. Having the same `--join` decides.
     fn is_contradicted(&self, answer: &ProbeAnswer) -> bool {
         let mut others = self.answers.values().filter(|other| other.ring().is_some() && other.ring() != answer.ring());
         others.any(|other| self.has_same_join(other) || !self.has_same_join(answer))

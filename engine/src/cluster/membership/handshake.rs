@@ -2,7 +2,8 @@
 //!
 //! foca, the gossip library, can announce itself only to an identity: a name, an address and a *generation*, which
 //! rises with each restart. So a node greets an address with a `Hello`, and the process there (the *host*) replies with
-//! its identity in a `Welcome`. That also names the known holder of the greeter's name, to detect duplicates.
+//! its identity in a `Welcome`. That also names the known holder of the greeter's name, to detect a *rival*: a process
+//! with the same name at another address. Its *remarks* are flags, such as whether that holder was heard recently.
 
 use std::net::SocketAddr;
 
@@ -60,7 +61,9 @@ impl Membership {
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
                 self.send_hello(address, out);
             } else {
-                // The name may be stale, so a probe goes first. Earlier releases do not answer probes.
+                // The DNS name may be stale, so this release is asked for its ring first, with a probe. Earlier
+                // releases do not answer probes. They get this `Hello`, which `FALLBACK` makes all later releases
+                // ignore.
                 let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), PacketFlags::FALLBACK);
                 out.push(MembershipEffect::Send { to: address, packet });
             }

@@ -1,7 +1,8 @@
 //! The ring that this node's packets are tagged with, and which tags it accepts.
 //!
-//! A gossip packet's *tag* names the sender's ring, so that rings ignore each other. Earlier releases refuse tagged
-//! packets. So an address whose release is unknown gets both forms, and a receiver that knows tags ignores the second.
+//! A gossip packet's *tag* names the sender's ring, and says whether clients have written to it. Tags let rings ignore
+//! each other. Earlier releases of memring refuse tagged packets. So an address whose release is unknown gets each
+//! packet both with and without a tag, and a receiver that knows tags ignores the untagged one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,7 +20,7 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most other rings that are logged.
 const LOGGED_RINGS_MAX: usize = 256;
 
-/// The most addresses whose release is remembered. Others get both forms of a packet.
+/// The most addresses whose release is remembered. One more clears them all, which only causes packets in both forms.
 const RELEASES_MAX: usize = 4096;
 
 /// The ring that this node belongs to, or has chosen to join.
@@ -52,7 +53,7 @@ impl RingIdentity {
         self.chosen.map(|(member, _)| member)
     }
 
-    /// Follows the ring keeper's config, whatever its ring id is.
+    /// Tags packets with the ring of the config that this node has adopted. `None` ends that, but keeps a chosen ring.
     pub(super) fn follow_config(&mut self, config: Option<&Arc<RingConfig>>) {
         match config {
             Some(config) if self.config.as_ref().is_some_and(|known| Arc::ptr_eq(known, config)) => {}
@@ -94,7 +95,7 @@ impl RingIdentity {
         tag.ring == self.tag.ring
     }
 
-    /// Returns true for the first packet of each other ring.
+    /// Returns true for the first packet of each other ring, up to `LOGGED_RINGS_MAX` rings, so that it is logged once.
     pub(super) fn is_first_packet_of(&mut self, ring: RingId) -> bool {
         self.logged.len() < LOGGED_RINGS_MAX && self.logged.insert(ring)
     }

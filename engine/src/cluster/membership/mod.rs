@@ -109,18 +109,22 @@ pub struct Membership {
     config: MembershipConfig,
     envelope: Envelope,
     timers: MembershipTimers,
+    /// The addresses of `--join`, and which rings have answered there.
     discovery: Discovery,
     identity: RingIdentity,
+    /// Which addresses run a release that knows ring tags.
     releases: TagSupport,
     merges: MergeState,
     /// The generation with which this process started.
     started: u64,
     seed: u64,
+    /// The check that no other process uses this node's name. The node joins nothing before it has passed.
     claim: NameClaim,
     /// Whether foca has live peers that know this identity. Otherwise it sends nothing by itself.
     is_active: bool,
     /// The last identity that was reported, to notice when foca changes it.
     me: NodeId,
+    /// When this node last took a new generation.
     renewed_at: Option<Mono>,
     /// The last packets of a node that has left. From then on it ignores all packets, because any reply would make it
     /// count as alive again.

@@ -1,8 +1,13 @@
 //! Packets between rings: how a node finds its ring through `--join`, ignores other rings, and notices a split.
 //!
-//! Gossip is accepted only within a ring. A *probe* crosses rings: it asks which ring is at an address, and changes no
-//! membership. Members add a *report* on their ring to probes and replies. From two reports each side computes whether
-//! it should *merge*: give up its ring and items, and join the other. The control thread carries that out.
+//! Each packet's *tag* names the sender's ring, and gossip is accepted only within a ring. A *probe* crosses rings: it
+//! asks which ring is at an address, and changes no membership. Members add a *report* on their ring to probes and
+//! replies. From two reports each side computes whether it should *merge*: give up its ring and items, and join the
+//! other. The control thread carries that out. The other ring is flushed if it may have missed writes to this one.
+//!
+//! A ring *reaches* another if a member's `--join` leads there, and *lists* a node if a member has that node's name. An
+//! answer is *trusted* once it is unlikely to come through a stale DNS name. A ring merges if both have reached each
+//! other for [`MERGE_AFTER`] and it ranks lower. A lone node with `--rejoin-empty` *yields*: it merges at once.
 //!
 //! ```text
 //! no ring ── trusted answer to a probe ──► ring chosen ── name claimed, config received ──► in the ring
@@ -48,12 +53,12 @@ pub(super) struct MergeState {
 }
 
 impl Membership {
-    /// Follows the ring keeper's config. Call it whenever that may have changed.
+    /// Sets the ring config that this node has adopted. Call it whenever that may have changed.
     pub fn follow_ring(&mut self, config: Option<&Arc<RingConfig>>) {
         self.identity.follow_config(config);
     }
 
-    /// This node's ring, and the ring that has continued as this one.
+    /// This node's ring id, and the id that the ring had before a forced removal of members gave it a new one.
     pub fn ring_ids(&self) -> (Option<RingId>, Option<RingId>) {
         (self.identity.ring_tag().ring, self.identity.replaced_ring())
     }
@@ -148,12 +153,14 @@ impl Membership {
     pub(super) fn on_foreign(&mut self, now: Mono, tag: RingTag, sender: &NodeId, out: &mut Vec<MembershipEffect>) {
         let Some(ring) = tag.ring else { return };
         let (own, predecessor) = self.ring_ids();
+        // The sender has missed that its ring has merged into this one or, in the next case, that it has a new id.
         if self.merges.left.is_some_and(|(left, merge)| left == ring && own == Some(merge.into)) {
             return self.send_dissolved(now, sender.peer, out);
         }
         if predecessor == Some(ring) && self.listing_of(sender) == RingListing::NameAndAddress {
             return out.push(MembershipEffect::InOldRing(sender.name.clone()));
         }
+        // A node that searches for a ring, or that only others can find, probes the sender: its ring may be the one.
         let is_join_target = own.is_none() && self.discovery.kind_of(sender.peer).is_some();
         if is_join_target || self.discovery.resolves_only_to_self() {
             self.send_probe(now, sender.peer, out);
@@ -172,6 +179,7 @@ impl Membership {
         probe: &Probe,
         out: &mut Vec<MembershipEffect>,
     ) {
+        // This node's own probe has come back, so that address of `--join` is its own.
         if (&probe.from.name, probe.from.peer, probe.started) == (&self.me.name, self.me.peer, self.started) {
             return self.discovery.note_own(probe.via);
         }
@@ -180,9 +188,9 @@ impl Membership {
         let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
         let is_invited = probe.via_join && self.discovery.resolves_only_to_self();
         if is_invited && own.yields_to(&theirs) {
-            out.push(merge(&theirs, probe, MergeFlush::Never));
+            out.push(merge_effect(&theirs, probe, MergeFlush::Never));
         } else if own.merges_into(&theirs) {
-            out.push(merge(&theirs, probe, MergeFlush::IfWritten));
+            out.push(merge_effect(&theirs, probe, MergeFlush::IfWritten));
         }
     }
 
@@ -197,6 +205,7 @@ impl Membership {
 
     pub(super) fn on_probe_reply(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
         let own_ring = self.identity.ring_tag().ring;
+        // A node in a ring keeps only the answers of members of other rings.
         if own_ring.is_some() && (tag.ring == own_ring || probe.report.is_none()) {
             return self.discovery.drop_answer(probe.via);
         }
@@ -208,6 +217,7 @@ impl Membership {
         let is_known = self.roster.lock().id_of(&probe.from.name) == Some(&probe.from);
         let is_trusted = self.discovery.is_trusted(answer);
         if own_ring.is_none() {
+            // Choose the ring that has answered. If the sender has none either, greet it, so that both can found one.
             match answer.ring() {
                 _ if !is_trusted && !is_known => {}
                 Some(ring) => {
@@ -224,11 +234,11 @@ impl Membership {
             // This node has restarted and returns to its ring. Without `--join` that is routine, and must not flush the
             // ring.
             let flush = if self.discovery.join_digest().is_none() { MergeFlush::Never } else { MergeFlush::IfWritten };
-            out.push(merge(&theirs, probe, flush));
+            out.push(merge_effect(&theirs, probe, flush));
         } else if is_trusted && own.yields_to(&theirs) {
-            out.push(merge(&theirs, probe, MergeFlush::Never));
+            out.push(merge_effect(&theirs, probe, MergeFlush::Never));
         } else if own.merges_into(&theirs) {
-            out.push(merge(&theirs, probe, MergeFlush::IfWritten));
+            out.push(merge_effect(&theirs, probe, MergeFlush::IfWritten));
         }
     }
 
@@ -265,15 +275,10 @@ impl Membership {
     /// This node's ring and the sender's, if both are members and the rings differ.
     fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<(MergeSide, MergeSide)> {
         let own = self.identity.ring_tag();
-        let theirs = MergeSide {
-            id: tag.ring.filter(|_| tag.ring != own.ring)?,
-            has_writes: tag.has_writes,
-            report: probe.report?,
-        };
-        Some((
-            MergeSide { id: own.ring?, has_writes: own.has_writes, report: self.report_to(now, tag.ring, None)? },
-            theirs,
-        ))
+        let their_id = tag.ring.filter(|_| tag.ring != own.ring)?;
+        let theirs = MergeSide { id: their_id, has_writes: tag.has_writes, report: probe.report? };
+        let (id, report) = (own.ring?, self.report_to(now, tag.ring, None)?);
+        Some((MergeSide { id, has_writes: own.has_writes, report }, theirs))
     }
 
     /// The report for a node of another ring; `None` if this node is not a member of one.
@@ -324,6 +329,6 @@ impl Membership {
     }
 }
 
-fn merge(theirs: &MergeSide, probe: &Probe, flush: MergeFlush) -> MembershipEffect {
+fn merge_effect(theirs: &MergeSide, probe: &Probe, flush: MergeFlush) -> MembershipEffect {
     MembershipEffect::Merge(RingMerge { into: theirs.id, via: probe.from.peer, time_ms: theirs.report.time_ms, flush })
 }

@@ -43,8 +43,8 @@ struct RosterEntry {
     incarnation: u16,
     liveness: Liveness,
     down_since: Mono,
-    /// The last state that was reported.
-    reported: MemberState,
+    /// The last state that `update` has returned, so that it returns only changes.
+    last_state: MemberState,
     reports: FailureReports,
     /// Whether another member has reported it as a suspect although it is down.
     has_late_report: bool,
@@ -107,7 +107,7 @@ impl Roster {
                 incarnation,
                 liveness,
                 down_since: now,
-                reported: MemberState::Alive,
+                last_state: MemberState::Alive,
                 reports: FailureReports::default(),
                 has_late_report: false,
                 goodbye: None,
@@ -122,14 +122,15 @@ impl Roster {
         known.liveness = liveness;
         let is_new_generation = known.id != *id;
         if is_new_generation {
+            // A rival has the same name at another address. It is another process, which has not been heard yet.
             known.heard_at.take_if(|_| known.id.is_rival_of(id));
             known.id = id.clone();
         }
         let state = known.state();
-        if !is_new && !is_new_generation && known.reported == state {
+        if !is_new && !is_new_generation && known.last_state == state {
             return None;
         }
-        known.reported = state;
+        known.last_state = state;
         Some((id.clone(), state))
     }
 
@@ -145,6 +146,7 @@ impl Roster {
         }
     }
 
+    /// Records that `reporter` has probed `subject` in vain. Returns whether to gossip the report further.
     fn on_report(
         &mut self,
         subject: &NodeName,
@@ -159,7 +161,7 @@ impl Roster {
             return false;
         }
         if (generation, incarnation) != (known.reports.generation, known.reports.incarnation) {
-            // A report may be ahead of foca's incarnation, but must not replace the reports that count now.
+            // A report of a later incarnation may arrive before foca knows of it. It must not replace those that count.
             let is_ahead = incarnation > known.incarnation;
             let is_older_claim = generation == known.reports.generation && incarnation < known.reports.incarnation;
             if is_ahead && (known.has_current_reports() || is_older_claim) {
@@ -201,10 +203,10 @@ impl Roster {
         let others = self.members.values().filter(|other| other.liveness != Liveness::Down && other.id != *suspect);
         let needed = required.min(1 + others.count());
         let reports = &known.reports;
-        let counts = (reports.generation, reports.incarnation) == (suspect.generation, incarnation);
+        let are_reports_current = (reports.generation, reports.incarnation) == (suspect.generation, incarnation);
         // This node counts as one reporter: it only checks because its own probe has failed.
         let by_others = reports.by.iter().filter(|name| **name != self.me && self.is_active(name)).count();
-        1 + if counts { by_others } else { 0 } >= needed
+        1 + if are_reports_current { by_others } else { 0 } >= needed
     }
 
     /// Takes the members that have been down for at least `age`, and that another member still reports as suspects.
@@ -232,7 +234,7 @@ impl Roster {
         }
     }
 
-    /// The known holder of this name, and the remarks for a process that claims the name.
+    /// The known holder of this name, and flags that tell a process that claims the name whether the holder is alive.
     pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, PacketFlags) {
         let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);

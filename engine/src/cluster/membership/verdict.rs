@@ -49,7 +49,7 @@ impl Membership {
         // This fails only if this node has made an illegal rumour.
         let _ = self.foca.add_broadcast(&report.to_bytes());
         // Each failed probe requests a verdict again. The deadline of the first one counts, unless it was for another
-        // incarnation, or from before this node got a new identity (the token).
+        // incarnation, or from before this node got a new identity, which changes the `token` in foca's timers.
         let earlier = self.timers.armed(&kind).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
         self.timers.arm(kind, earlier.unwrap_or(at), Some(timer));
     }
@@ -69,14 +69,8 @@ impl Membership {
     /// the same incarnation.
     pub(super) fn on_verdict_due(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
         let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else { return };
-        let (is_suspect, is_confirmed) = {
-            let roster = self.roster.lock();
-            (
-                roster.is_suspect(member_id, *incarnation),
-                roster.is_confirmed(member_id, *incarnation, self.config.reporters_needed),
-            )
-        };
-        if !is_suspect {
+        let is_confirmed = self.roster.lock().is_confirmed(member_id, *incarnation, self.config.reporters_needed);
+        if !self.roster.lock().is_suspect(member_id, *incarnation) {
             // The suspect has refuted, has restarted, or is already down.
             return;
         }

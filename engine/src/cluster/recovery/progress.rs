@@ -1,7 +1,8 @@
 //! The progress of fetching one partition from the other replicas (its *sources*), after a restart or a join.
 //!
-//! A source is a *witness* of an entry if it cannot have evicted a newer version. To decide that, the key hashes
-//! (*tokens*) of each source that has evicted are collected.
+//! This node's copy counts in no quorum until enough sources have sent all of theirs. A source is a *witness* of an
+//! entry if it holds the key or has evicted nothing that could be newer. An entry with too few witnesses may be
+//! outdated, and is dropped. To know which keys a source holds, their 64-bit hashes (*tokens*) are collected.
 
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
@@ -13,9 +14,9 @@ use crate::now::Mono;
 /// How much of a partition a source has sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Transfer {
-    /// Nothing yet, or a part. The transfer continues at this cursor.
+    /// Nothing yet, or a part. The next fetch continues at this cursor, a position in the source's copy.
     Upto(u64),
-    Complete,
+    Finished,
     /// Nothing, because the source's own copy is incomplete.
     Unavailable,
 }
@@ -24,9 +25,11 @@ pub(super) enum Transfer {
 pub(super) struct RecoverySource {
     pub(super) slot: Slot,
     pub(super) transfer: Transfer,
-    /// The buckets in which it differs from this node's copy, once it has reported them.
+    /// A bit for each bucket (a 64th of the partition) in which it differs from this node's copy, once that is known.
     pub(super) differing: Option<u64>,
+    /// The earliest time of the next fetch, after the source has refused one.
     pub(super) request_at: Mono,
+    /// What it has evicted and, if it has evicted anything, the tokens of the keys that it holds.
     pub(super) copy: SourceCopy,
 }
 
@@ -35,27 +38,28 @@ impl RecoverySource {
         Self { slot, transfer: Transfer::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
     }
 
-    /// The cursor of the next fetch; `None` when the transfer is complete.
+    /// The cursor of the next fetch; `None` when the transfer has finished.
     pub(super) fn next_cursor(&self) -> Option<u64> {
         match self.transfer {
             Transfer::Upto(cursor) => Some(cursor),
             Transfer::Unavailable => Some(0),
-            Transfer::Complete => None,
+            Transfer::Finished => None,
         }
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct PartitionRecovery {
-    pub(super) needed: usize,
+    /// How many sources must finish: so many that one of them is in every majority that has acknowledged a write.
+    pub(super) sources_needed: usize,
     /// How many sources must be witnesses of each entry.
-    pub(super) witnesses: usize,
-    /// This node's copy is from before its absence.
+    pub(super) witnesses_needed: usize,
+    /// This node's copy is from before its absence, so it may hold items whose deletion the others have forgotten.
     pub(super) is_stale: bool,
-    /// This node is not a replica yet. It waits for the present replicas if none has a complete copy.
+    /// This node becomes a replica only when the current ring change ends, so it can wait for sources that recover too.
     pub(super) is_incoming: bool,
-    /// If this node's copy was saved at a planned stop: the replicas that must send what it has missed.
-    pub(super) cover: Option<SavedCopyQuorum>,
+    /// Set if this node restored its copy from a planned stop: the replicas that can send the writes it has missed.
+    pub(super) saved_quorum: Option<SavedCopyQuorum>,
     /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
     pub(super) attempt: u64,
     /// The source with a fetch in flight.
@@ -64,7 +68,7 @@ pub(super) struct PartitionRecovery {
 }
 
 impl PartitionRecovery {
-    pub(super) fn tokens(&self) -> usize {
+    pub(super) fn token_count(&self) -> usize {
         self.sources.iter().map(|source| source.copy.tokens.len()).sum()
     }
 
@@ -75,25 +79,26 @@ impl PartitionRecovery {
             .any(|source| matches!(source.transfer, Transfer::Upto(_)) && status_of(source.slot) == status)
     }
 
-    /// The sources that have sent the whole partition and that count.
-    pub(super) fn complete(&self) -> impl Iterator<Item = &RecoverySource> {
-        let counts = |slot| self.cover.as_ref().is_none_or(|cover| cover.replicas.contains(&slot));
-        self.sources.iter().filter(move |source| source.transfer == Transfer::Complete && counts(source.slot))
+    /// The sources that have sent the whole partition. For a restored copy, only those in `saved_quorum`.
+    pub(super) fn finished_sources(&self) -> impl Iterator<Item = &RecoverySource> {
+        let is_eligible = |slot| self.saved_quorum.as_ref().is_none_or(|quorum| quorum.replicas.contains(&slot));
+        self.sources.iter().filter(move |source| source.transfer == Transfer::Finished && is_eligible(source.slot))
     }
 
-    /// Whether a copy that started empty is complete, or as complete as it will get.
-    pub(super) fn is_copied(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+    /// Whether to stop fetching a copy that started empty: enough sources have finished, or none can send any more. In
+    /// the second case writes may be lost, but waiting would keep the partition unavailable for ever.
+    pub(super) fn is_fetch_over(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         let are_sources_exhausted = self.sources.iter().all(|source| {
             let has_answered = match source.transfer {
-                Transfer::Complete => true,
+                Transfer::Finished => true,
                 Transfer::Unavailable => !self.is_incoming,
                 Transfer::Upto(_) => false,
             };
             has_answered || status_of(source.slot) == SourceStatus::Lost
         });
-        // An entry that one source has evicted may need every other source as its witness.
-        let awaits_witness = self.tokens() > 0 && self.awaits(SourceStatus::Reachable, status_of);
-        (self.complete().count() >= self.needed && !awaits_witness) || are_sources_exhausted
+        // Tokens exist only if a source has evicted. It is then no witness of some entries, so the others are needed.
+        let awaits_witness = self.token_count() > 0 && self.awaits(SourceStatus::Reachable, status_of);
+        (self.finished_sources().count() >= self.sources_needed && !awaits_witness) || are_sources_exhausted
     }
 }
 

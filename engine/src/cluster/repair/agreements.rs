@@ -20,7 +20,7 @@ impl Agreements {
     /// them agree. A new replica agrees on nothing yet.
     pub fn set_replicas(&mut self, partition: Partition, others: impl Iterator<Item = Slot>) -> Stamp {
         let before = self.partitions.remove(&partition).unwrap_or_default();
-        let known = |slot: Slot| before.iter().find(|(of, _)| *of == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
+        let known = |slot: Slot| before.iter().find(|(old, _)| *old == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
         let others: SmallVec<[(Slot, Stamp); 2]> = others.map(|slot| (slot, known(slot))).collect();
         let all = minimum(&others);
         if !others.is_empty() {

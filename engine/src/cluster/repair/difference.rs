@@ -1,8 +1,9 @@
 //! Compares two replicas' lists of versions, and selects the entries to repair.
 //!
 //! A replica that lacks an entry gets it only if the entry's stamp (the logical time of its write) is above that
-//! replica's *horizon*. Older entries may have been evicted there, or were offered before. Entries above the list's
-//! `upto` are *young*: they may still be in flight. Lists have key hashes (tokens); all keys with a token are sent.
+//! replica's *horizon*. Older entries may have been evicted there, or were offered before (up to the list's `agreed`).
+//! Entries above the list's `upto` are *young*: they may still be in flight, and are left for later. Lists name keys by
+//! their 64-bit hashes (*tokens*), so a repair sends all keys with a token.
 
 use memring_protocol::message::VersionList;
 use memring_protocol::version::{Stamp, Version};
@@ -56,20 +57,13 @@ impl ListDiff {
         mine: &[ListedVersion],
     ) {
         let (their_newest, my_newest) = (newest_not_in(theirs, mine), newest_not_in(mine, theirs));
-        let newer = match (their_newest, my_newest) {
-            (None, None) => return,
-            // Two keys share this token, and the lists do not show which entry belongs to which.
-            (Some(one), Some(other)) if theirs.len().max(mine.len()) > 1 => {
-                self.classify(upto, one, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
-                return self
-                    .classify(upto, other, absent_up_to(theirs, horizon.remote), |found| found.gives.push(token));
-            }
-            (their_newest, my_newest) => their_newest.max(my_newest),
-        };
-        let Some(version) = newer else { return };
-        if newer == their_newest {
+        let newer = their_newest.max(my_newest);
+        // Only the newer version is sent, unless several keys share the token: then each side may lack an entry.
+        let is_sent = |version: &Version| theirs.len().max(mine.len()) > 1 || Some(*version) == newer;
+        if let Some(version) = their_newest.filter(is_sent) {
             self.classify(upto, version, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
-        } else {
+        }
+        if let Some(version) = my_newest.filter(is_sent) {
             self.classify(upto, version, absent_up_to(theirs, horizon.remote), |found| found.gives.push(token));
         }
     }
@@ -91,7 +85,7 @@ fn absent_up_to(held: &[ListedVersion], horizon: Stamp) -> Stamp {
 }
 
 fn split(entries: &[ListedVersion], token: u64) -> (&[ListedVersion], &[ListedVersion]) {
-    entries.split_at(entries.iter().take_while(|(of, _)| *of == token).count())
+    entries.split_at(entries.iter().take_while(|(listed, _)| *listed == token).count())
 }
 
 fn newest_not_in(entries: &[ListedVersion], others: &[ListedVersion]) -> Option<Version> {

@@ -1,10 +1,11 @@
 //! Schedules the comparisons between this node's copies and those of one other replica, to find missed writes.
 //!
-//! A partition is *marked* when its copies may differ. Before it is compared, the writes in flight must arrive, so it
-//! is *waiting* until the stamp (logical time) of the next reply has *settled*: `SETTLED_AFTER` has passed since that
-//! reply. Then it is *urgent*. Different digests start a *pass*, which compares the digests of the partition's buckets,
-//! then lists the versions in those that differ. Afterwards the two have *agreed* up to the settled stamp: each has
-//! offered the other every entry up to it.
+//! A partition is *marked* when its copies may differ. Writes in flight would look like missed ones, so it is first
+//! *waiting* until the stamp (logical time) in the next reply has *settled*: `SETTLED_AFTER` has passed, so all writes
+//! up to that stamp have arrived. Then it is *urgent*, and the digests (hashes) of the two copies are compared.
+//! Different digests start a *pass*, which compares the digests of the partition's 64 *buckets*, then lists the
+//! versions in those that differ. Afterwards the two have *agreed* up to the settled stamp: each has offered the other
+//! every entry up to it. This file chooses the queries, and `replies` handles their results.
 //!
 //! ```text
 //! marked ── a reply carries a stamp ──► waiting ── that stamp has settled ──► urgent ─┐
@@ -76,8 +77,8 @@ pub(super) struct PairPartition {
     pub(super) agreed: Stamp,
     /// Both digests at the last comparison that found nothing missing. Evictions can make them differ.
     pub(super) clean_digests: Option<(u64, u64)>,
-    /// Set if an entry was left to the replica that stamped it. The partition is compared again at this time, and then
-    /// any replica sends the entry.
+    /// Set if an entry was left to the third replica that wrote it. The partition is compared again at this time, and
+    /// then any replica sends the entry.
     pub(super) recheck_at: Option<Mono>,
 }
 
@@ -86,14 +87,15 @@ pub(super) struct PairPartition {
 pub struct QueuedEntries {
     /// The number of entries.
     pub count: u32,
-    /// How many more it leaves to the replicas that stamped them.
+    /// How many more it leaves to the replicas that wrote them.
     pub deferred: u32,
     /// Whether all entries to send fit into the queue.
     pub is_complete: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum PassStage {
+    #[default]
     Buckets,
     /// Lists, from this token on.
     Lists(u64),
@@ -102,17 +104,17 @@ pub(super) enum PassStage {
 }
 
 /// The detailed comparison of a partition whose digests differ.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RepairPass {
     pub(super) stage: PassStage,
     pub(super) buckets: u64,
     pub(super) upto: Stamp,
-    /// Both digests when it began.
+    /// This node's digest and the other replica's when the pass began.
     pub(super) digests: (u64, u64),
     pub(super) has_deliveries: bool,
-    /// Whether any entry was too young.
+    /// Whether any entry was above `upto`, the settled stamp when the pass began, and so too young to count as missing.
     pub(super) has_young: bool,
-    /// Whether any entry was left to the replica that stamped it.
+    /// Whether any entry was left to the third replica that wrote it.
     pub(super) has_deferred: bool,
     /// Whether all entries to deliver fit into the queues.
     pub(super) is_complete: bool,
@@ -143,7 +145,7 @@ pub struct ReplicaPair {
 }
 
 impl ReplicaPair {
-    /// Sets the partitions that the two replicas share. New ones are compared soon.
+    /// Sets the partitions that the two replicas share. New ones are compared in the background slices.
     pub fn set_shared(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
         for removed in self.partitions.keys().filter(|old| !partitions.contains(*old)).copied().collect::<Vec<_>>() {
             self.partitions.remove(&removed);
@@ -212,13 +214,14 @@ impl ReplicaPair {
         if now < self.request_at {
             return None;
         }
+        // Later stages come first, so that passes end before new ones begin.
         let query = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
         self.request_at = now.after(QUERY_TIMEOUT);
         Some(query)
     }
 
     fn lists(&self, can_list: bool) -> Option<RepairQuery> {
-        let of_pass = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
+        let list_spec = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
             PassStage::Lists(first) => Some(ListSpec {
                 partition: *partition,
                 buckets: pass.buckets,
@@ -232,16 +235,17 @@ impl ReplicaPair {
         if !can_list {
             return None;
         }
-        let specs: Vec<_> = self.passes.iter().filter_map(of_pass).take(LISTED_PARTITIONS_MAX).collect();
+        let specs: Vec<_> = self.passes.iter().filter_map(list_spec).take(LISTED_PARTITIONS_MAX).collect();
         (!specs.is_empty()).then_some(RepairQuery::Lists(specs))
     }
 
     fn buckets(&self) -> Option<RepairQuery> {
-        let fresh = self.passes.iter().filter(|(_, pass)| pass.stage == PassStage::Buckets);
-        let partitions: Vec<_> = fresh.map(|(partition, _)| *partition).take(BUCKET_PARTITIONS_MAX).collect();
+        let at_buckets = self.passes.iter().filter(|(_, pass)| pass.stage == PassStage::Buckets);
+        let partitions: Vec<_> = at_buckets.map(|(partition, _)| *partition).take(BUCKET_PARTITIONS_MAX).collect();
         (!partitions.is_empty()).then_some(RepairQuery::Buckets(partitions))
     }
 
+    /// Requests the digests of passes that may have finished delivering, then of urgent partitions, then of a slice.
     fn digests(&mut self, now: Mono, is_ready: impl Fn(Partition) -> bool) -> Option<RepairQuery> {
         let delivered = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
             PassStage::Delivering(poll_at) if poll_at <= now && is_ready(*partition) => Some(*partition),

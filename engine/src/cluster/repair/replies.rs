@@ -1,8 +1,10 @@
 //! Advances the comparison of two replicas' copies with each reply: digests, then buckets, then lists of versions.
 //!
-//! A *pass* is the detailed comparison of a partition whose digests differ. It covers the entries up to the stamp
-//! (logical time) `upto`. Once all missing ones are delivered, the replicas have *agreed* up to that stamp, and send no
-//! older entry again. An entry is *deferred* if it is left for the third replica that wrote it to send.
+//! A *digest* is a hash of a partition's entries, or of one of its 64 *buckets*. A *pass* is the detailed comparison of
+//! a partition whose digests differ. It covers the entries up to the stamp (logical time) `upto`, which has *settled*:
+//! no write up to it is still in flight. Once all missing entries are delivered, the replicas have *agreed* up to that
+//! stamp, and send no older entry again. An entry is *deferred* if it is left for the third replica that wrote it to
+//! send. A partition is *marked* to be compared again, and then *waiting* for a stamp to settle.
 
 use std::time::Duration;
 
@@ -23,7 +25,7 @@ const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 /// How often to check whether the other replica has delivered its entries.
 const DELIVERY_POLL: Duration = Duration::from_millis(300);
 
-/// After this time an entry that was left to the replica that stamped it should have arrived. If not, any replica that
+/// After this time an entry that was left to the replica that wrote it should have arrived. If not, any replica that
 /// has it sends it.
 const DEFERRED_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -34,7 +36,7 @@ const LIST_BYTES_PER_SECOND: u64 = 8 << 20;
 const LISTED_ENTRY_BYTES: usize = 27;
 
 impl ReplicaPair {
-    /// Records any reply. From now on neither of the two replicas issues a stamp up to `latest`.
+    /// Records any reply. From now on neither replica issues a stamp up to `latest`, so that stamp begins to settle.
     pub fn on_reply(&mut self, now: Mono, latest: Stamp) {
         self.request_at = now.max(self.throttled_until);
         if self.waiting.is_empty() && !self.marked.is_empty() {
@@ -87,6 +89,8 @@ impl ReplicaPair {
             }
         }
         let digests = (mine, theirs.digest);
+        // Evictions keep digests different, so no pass starts if both are as they were when one last found nothing
+        // missing (`clean_digests`). Nor does one start while a deferred entry may still arrive (`recheck_at`).
         if mine == theirs.digest {
             (state.agreed, state.clean_digests) = (state.agreed.max(self.upto), Some(digests));
             state.recheck_at = None;
@@ -116,6 +120,7 @@ impl ReplicaPair {
             }
             answer => {
                 let pass = self.passes.remove(&partition);
+                // The copies have become equal since their digests were compared, unless the other replica refused.
                 if let (Ok(_), Some(pass), Some(state)) = (answer, pass, self.partitions.get_mut(&partition)) {
                     state.agreed = state.agreed.max(pass.upto);
                 }
@@ -161,13 +166,15 @@ impl ReplicaPair {
         let pass = self.passes.remove(&partition);
         if let (Some(pass), Some(state)) = (pass, self.partitions.get_mut(&partition)) {
             state.conclude(now, &pass);
+            // Young entries (above `upto`) and deferred ones need another pass, even if the digests stay the same.
             state.clean_digests = (!pass.has_young && !pass.has_deferred).then_some(pass.digests);
         }
     }
 }
 
 impl PairPartition {
-    /// Ends a pass whose entries are delivered.
+    /// Ends a pass. `agreed` rises only if every missing entry was sent: none was deferred, and all fit into the
+    /// queues.
     fn conclude(&mut self, now: Mono, pass: &RepairPass) {
         if pass.has_deferred {
             self.recheck_at = Some(now.after(DEFERRED_TIMEOUT));
@@ -182,16 +189,6 @@ impl PairPartition {
 
 impl RepairPass {
     fn new(upto: Stamp, digests: (u64, u64)) -> Self {
-        let stage = PassStage::Buckets;
-        Self {
-            stage,
-            buckets: 0,
-            upto,
-            digests,
-            has_deliveries: false,
-            has_young: false,
-            has_deferred: false,
-            is_complete: true,
-        }
+        Self { upto, digests, is_complete: true, ..Self::default() }
     }
 }

@@ -39,13 +39,14 @@ impl Acceptor {
 
     fn merge(&mut self, other: &Self) {
         self.promised = self.promised.max(other.promised);
-        let number = |acceptor: &Self| acceptor.accepted.as_ref().map(|(ballot, _)| *ballot);
-        if number(other) > number(self) {
+        let accepted_ballot = |acceptor: &Self| acceptor.accepted.as_ref().map(|(ballot, _)| *ballot);
+        if accepted_ballot(other) > accepted_ballot(self) {
             self.accepted.clone_from(&other.accepted);
         }
     }
 }
 
+/// Whether this node may vote on the next config.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum VotingRight {
     /// It is no voter of this config.

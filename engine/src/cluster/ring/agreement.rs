@@ -102,6 +102,8 @@ impl RingKeeper {
     pub(super) fn schedule_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let desired = self.desired_move(now);
         let mover = self.ring.as_ref().and_then(|ring| change::mover(&ring.config));
+        // A live member that is joining, leaving or changing gets time to propose first, so that proposals rarely
+        // clash.
         let is_backup = mover.is_some_and(|mover| self.is_alive(&mover.name));
         let wait = self.jitter(if is_backup { PROPOSE_LATE } else { PROPOSE_SOON });
         let Some(ring) = &mut self.ring else { return };
@@ -178,6 +180,7 @@ impl RingKeeper {
         let with_majority = |ring: &RingState| {
             let proposal = ring.proposal.as_ref()?;
             let promises = || ring.voters().iter().filter(|voter| proposal.has_voted(voter, &ring.generations)).count();
+            // Taking a leave back may need a promise from every voter, not only from a majority: `cancel` explains why.
             if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
                 return None;
             }
@@ -310,7 +313,7 @@ impl RingKeeper {
     ) {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
-        let generation = generations.iter().find(|(of, _)| Some(*of) == slot).map(|(_, generation)| *generation);
+        let generation = generations.iter().find(|(voter, _)| Some(*voter) == slot).map(|(_, generation)| *generation);
         let proposal = ring.proposal.as_mut().filter(|proposal| proposal.ballot == ballot);
         if let (Some(proposal), Some(generation)) = (proposal, generation) {
             take(proposal, generation);

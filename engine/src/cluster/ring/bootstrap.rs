@@ -43,6 +43,7 @@ const FOUNDING_TIME: Duration = Duration::from_secs(2);
 const CONSENT_TIME: Duration = Duration::from_secs(6);
 
 /// The state of a node that is searching for a ring to join or found.
+#[derive(Default)]
 pub(super) struct RingSearch {
     pub(super) tick_at: Mono,
     /// When it started, or when the last ring that it knew became silent.
@@ -52,6 +53,7 @@ pub(super) struct RingSearch {
     /// The founder that it has consented to, and until when.
     consent: Option<(NodeName, Mono)>,
     founding: Option<FoundingAttempt>,
+    /// Nodes of other clusters, which take no part in founding.
     foreign_nodes: BTreeSet<NodeName>,
 }
 
@@ -62,6 +64,7 @@ struct FoundingAttempt {
     consenters: BTreeMap<NodeName, Consenter>,
 }
 
+/// A joiner's consent: its generation, which rises with each restart, and its share (weight and zone) of the ring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Consenter {
     pub(super) generation: u64,
@@ -70,14 +73,7 @@ pub(super) struct Consenter {
 
 impl RingSearch {
     pub(super) fn new(now: Mono, tick_at: Mono) -> Self {
-        Self {
-            tick_at,
-            quiet_since: now,
-            alone_since: None,
-            consent: None,
-            founding: None,
-            foreign_nodes: BTreeSet::new(),
-        }
+        Self { tick_at, quiet_since: now, ..Self::default() }
     }
 
     /// Abandons any attempt to found, because there is a ring to join.
@@ -194,6 +190,7 @@ impl RingKeeper {
         let new_ring = RingId(self.rng.next_u64());
         let Some(search) = &mut self.search else { return };
         let is_smallest = others.iter().all(|name| self.own.name < *name);
+        // Another node is to found the ring, and this one waits for its proposal.
         if !is_smallest || search.is_bound_to_another(&self.own.name, now) {
             search.founding = None;
             return;

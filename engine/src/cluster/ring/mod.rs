@@ -153,7 +153,7 @@ pub struct RingKeeper {
     foreign_peers: BTreeSet<NodeName>,
     gossip_at: Mono,
     started_at: Mono,
-    /// Since when it has watched the members without a break, with a majority in sight.
+    /// Since when it has run without a pause and seen a majority. Only absences since then count towards a removal.
     watching_since: Mono,
     /// When it last checked which members are absent.
     watched_at: Mono,

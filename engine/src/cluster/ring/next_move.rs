@@ -71,24 +71,27 @@ impl RingKeeper {
     /// The move that completes or aborts the one in progress, if it is time for either.
     fn end_of_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> Option<RingMove> {
         let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
+        // A move is aborted if it loses a member that it needs: the mover, or any member if the number of replicas
+        // changes. A leave is never aborted here, because the others can complete it without the leaving member.
         let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
         let is_needed = |name: &NodeName| needs_all || *name == mover.name;
-        let has_given_up = |name: &NodeName| {
+        let is_gone_or_going = |name: &NodeName| {
             (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_absent(name, ABORT_AFTER)
         };
         let mut names = ring.config.members.iter().map(|member| &member.name);
-        if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && has_given_up(name)) {
+        if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && is_gone_or_going(name)) {
             return Some(RingMove::Abort);
         }
-        // A stopped member compares all its copies when it returns. So the move waits for it only if it would get
-        // copies from a member that is about to go.
+        // The move is complete once all members that stay are `synced` (have copied their new data) or skipped. A
+        // member that stopped as planned catches up when it returns, so it is skipped unless a live mover is about to
+        // drop data.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
             !is_needed(name) && (is_absent(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
         let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
-        // Only the collectors receive every member's report that its copies are complete.
+        // Members report that they are synced to a few *collectors*, so only those propose the completion.
         (is_done && self.collectors().contains(&self.own.name)).then_some(RingMove::Complete)
     }
 

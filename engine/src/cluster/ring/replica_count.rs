@@ -1,7 +1,7 @@
-//! When the ring changes its number of replicas: once all members were started with the same other number.
+//! When the ring changes its number of replicas: once all members were restarted with the same new `--replicas`.
 //!
-//! Each such member reports its number to the ring's first member, which proposes the move. A member with the default
-//! number, or of an earlier release, reports nothing, and so prevents the change.
+//! Each member whose `--replicas` differs from the ring's reports it to the ring's first member, which proposes the
+//! change. A member without the option, or of an earlier release, reports nothing, and so prevents the change.
 //!
 //! Each change adds or drops one replica. A node may still read from the old replicas when others have completed the
 //! change, and only for a step of one does every old majority overlap every new one. Unlike other ring changes, this
@@ -22,7 +22,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 pub(super) struct ReplicaCount {
     /// This node's `--replicas`, unless that is the default.
     own: Option<u8>,
-    /// The last report of each member, and when it came.
+    /// The number of replicas that each member last reported, and when that report came.
     reports: BTreeMap<NodeName, (u8, Mono)>,
 }
 
@@ -42,12 +42,12 @@ impl ReplicaCount {
         }
     }
 
-    /// Keeps the reports of these members only. One that has restarted may have another number now.
+    /// Forgets the reports of members that have restarted, because they may have another `--replicas` now.
     pub(super) fn retain(&mut self, is_same_process: impl Fn(&NodeName) -> bool) {
         self.reports.retain(|name, _| is_same_process(name));
     }
 
-    /// The number of replicas after the next move, if all members want the same change.
+    /// The ring's number of replicas plus or minus one, towards the wanted number, if all members want the same.
     pub(super) fn next_step(&self, now: Mono, config: &RingConfig, me: &NodeName) -> Option<u8> {
         let wanted = self.wanted(config)?;
         let agrees = |name: &NodeName| {

@@ -4,10 +4,14 @@
 //! *epoch* (the config's number) to a few others, and a node with an older one gets the newer config. During a *move*,
 //! such as a join, that message also says whether the sender is *synced*: it has copied its new share of the data.
 //!
+//! Configs are decided by Paxos among the *voters*: all members but a joining one. A node's *generation* rises with
+//! each restart, which loses its votes. A minority that an operator forces to go on is a *successor* ring, with a new
+//! id.
+//!
 //! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier
-//! releases. A member then logs an error. With `--rejoin-empty` a node that is alone in its ring leaves it for the
-//! other one. A node without `--join` founds a ring at every start, and returns to its old ring if it hears of that
-//! within a minute.
+//! releases. A member then logs an error. With `--rejoin-empty` a node that is alone in its ring *yields*: it leaves
+//! for the other one. A node without `--join` founds a ring at every start, and returns to its old ring if it hears of
+//! that within a minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +44,7 @@ const COLLECTORS: usize = 2;
 
 pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
-    /// Slots that the last config had and this one has not.
+    /// The slots (member numbers) that this config has removed. The next newcomer must not reuse them.
     pub(super) freed: Vec<Slot>,
     /// The latest known generation of each member that has reported one.
     pub(super) generations: BTreeMap<NodeName, u64>,
@@ -53,11 +57,11 @@ pub(super) struct RingState {
     pub(super) propose_at: Option<Mono>,
     /// How many attempts in a row have failed.
     pub(super) attempts: u32,
-    /// The highest known round.
+    /// The highest Paxos round that this node has seen. Its next proposal uses a higher one.
     pub(super) round: u64,
     pub(super) joins: BTreeMap<NodeName, JoinRequest>,
     pub(super) removals: BTreeSet<NodeName>,
-    /// Members that hold their whole share in the next placement of this config.
+    /// Members that have reported that they have copied all the data that they hold after the current move.
     pub(super) synced: BTreeSet<NodeName>,
     /// Members that gossip does not have as alive, and since when.
     pub(super) absent: BTreeMap<NodeName, Mono>,
@@ -225,6 +229,7 @@ impl RingKeeper {
             self.warn_of_differences(&config, out);
         }
         let mut ring = RingState::new(Arc::clone(&config));
+        // Votes and `synced` apply to one epoch. Open requests and what is known about the members carry over.
         let was_permanent_voter = match old {
             None => false,
             Some(old) => {
@@ -243,6 +248,7 @@ impl RingKeeper {
         if status.is_some() {
             ring.generations.insert(self.own.name.clone(), self.generation);
         }
+        // Unless no earlier generation can have voted here, first ask the other voters what one may have promised.
         ring.voting_right = match status {
             None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },
@@ -344,6 +350,7 @@ impl RingKeeper {
         let is_present =
             |name: &NodeName| *name == self.own.name || self.visible.get(name).is_some_and(|seen| seen.alive);
         let present = ring.config.members.iter().filter(|member| is_present(&member.name)).count();
+        // While it is paused or in a minority, this node may miss a return, so that time must not lead to a removal.
         if present < majority(ring.config.members.len()) || now.since(self.watched_at) > WATCH_GAP_MAX {
             self.watching_since = now;
         }

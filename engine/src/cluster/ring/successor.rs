@@ -25,6 +25,7 @@ pub(super) fn first_config(config: &RingConfig, generation: impl Fn(&NodeName) -
         salt.extend(generation.to_le_bytes());
         members.push(RingMember { standing: MemberStatus::Active, ..member.clone() });
     }
+    // The next multiple of the gap could be only one epoch away, so take the one after it.
     let epoch = Epoch((config.epoch.0 / EPOCH_GAP + 2).saturating_mul(EPOCH_GAP));
     RingConfig { ring_id: successor_id(config.ring_id, Token::of(&salt).0 as u32), epoch, members, ..config.clone() }
 }

@@ -64,7 +64,7 @@ impl RingKeeper {
     ) {
         let Some(ring) = &mut self.ring else { return };
         let slot = ring.config.member_named(from).map(|member| member.slot);
-        let generation = generations.iter().find(|(of, _)| Some(*of) == slot).map(|(_, generation)| *generation);
+        let generation = generations.iter().find(|(voter, _)| Some(*voter) == slot).map(|(_, generation)| *generation);
         if let (VotingRight::Recovering(recovery), Some(generation)) = (&mut ring.voting_right, generation)
             && requester == self.generation
         {

@@ -42,10 +42,8 @@ impl RingKeeper {
             let (all, present) = (members.clone().count(), members.filter(|name| self.is_alive(name)).count());
             let everybody = self.alive().chain([&self.own.name]).cloned().collect();
             let (reason, details) = if present < majority(all) {
-                (
-                    format!("{present} of the ring's {all} members {} here", are(present)),
-                    "; only a majority can admit a node",
-                )
+                let reason = format!("{present} of the ring's {all} members {} here", are(present));
+                (reason, "; only a majority can admit a node")
             } else {
                 ("the ring has not admitted this node yet".to_owned(), "; it changes by one node at a time")
             };
