@@ -738,10 +738,11 @@ fn identifier_words(line: &str) -> String {
 
 #[test]
 fn identifiers_use_the_standard_terms() {
-    assert_eq!(identifier_words("AdminDoor::SEAT_MAX(\"a home\")").trim_end(), "admin door  seat max");
+    assert_eq!(identifier_words("AdminPort::BYTES_MAX(\"text\")").trim_end(), "admin port  bytes max");
     let mut violations = Vec::new();
     for source in rust_sources().iter().filter(|source| !NONSTANDARD_WORDS_ALLOWED.contains(&source.path.as_str())) {
-        for (number, line) in source.code_lines() {
+        // Raw strings hold JSON, whose released field names must stay.
+        for (number, line) in source.code_lines().filter(|(_, line)| !line.contains("r#\"")) {
             for word in identifier_words(line).split_whitespace() {
                 let is_word = |(banned, _): &&(&str, &str)| matches!(word.strip_prefix(banned), Some("" | "s"));
                 if let Some((_, term)) = NONSTANDARD_WORDS.iter().find(is_word) {

@@ -349,7 +349,6 @@ impl Replies {
 }
 
 /// The encoded bytes that wait for the socket.
-
 impl Replies {
     pub(super) fn unsent(&self) -> usize {
         self.pieces_bytes + self.output.len()

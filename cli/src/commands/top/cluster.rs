@@ -218,7 +218,7 @@ impl ClusterMonitor {
         let mut before = std::mem::take(&mut self.nodes);
         for member in members {
             let node = before.remove(&member.name);
-            let mut node = node.unwrap_or_else(NodeMonitor::new);
+            let mut node = node.unwrap_or_else(NodeMonitor::due_now);
             let name = member.name.clone();
             node.on_member(member, now);
             self.nodes.insert(name, node);

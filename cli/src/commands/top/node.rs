@@ -81,7 +81,7 @@ pub(super) struct NodeMonitor {
 
 impl NodeMonitor {
     /// Creates a node that is queried at once, without waiting for the next round.
-    pub(super) fn new() -> Self {
+    pub(super) fn due_now() -> Self {
         Self { is_due: true, ..Self::default() }
     }
 
