@@ -15,7 +15,6 @@ fn bench(node: &Node, words: &str) -> Command {
     command
 }
 
-/// A counter of the node.
 fn counter(node: &Node, name: &str) -> u64 {
     let (_, json, _) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
     object(&json)[name].as_u64().expect("a number")

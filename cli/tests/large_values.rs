@@ -10,7 +10,6 @@ use crate::text_client::Connection;
 
 const MB: usize = 1 << 20;
 
-/// Bytes of a value.
 const VALUE_BYTES: Range<usize> = 1_000_000..5_000_000;
 
 /// How many times the memory is written.

@@ -27,7 +27,6 @@ fn top(server: &str) -> Command {
     command
 }
 
-/// The line of a node.
 fn line<'a>(text: &'a str, node: &str) -> &'a str {
     text.lines().find(|line| line.split_whitespace().next() == Some(node)).unwrap_or_default()
 }

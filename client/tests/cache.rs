@@ -28,7 +28,6 @@ fn short_timeouts() -> Options {
     Options { attempt: Duration::from_millis(50), ..options() }
 }
 
-/// A ring of servers, and a client of it.
 async fn ring(count: usize, options: Options) -> (Vec<StandIn>, Client) {
     let mut servers = Vec::new();
     for _ in 0..count {

@@ -39,7 +39,6 @@ fn set(line: &str, value: &[u8]) -> Vec<u8> {
     [line.as_bytes(), b"\r\n", value, b"\r\n"].concat()
 }
 
-/// Returns the statistic of this name.
 fn statistic(node: &OneNode, name: &str) -> u64 {
     node.connect().stat(name)
 }

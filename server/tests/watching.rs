@@ -11,7 +11,6 @@ use memring_server::config::Config;
 
 use crate::node::{Client, OneNode, config_with, until};
 
-/// A connection that watches.
 struct Watcher(BufReader<TcpStream>);
 
 impl Watcher {
@@ -42,7 +41,6 @@ impl Watcher {
     }
 }
 
-/// The value of a field.
 fn field<'a>(line: &'a str, name: &str) -> &'a str {
     let found = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
     found.unwrap_or_else(|| panic!("no {name} in {line}"))

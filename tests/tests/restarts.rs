@@ -8,10 +8,8 @@ use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-/// Keys of a scenario.
 const KEYS: usize = 300;
 
-/// `--stop-wait`.
 const STOP_WAIT: Duration = seconds(60);
 
 fn with_copies(replicas: u8) -> ClusterOptions {

@@ -34,7 +34,6 @@ fn ring(names: &[String]) -> RingConfig {
     }
 }
 
-/// Random names of `count` nodes.
 fn random_names(seed: u64, count: usize) -> Vec<String> {
     let mut random = StdRng::seed_from_u64(seed);
     (0..count).map(|_| format!("node-{:012x}", random.next_u64() >> 16)).collect()

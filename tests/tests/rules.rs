@@ -15,7 +15,6 @@ use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-/// Keys of a scenario.
 const KEYS: usize = 12;
 
 /// More than a small store can remember the deletes of.

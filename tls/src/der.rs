@@ -16,7 +16,6 @@ pub(crate) struct Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// The elements in its content.
     pub(crate) fn children(self) -> Elements<'a> {
         Elements(self.content)
     }

@@ -66,7 +66,6 @@ fn key(number: usize) -> String {
     format!("bench:object:{number:017}")
 }
 
-/// A node of a ring of one.
 struct LoneNode {
     node: Worker,
     out: BytesMut,

@@ -150,7 +150,6 @@ impl Ring {
         self.responses.drain(..)
     }
 
-    /// The frames that wait for a peer.
     pub(crate) fn waiting_for(&self, peer: usize) -> &BytesMut {
         &self.there[peer]
     }

@@ -43,7 +43,6 @@ pub(crate) fn run(case: &str, times: usize) -> bool {
     true
 }
 
-/// Whether the response has so many values.
 fn has_values(response: &Response, count: usize) -> bool {
     match response {
         Response::Values { values, .. } => values.len() == count,

@@ -49,7 +49,6 @@ struct Way {
     batch: AckBatch,
 }
 
-/// The ring.
 pub(crate) struct Ring {
     nodes: Vec<BenchNode>,
     now: Now,

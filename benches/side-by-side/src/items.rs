@@ -41,7 +41,6 @@ impl Sizes {
     }
 }
 
-/// Appends key `number`.
 pub(crate) fn put_key(out: &mut Vec<u8>, number: u64) {
     let mut key = *b"side-by-side:00000000000000000";
     put_digits(&mut key, number);

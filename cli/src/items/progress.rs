@@ -12,7 +12,6 @@ const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a line is printed if the output is not a terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The width of the bar in characters.
 const BAR_WIDTH: usize = 24;
 
 /// Shows a progress bar on a terminal, and an occasional line otherwise.

@@ -16,7 +16,6 @@ use memring_protocol::ring::NodeName;
 use crate::certificates::{Authority, for_days};
 use crate::real::{Process, address_after, eventually, memring};
 
-/// How the cluster is called.
 pub(crate) const CLUSTER: &str = "prod";
 
 /// How long an answer may take.
@@ -101,7 +100,6 @@ impl TlsNode {
         answer.take_while(|line| line != "END").collect()
     }
 
-    /// A number of `stats tls`.
     pub(crate) fn tls_stat(&self, name: &str) -> u64 {
         let lines = self.request("stats tls");
         let value = lines.iter().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));

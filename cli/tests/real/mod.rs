@@ -102,7 +102,6 @@ pub(crate) fn nobody() -> String {
     format!("127.0.0.1:{}", unused_port())
 }
 
-/// Sends a signal.
 pub(crate) fn signal(name: &str, process: u32) {
     memring_launcher::signal(name, process).expect("the process can be signalled");
 }
@@ -163,7 +162,6 @@ impl Node {
         Self { process, address, peers, advertised: advertised.trim_end_matches(')').to_owned(), admin, log }
     }
 
-    /// One that is alone.
     pub(crate) fn alone() -> Self {
         Self::start(&["--replicas", "1"])
     }

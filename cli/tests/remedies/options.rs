@@ -11,7 +11,6 @@ use crate::operator::{are_healthy, doctor, findings, node, run, serve, stores};
 use crate::real::{Node, eventually, memring};
 use crate::text_client::Connection;
 
-/// A ring of one node.
 fn alone(options: &[&str]) -> Node {
     let node = node("n1", &[], &[&["--replicas", "1"], options].concat());
     stores(&node, "ready", "yes");

@@ -55,7 +55,6 @@ impl Terminal {
         tcsetwinsize(&self.end, size).expect("a terminal");
     }
 
-    /// Types this.
     pub(crate) fn press(&self, keys: &str) {
         (&self.end).write_all(keys.as_bytes()).expect("typed");
     }
@@ -70,7 +69,6 @@ impl Terminal {
         at(shown.screen())
     }
 
-    /// All of it as text.
     pub(crate) fn text(&self) -> String {
         self.look(Screen::contents)
     }

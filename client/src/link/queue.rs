@@ -38,7 +38,6 @@ pub(crate) enum LinkRequest {
     },
     /// One request as bytes, and the form of its answer.
     Encoded {
-        /// The request.
         bytes: Bytes,
         /// How its answer ends.
         expected: AnswerForm,

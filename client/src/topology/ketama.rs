@@ -16,7 +16,6 @@ const POINTS_PER_DIGEST: usize = 4;
 /// The port that a point's name leaves out.
 const DEFAULT_PORT: &str = "11211";
 
-/// The circle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Ketama {
     /// The sorted points, each with the index of its server.

@@ -75,7 +75,6 @@ impl StandIn {
         Self { address, state, task }
     }
 
-    /// Changes what it is.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Nature)) {
         change(&mut self.state.lock().nature);
     }
@@ -91,12 +90,10 @@ impl StandIn {
         self.state.lock().connections
     }
 
-    /// Whether it keeps this key.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.state.lock().items.contains_key(key.as_bytes())
     }
 
-    /// Keeps a value.
     pub(crate) fn keep(&self, key: &str, value: &str) {
         self.state.lock().items.insert(key.into(), (0, value.into()));
     }

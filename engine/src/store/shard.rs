@@ -242,7 +242,6 @@ impl Shard {
         None
     }
 
-    /// Reclaims the dead entries of a partition.
     pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
         for addr in self.table.members_where(partition, |record| ctx.is_dead(record)) {
             self.reclaim(ctx, addr);

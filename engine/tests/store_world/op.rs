@@ -23,7 +23,6 @@ const SCAN_MAX: u16 = 64;
 /// Possible segment sizes. Items of about these lengths are generated often.
 const BOUNDARIES: [usize; 4] = [4 << 10, 8 << 10, 16 << 10, 64 << 10];
 
-/// What is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum What {
     Tombstone,
@@ -216,7 +215,6 @@ fn resize(class: u8, wide: usize) -> i32 {
 pub(crate) struct Scenario {
     /// Selects the kind of store.
     pub setting: u8,
-    /// The calls.
     pub ops: Vec<Op>,
 }
 

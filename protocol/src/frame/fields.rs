@@ -16,7 +16,6 @@ use crate::version::Version;
 // A key's length is one byte on the wire.
 const _: () = assert!(KEY_BYTES_MAX <= u8::MAX as usize);
 
-/// Bytes of the shortest key field.
 pub(super) const KEY_FIELD_BYTES_MIN: usize = 1 + 1;
 
 const VERSION_BYTES: usize = 8 + 8;

@@ -437,7 +437,6 @@ fn flush() -> BoxedStrategy<FlushState> {
         .boxed()
 }
 
-/// Any node name.
 pub(crate) fn node_name() -> impl Strategy<Value = NodeName> {
     let letter = (b'!'..=b'~').prop_filter("a comma separates names", |&letter| letter != b',').prop_map(char::from);
     vec(letter, 1..=NODE_NAME_BYTES_MAX)
@@ -454,7 +453,6 @@ pub(crate) fn key() -> BoxedStrategy<Key> {
     bytes.prop_map(|bytes| Key::new(Bytes::from(bytes)).expect("legal")).boxed()
 }
 
-/// Any entry.
 pub(crate) fn entry() -> impl Strategy<Value = Entry> {
     let body = prop_oneof![3 => item().prop_map(Body::Item), 1 => Just(Body::Tombstone)];
     (version(), body).prop_map(|(version, body)| Entry { version, body })

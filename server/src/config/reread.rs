@@ -27,7 +27,6 @@ pub struct ConfigSources {
 pub(crate) struct Reread {
     /// The configuration that the file now specifies.
     pub(crate) config: Config,
-    /// Whether the memory limit is only a default.
     pub(crate) is_memory_limit_default: bool,
     /// Changes that cannot have an effect on this process, each with the reason.
     pub(crate) ignored: Vec<(SettingChange, String)>,

@@ -151,7 +151,6 @@ impl Connection {
         Ok(started.get())
     }
 
-    /// Returns the labels of a command in the latency histograms.
     fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {
         let level = worker.level_of(command);
         if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The lowest limit.
 const LIMIT_BYTES_MIN: usize = 64 << 20;
 
 /// The limit is the memory limit divided by this, if that is more than the minimum.

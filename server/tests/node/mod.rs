@@ -130,7 +130,6 @@ impl<S: Read + Write> Client<S> {
         assert_eq!(shown(&answer), shown(expected.as_ref()), "to {}", shown(request.as_ref()));
     }
 
-    /// Sends this.
     pub(crate) fn send(&mut self, request: &[u8]) {
         self.0.write_all(request).expect("sent");
     }
@@ -169,7 +168,6 @@ impl<S: Read + Write> Client<S> {
         self.until_end(request).lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
     }
 
-    /// Returns a number from `stats`.
     pub(crate) fn stat(&mut self, name: &str) -> u64 {
         let lines = self.stats("stats\r\n");
         let number = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

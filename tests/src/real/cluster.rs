@@ -130,7 +130,6 @@ impl RealCluster {
     }
 }
 
-/// The addresses of one node.
 struct NodeAddresses {
     client: IpAddr,
     peer: IpAddr,

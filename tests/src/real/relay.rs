@@ -31,7 +31,6 @@ const CHUNKS_MAX: usize = 64;
 /// The most datagrams that are delayed at a time. Further ones are dropped.
 const DATAGRAMS_MAX: u64 = 4096;
 
-/// The largest datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
 
 /// The delays and faults that the relay injects.

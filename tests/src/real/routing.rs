@@ -25,7 +25,6 @@ const KEYS: usize = 2000;
 /// Gets of each key in a round.
 const GETS_PER_KEY: usize = 10;
 
-/// The number of concurrent tasks.
 const TASKS: usize = 64;
 
 /// How many of a thousand gets may reach a node that is not a replica.

@@ -22,7 +22,6 @@ use crate::check::evictable::Memory;
 /// The number of keys stored at the start.
 const KEYS: usize = 2_000;
 
-/// One in this many requests is a write.
 const REQUESTS_PER_WRITE: usize = 4;
 
 /// A client reconnects after this many requests, so that handshakes are always in progress.

@@ -46,7 +46,6 @@ const TTL_S: u64 = 3;
 /// How long after its time to live a value may still be seen, in microseconds: clocks differ a little.
 const EXPIRY_MARGIN_US: u64 = 500_000;
 
-/// How writes are acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WriteMode {
     Quorum,

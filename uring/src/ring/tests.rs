@@ -217,7 +217,6 @@ fn other_descriptors_wake_the_ring_and_nothing_does_for_ever() {
     assert_eq!(scenario.ring.next_event(), None);
 }
 
-/// Draws a number in `0..count`.
 fn below(rng: &mut SplitMix64, count: u64) -> u64 {
     rng.next_u64() % count
 }

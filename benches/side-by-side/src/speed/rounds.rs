@@ -32,7 +32,6 @@ pub(crate) struct Sample {
     pub(crate) seconds: f64,
     /// Of all the target's processes.
     pub(crate) cpu_seconds: f64,
-    /// Of the generator.
     pub(crate) generator_seconds: f64,
 }
 

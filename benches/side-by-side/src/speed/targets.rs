@@ -99,7 +99,6 @@ impl Target {
         Self { name: name.to_owned(), ..self }
     }
 
-    /// Its processes.
     pub(crate) fn servers(&self) -> &[Server] {
         &self.servers
     }

@@ -95,7 +95,6 @@ impl HeatRecorder {
         &mut self.columns[index].1
     }
 
-    /// Merges adjacent pairs of columns.
     fn merge_column_pairs(&mut self) {
         self.width *= 2;
         for (at, counts) in std::mem::take(&mut self.columns) {

@@ -47,7 +47,6 @@ impl ValueSizes {
         Ok(Self::Weighted(sizes))
     }
 
-    /// The size of a key's value.
     pub(super) fn size_for(&self, key: u64, seed: u64) -> usize {
         let random = || seeded(seed, mix(key));
         match self {

@@ -4,7 +4,6 @@
 
 use super::numbers::signed;
 
-/// The most bytes of a tag.
 const TAG_BYTES_MAX: usize = 8;
 
 /// Prefixes that override a listener's TLS mode: plaintext, TLS without client certificates, TLS with them.

@@ -72,7 +72,6 @@ impl UiState {
         rows
     }
 
-    /// Returns the index of the selected node in `rows`.
     pub(super) fn selected(&self, rows: &[NodeRow]) -> usize {
         rows.iter().position(|row| Some(&row.name) == self.selected.as_ref()).unwrap_or_default()
     }

@@ -292,7 +292,6 @@ impl World {
         }
     }
 
-    /// Runs until something holds.
     fn run_until(&mut self, limit: u64, what: &str, holds: impl Fn(&Self) -> bool) -> u64 {
         let start = self.now;
         while !holds(self) {

@@ -44,7 +44,6 @@ type SeriesList = Vec<(Vec<String>, MetricValue)>;
 /// The definition of a metric: its name, its help text, and how its series are read.
 struct Metric(&'static str, &'static str, SeriesShape);
 
-/// The series of a metric.
 enum SeriesShape {
     /// One series without labels.
     One(ReadValue),

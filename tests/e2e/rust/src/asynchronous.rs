@@ -42,7 +42,6 @@ async fn connect(address: &str) -> Result<Client, Broken> {
     Ok(Client::new(format!("tcp://{address}")).await?)
 }
 
-/// The status that an answer came with.
 fn status<T: std::fmt::Debug>(answer: Result<T, Error>) -> String {
     match answer {
         Ok(value) => format!("{value:?}"),

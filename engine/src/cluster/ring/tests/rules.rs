@@ -29,7 +29,6 @@ fn joiner(own: &str, sees: &[&str]) -> RingKeeper {
     keeper
 }
 
-/// What it answers.
 fn answers(keeper: &mut RingKeeper, at: u64, from: &str, message: RingMessage) -> Vec<RingMessage> {
     let mut out = Vec::new();
     keeper.on_message(Mono(at), &name(from), message, &mut out);
