@@ -35,7 +35,7 @@ use super::shares::DEFAULT_NAMESPACE;
 
 /// The small queue gets the memory divided by this. The paper uses a tenth, but evicts items that were read once. Here
 /// they are reinserted, so half of that is enough.
-const SMALL_QUEUE_DIVISOR: usize = 20;
+pub(crate) const SMALL_QUEUE_DIVISOR: usize = 20;
 
 /// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;

@@ -89,6 +89,7 @@ use self::context::AccessContext;
 pub use self::current::CurrentEntry;
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
+pub(crate) use self::evict::SMALL_QUEUE_DIVISOR;
 use self::flush::FlushRegister;
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;
@@ -111,7 +112,7 @@ use self::sync::{Mutex, MutexGuard};
 pub use self::table::{ItemView, PREFETCH_KEYS_MAX};
 use self::write::WriteError;
 
-/// The least memory per shard: enough that a tenth of it is a useful small queue.
+/// The least memory per shard: enough for a small queue of useful size.
 const SHARD_BYTES: usize = 16 << 20;
 
 /// A shard fits this many of the largest items, unless the store has only one shard.

@@ -5,7 +5,7 @@
 
 use super::{ReportLines, put, yes_no};
 use crate::state::Shared;
-use crate::store::class_bytes;
+use crate::store::{SMALL_QUEUE_DIVISOR, class_bytes};
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let mut lines = ReportLines::new();
@@ -73,8 +73,8 @@ fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "lru_maintainer_thread", "no");
     put(lines, "lru_segmented", "no");
     // memring evicts by S3-FIFO: "hot" is the share of its small queue, and "warm" that of its main queue.
-    put(lines, "hot_lru_pct", 10);
-    put(lines, "warm_lru_pct", 90);
+    put(lines, "hot_lru_pct", 100 / SMALL_QUEUE_DIVISOR);
+    put(lines, "warm_lru_pct", 100 - 100 / SMALL_QUEUE_DIVISOR);
     put(lines, "hot_max_factor", "0.00");
     put(lines, "warm_max_factor", "0.00");
     put(lines, "temp_lru", "no");
