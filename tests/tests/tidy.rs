@@ -699,25 +699,9 @@ fn nothing_is_left_for_later() {
     assert_none(&violations);
 }
 
-/// Everyday words that once stood for technical terms here, each with the term to use.
-const NONSTANDARD_WORDS: [(&str, &str); 16] = [
-    ("home", "replica"),
-    ("patience", "timeout"),
-    ("lapse", "timeout"),
-    ("tell", "log, report or send"),
-    ("told", "logged, reported or sent"),
-    ("room", "capacity"),
-    ("door", "listener"),
-    ("seat", "registration"),
-    ("life", "incarnation"),
-    ("figure", "statistic"),
-    ("survey", "anti-entropy"),
-    ("whereabouts", "addresses"),
-    ("leftover", "unverified value"),
-    ("story", "scenario"),
-    ("scene", "scenario"),
-    ("surroundings", "context"),
-];
+/// Everyday words that must not stand for technical terms, such as replica, timeout, log, capacity or listener.
+const NONSTANDARD_WORDS: &str =
+    "home patience lapse tell told room door seat life figure survey whereabouts leftover story scene surroundings";
 
 /// Files that keep such a word because a release or a library has it in its API.
 const NONSTANDARD_WORDS_ALLOWED: [&str; 4] =
@@ -744,9 +728,8 @@ fn identifiers_use_the_standard_terms() {
         // Raw strings hold JSON, whose released field names must stay.
         for (number, line) in source.code_lines().filter(|(_, line)| !line.contains("r#\"")) {
             for word in identifier_words(line).split_whitespace() {
-                let is_word = |(banned, _): &&(&str, &str)| matches!(word.strip_prefix(banned), Some("" | "s"));
-                if let Some((_, term)) = NONSTANDARD_WORDS.iter().find(is_word) {
-                    violations.push(format!("{}:{number}: `{word}` in a name: use {term}", source.path));
+                if NONSTANDARD_WORDS.split(' ').any(|banned| matches!(word.strip_prefix(banned), Some("" | "s"))) {
+                    violations.push(format!("{}:{number}: `{word}` in a name: use the technical term", source.path));
                 }
             }
         }
