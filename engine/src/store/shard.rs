@@ -202,7 +202,7 @@ impl Shard {
     }
 
     /// Like [`Shard::bump`], for a record that is known to be an item of this size.
-    #[inline]
+    #[inline(always)]
     pub(super) fn bump_item(&mut self, ctx: AccessContext, addr: u32, size: usize) {
         if self.hot.is_sample_due() {
             self.sample(addr);

@@ -243,7 +243,8 @@ impl Worker {
         out: &mut BytesMut,
         on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
-        self.fast_path(now, reply_bytes_max).map_or(0, |fast| fast.answer_all(commands, hashed_key, out, on_answered))
+        let Some(fast_path) = self.fast_path(now, reply_bytes_max) else { return 0 };
+        fast_path.answer_all(commands, hashed_key, out, on_answered)
     }
 
     /// Answers one binary request on the fast path and appends the reply to `out`. `None` if it was not started.

@@ -268,6 +268,7 @@ impl LatencyRecorder {
     }
 
     /// Ends the time slice, and records its duration for all commands that were answered in it.
+    #[inline(always)]
     pub(crate) fn end_slice(&self, now: impl FnOnce() -> Mono) {
         let started = self.slice_start.replace(NO_SLICE);
         let (series, count) = self.last.get();
@@ -279,8 +280,13 @@ impl LatencyRecorder {
         latencies.add(series, us, count.into());
         self.last.set((series, 0));
         if self.has_earlier.replace(false) {
-            self.earlier.borrow_mut().drain(..).for_each(|(series, count)| latencies.add(series, us, count.into()));
+            self.record_earlier(latencies, us);
         }
+    }
+
+    #[inline(never)]
+    fn record_earlier(&self, latencies: &Latencies, us: u64) {
+        self.earlier.borrow_mut().drain(..).for_each(|(series, count)| latencies.add(series, us, count.into()));
     }
 
     /// Records a command that was answered from the local store in the current time slice.

@@ -81,11 +81,10 @@ enum SetError {
 }
 
 /// Whether the fast path can answer any command with this topology and the current levels.
+#[inline(always)]
 pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
-    topology.layout().is_some_and(|layout| {
-        let replicas = layout.replica_count();
-        replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
-    })
+    let Some(replicas) = topology.layout().map(|layout| layout.replica_count()) else { return false };
+    replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
 }
 
 impl FastPath<'_> {
