@@ -1,4 +1,4 @@
-//! Several requests as one piece of bytes, with the form of each answer.
+//! Several requests as one buffer, with the form of each answer.
 //!
 //! Every request is checked here before any of them is sent.
 
@@ -69,7 +69,7 @@ impl Pipeline {
         self.expected.clear();
     }
 
-    /// Sets the level of the requests for keys that are added from here on; `None` for none of their own. With a level
+    /// Sets the level of the requests for keys that are added from here on; `None` for the level of the server. With a level
     /// they are sent as meta commands with one key each, and their answers look like those of the classic ones.
     /// memcached ignores the level.
     pub fn set_level(&mut self, level: Option<Level>) {
@@ -125,7 +125,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// touch.
+    /// Queues a `touch`, which sets a new expiry time.
     pub fn touch(&mut self, key: &[u8], exptime: i32) -> Result<(), Error> {
         check_key(key)?;
         if self.level.is_some() {
@@ -158,7 +158,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// delete.
+    /// Queues a `delete`.
     pub fn delete(&mut self, key: &[u8]) -> Result<(), Error> {
         check_key(key)?;
         if self.level.is_some() {
@@ -191,7 +191,7 @@ impl Pipeline {
         Ok(())
     }
 
-    /// version.
+    /// Queues a request for the server's version.
     pub fn version(&mut self) {
         encode_version(&mut self.bytes);
         self.expected.push(AnswerForm::Line);

@@ -169,7 +169,7 @@ mod tests {
         numbers.iter().map(|number| Slot::new(*number).unwrap()).collect()
     }
 
-    /// `answers` is a word of slot digits with + (synced yes), ~ (yes, not synced) or - behind each.
+    /// `answers` is a word of slot digits with + (synced yes), ~ (yes, not synced) or - after each.
     fn check(current: &[u16], next: Option<&[u16]>, copies: u8, answers: &str, expected: QuorumState) {
         let mut quorum = Quorum::for_writes(&slots(current), next.map(slots).as_deref(), copies);
         for pair in answers.as_bytes().chunks(2) {

@@ -2,8 +2,9 @@
 //!
 //! An incomplete copy counts in no quorum. It is complete once it was fetched from N − majority + 1 of the partition's
 //! N replicas (the *sources*) whose own copies are complete. That many overlap every majority, so each acknowledged
-//! write, and each promise to a leader, is on one of them. A partition is fetched from one source at a time, which
-//! *claims* it, so that the next need not send what the first has. The control thread sends the fetches.
+//! write, and each promise to refuse an earlier leader, is on one of them. A partition is fetched from one source at a
+//! time, which *claims* it, so that later sources send only what is still missing. A source is identified by its
+//! [`Slot`], its number in the ring, and answers each fetch with a *page* of entries and a cursor to continue from.
 //!
 //! If all sources have answered and too few have complete copies, or if the missing ones have been down for too long,
 //! the complete copies that are left become the truth, even if there are none. That is a *re-founding*. A node that
@@ -81,7 +82,7 @@ pub struct Recovery {
     /// Replicas that refused their whole last fetch. They claim no partitions, because two that are retried continually
     /// could otherwise block each other's partitions for ever.
     refusing: BTreeSet<Slot>,
-    /// The counter from which each start of a partition takes its number: see [`Recovery::attempt`].
+    /// Incremented whenever a partition's recovery begins or restarts: see [`Recovery::attempt`].
     attempts: u64,
 }
 
@@ -118,8 +119,8 @@ impl Recovery {
         }
     }
 
-    /// Marks this node's copy of a pending partition as dating from before an absence. The others may have dropped
-    /// tombstones since.
+    /// Marks this node's copy of a pending partition as dating from before this node was offline. The others may have
+    /// dropped tombstones since, so it may hold deleted items.
     pub fn mark_stale(&mut self, partition: Partition) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.is_stale = true;
@@ -254,7 +255,7 @@ impl Recovery {
         self.claims.insert(slot, partitions);
     }
 
-    /// Records a fetched page. `tokens` are those of the entries that the source has shown to hold, sorted.
+    /// Records a fetched page. `tokens` are the sorted key hashes of the entries that the source holds.
     pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
         self.release(from);

@@ -1,8 +1,11 @@
-//! Decides whether enough replicas prove that a version is the newest acknowledged one, although replicas evict.
+//! Decides whether an entry that a recovering replica has copied is the newest acknowledged version of its key.
 //!
-//! A replica is a *witness* for a version if it cannot have stored a newer one. A leader's quorum lookup applies this
-//! rule to one key. Recovery applies it to a partition: the new copy counts as a witness from then on, so it must not
-//! keep an entry that only a replica with an outdated copy has sent.
+//! A replica that lacks a key may never have had it, or may have evicted a newer version. Its *eviction mark* shows
+//! which: the mark *covers* a version if the replica has evicted something at least as new from the partition. A
+//! replica is a *witness* for a version if it cannot have stored a newer one. Each acknowledged write is on a majority,
+//! so no newer write exists if the witnesses overlap every majority.
+//!
+//! The recovered copy is a witness itself from then on, so it must not keep an entry that lacks this proof.
 
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
@@ -23,7 +26,7 @@ pub fn witnesses_to_copy(replicas: usize) -> usize {
 pub struct SourceCopy {
     /// Its eviction mark.
     pub eviction_mark: EvictionMark,
-    /// The tokens of its entries. They are not collected while nothing was evicted.
+    /// The key hashes (tokens) of its entries. They are not collected while nothing was evicted.
     pub tokens: Vec<Token>,
 }
 
@@ -35,7 +38,7 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// Requires `needed` of these copies to be witnesses of an entry, or all of them if they are fewer.
+    /// Requires `needed` of these copies to be witnesses of an entry, or all if they are fewer: no others are left.
     pub fn new(needed: usize, mut copies: Vec<SourceCopy>) -> Self {
         copies.iter_mut().for_each(|copy| copy.tokens.sort_unstable());
         Self { needed: needed.min(copies.len()), copies }
@@ -48,6 +51,7 @@ impl Witnesses {
 
     /// Whether enough copies are witnesses of `version`, the newest that any source sent for this token.
     pub fn proves(&self, token: Token, version: Version) -> bool {
+        // A copy that holds the key has sent its version, which is not newer. Otherwise its mark must rule one out.
         let is_witness =
             |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();
         self.copies.iter().filter(is_witness).count() >= self.needed

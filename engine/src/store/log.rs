@@ -116,7 +116,7 @@ impl Log {
         self.newest
     }
 
-    /// Bytes of its segments that hold nothing: before the cursor, and behind the last record.
+    /// Bytes of its segments that hold nothing: before the cursor, and after the last record.
     pub(super) fn slack(&self, segments: &Segments) -> usize {
         if self.newest == NONE {
             0

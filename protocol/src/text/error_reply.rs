@@ -119,11 +119,11 @@ error_replies! {
     MetadumpDisabled => "ERROR metadump not allowed",
     /// lru_crawler mgdump where dumps are switched off.
     MgdumpDisabled => "ERROR key dump not allowed",
-    /// watch behind commands whose answers have not been sent.
+    /// watch after commands whose answers have not been sent.
     PipelinedWatch => "ERROR cannot pipeline other commands before watch",
-    /// lru_crawler metadump behind commands whose answers have not been sent.
+    /// lru_crawler metadump after commands whose answers have not been sent.
     PipelinedMetadump => "ERROR cannot pipeline other commands before metadump",
-    /// lru_crawler mgdump behind commands whose answers have not been sent.
+    /// lru_crawler mgdump after commands whose answers have not been sent.
     PipelinedMgdump => "ERROR cannot pipeline other commands before mgdump",
     /// More watchers than there may be.
     TooManyWatchers => "WATCHER_TOO_MANY log watcher limit reached",

@@ -331,7 +331,7 @@ const NO_MODE: u8 = 0;
 /// The flags of a request that come back in its answer, in the order sent, kept until the answer is known.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EchoFlags {
-    /// Each with a space behind it.
+    /// Each with a space after it.
     pub(super) words: SmallVec<[u8; 36]>,
     /// Whether the key was sent in base64.
     pub(super) is_base64: bool,

@@ -36,7 +36,7 @@ pub(super) fn strict_u32(token: &[u8]) -> Option<u32> {
     if token.len() > STRICT_32_BYTES_MAX { None } else { u32::try_from(digits(token)?).ok() }
 }
 
-/// `<bytes>`, and the exptimes that are not in a storage line: digits, perhaps behind a minus. A minus alone is 0.
+/// `<bytes>`, and the exptimes that are not in a storage line: digits, perhaps after a minus. A minus alone is 0.
 pub(super) fn strict_i32(token: &[u8]) -> Option<i32> {
     if token.len() > STRICT_32_BYTES_MAX {
         return None;

@@ -80,7 +80,7 @@ pub enum ReplyLine<'a> {
         /// The block without its CR LF.
         block: &'a [u8],
     },
-    /// The answer to a meta command: one line, and a data block behind `VA`.
+    /// The answer to a meta command: one line, and a data block after `VA`.
     Meta {
         /// The reply code.
         code: MetaCode,

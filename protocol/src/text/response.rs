@@ -43,7 +43,7 @@ pub enum Response {
     Stats(Vec<(Cow<'static, str>, String)>),
     /// stats reset.
     Reset,
-    /// To a meta command: its answer line, and behind it the value with its CR LF if there is one.
+    /// To a meta command: its answer line, and after it the value with its CR LF if there is one.
     Meta(MetaLine, Option<Bytes>),
     /// To `mn`.
     MetaNoop,

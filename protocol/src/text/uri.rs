@@ -19,16 +19,16 @@ pub fn put_uri_encoded(bytes: &[u8], out: &mut impl BufMut) {
 pub fn uri_decoded(encoded: &[u8]) -> Option<Vec<u8>> {
     let mut decoded = Vec::with_capacity(encoded.len());
     let mut rest = encoded;
-    while let [byte, behind @ ..] = rest {
-        rest = behind;
+    while let [byte, after @ ..] = rest {
+        rest = after;
         if *byte != b'%' {
             decoded.push(*byte);
             continue;
         }
-        let (digits, behind) = rest.split_at_checked(2)?;
+        let (digits, after) = rest.split_at_checked(2)?;
         let digit = |byte: u8| char::from(byte).to_digit(16);
         decoded.push((digit(digits[0])? << 4 | digit(digits[1])?) as u8);
-        rest = behind;
+        rest = after;
     }
     Some(decoded)
 }

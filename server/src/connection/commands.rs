@@ -74,7 +74,7 @@ impl Connection {
         }
     }
 
-    /// Returns the input offset behind the last answered command and whether that was an `mn`, or `None` if none was
+    /// Returns the input offset after the last answered command and whether that was an `mn`, or `None` if none was
     /// answered.
     fn answer_batch(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
         let (mut commands, mut ends) = (Batch::<Command<'_>>::new(), Batch::<usize>::new());

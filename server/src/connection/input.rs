@@ -212,7 +212,7 @@ mod tests {
         assert!(complete == frame && complete.as_ptr() == at && !input.has_block());
         drop(permit);
         assert_eq!(large.received_bytes(), 0);
-        // What comes behind it is not part of it.
+        // What comes after it is not part of it.
         input.read(&mut socket, 1, &pool).expect("read");
         assert_eq!(input.bytes(), b"get k\r\n");
     }

@@ -1,4 +1,4 @@
-//! A buffer of received bytes, with free space behind them.
+//! A buffer of received bytes, with free space after them.
 //!
 //! All of its memory is initialised once. So a read needs no unsafe code, and reusing a pooled buffer costs nothing.
 

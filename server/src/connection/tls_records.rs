@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 /// for each unsent reply.
 #[derive(Debug, Default)]
 pub(super) struct RecordBoundaries {
-    /// For each record that is not answered yet, the sequence number behind its last request.
+    /// For each record that is not answered yet, the sequence number after its last request.
     awaited: VecDeque<u64>,
     /// Where the unsent records end, as offsets from the start of all output.
     ends: VecDeque<u64>,

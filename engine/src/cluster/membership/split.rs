@@ -11,7 +11,7 @@ use memring_protocol::gossip::RingReport;
 use memring_protocol::ring::RingId;
 use serde::{Deserialize, Serialize};
 
-/// How long two rings must reach each other through `--join` before they merge: twice as long as a name may be stale.
+/// How long two rings must reach each other through `--join` before they merge: twice the longest stale DNS answer.
 pub const MERGE_AFTER: Duration = Duration::from_secs(60);
 
 /// The decision that this node leaves its ring for another one.

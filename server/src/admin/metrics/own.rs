@@ -365,7 +365,7 @@ mod tests {
         format!("| `{name}` | {} | {labels} | {meaning} |\n", kind_of(name).in_text()).replace("|  |", "| |")
     }
 
-    /// With `UPDATE_DOCS=1` this rewrites the page. New rows go behind `memring_hops_total`, and may be moved.
+    /// With `UPDATE_DOCS=1` this rewrites the page. New rows go after `memring_hops_total`, and may be moved.
     #[test]
     fn the_reference_page_follows_the_definitions() {
         let page = std::fs::read_to_string(format!("{DOCS}/metrics.md")).expect("the page");
