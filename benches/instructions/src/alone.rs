@@ -14,12 +14,10 @@ use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
-use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
-/// 2026-01-01.
-const NOW: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
+use crate::NOW;
 
 /// More than a round of any case needs.
 const KEYS: usize = 1024;

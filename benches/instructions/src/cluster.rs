@@ -20,10 +20,8 @@ use memring_protocol::frame::{self, BorrowedMessage, decode_borrowed};
 use memring_protocol::message::{Message, Reply, Request};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
-use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
-/// 2026-01-01.
-const START: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
+use crate::NOW;
 
 /// Nodes, and replicas of every key: so every node has a copy of its own.
 const NODES: usize = 3;
@@ -75,7 +73,7 @@ impl Ring {
     pub(crate) fn founded() -> Self {
         let mut ring = Self {
             machines: (0..NODES).map(machines).collect(),
-            now: Now { mono: Mono(0), cluster: START },
+            now: Now { mono: Mono(0), cluster: NOW },
             requests: 0,
             effects: Vec::new(),
             answers: Vec::new(),
@@ -202,7 +200,7 @@ impl Ring {
     /// Lets time pass, and has nodes do what is due by then.
     fn pass(&mut self, time: Duration) {
         self.now.mono = self.now.mono.after(time);
-        self.now.cluster = UnixMillis(START.0 + self.now.mono.0 / 1000);
+        self.now.cluster = UnixMillis(NOW.0 + self.now.mono.0 / 1000);
         for node in 0..NODES {
             if self.machines[node].node.next_deadline().is_some_and(|at| at <= self.now.mono) {
                 let mut effects = Vec::new();
@@ -300,7 +298,7 @@ fn machines(node: usize) -> Machines {
         joining: true,
         expect: Some(NODES),
         peer: address(node),
-        generation: START.0 + node as u64,
+        generation: NOW.0 + node as u64,
         seed: node as u64,
         ..Settings::single_node(name)
     });

@@ -1,7 +1,5 @@
 //! Does one thing so many times: `memring-instructions <case> <times>`. scripts/instructions.sh runs it under callgrind
 //! with two numbers of times, and the difference is what doing it once costs, whatever starting up does.
-//!
-//! Must not measure anything itself, nor know the limits.
 
 mod alone;
 mod cluster;
@@ -12,6 +10,12 @@ mod ring;
 mod storing;
 
 use std::process::ExitCode;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
+
+/// The time at which every case starts: 2026-01-01.
+const NOW: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);

@@ -14,7 +14,6 @@ use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
-use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
     encode_replicate,
@@ -22,12 +21,10 @@ use memring_protocol::frame::{
 use memring_protocol::message::Message;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
-use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
 pub(crate) const NODES: usize = 3;
 
-/// 2026-01-01.
-const NOW: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
+use crate::NOW;
 
 /// Virtual time in which a ring of three is whole.
 const FOUNDED_BY: Mono = Mono(120_000_000);

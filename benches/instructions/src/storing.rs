@@ -3,12 +3,11 @@
 use std::hint::black_box;
 
 use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
-use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-/// 2026-01-01.
-const NOW: UnixMillis = UnixMillis(STAMP_EPOCH_UNIX_MS + 365 * 24 * 60 * 60 * 1000);
+use crate::NOW;
 
 const VALUE_BYTES: usize = 1 << 10;
 

@@ -3,6 +3,8 @@
 //! Any operation may find the key absent. From then on it is absent for all clients, so a value that reappears after a
 //! write was answered "not found" is a violation. A read that misses proves nothing.
 
+use std::ops::Range;
+
 use super::order::{Linearizable, OrderVerdict, check_order};
 
 /// Whether the nodes had enough memory for every key.
@@ -24,12 +26,8 @@ struct Evictable<T> {
 impl<T: Linearizable> Linearizable for Evictable<T> {
     type State = T::State;
 
-    fn start_us(&self) -> u64 {
-        self.operation.start_us()
-    }
-
-    fn end_us(&self) -> u64 {
-        self.operation.end_us()
+    fn span_us(&self) -> Range<u64> {
+        self.operation.span_us()
     }
 
     fn is_in_doubt(&self) -> bool {

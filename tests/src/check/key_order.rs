@@ -6,6 +6,7 @@
 //! nodes may retry may take effect several times before it ends.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
@@ -170,12 +171,8 @@ fn count(item: &ModelItem, step: impl Fn(u64) -> u64) -> (Option<ModelItem>, Key
 impl Linearizable for KeyOp {
     type State = Option<ModelItem>;
 
-    fn start_us(&self) -> u64 {
-        self.start_us
-    }
-
-    fn end_us(&self) -> u64 {
-        self.end_us
+    fn span_us(&self) -> Range<u64> {
+        self.start_us..self.end_us
     }
 
     fn is_in_doubt(&self) -> bool {

@@ -12,6 +12,8 @@
 //! An operation in doubt may take effect at any time after it began, once or never. A retried set, delete or read may
 //! take effect several times before it ends.
 
+use std::ops::Range;
+
 use super::evictable::{Memory, OnEvictableKey, check_order_with};
 use super::order::{Linearizable, OrderVerdict};
 use super::registers::Violation;
@@ -136,12 +138,8 @@ impl ModelLease {
 impl Linearizable for LeaseOp {
     type State = Option<ModelLease>;
 
-    fn start_us(&self) -> u64 {
-        self.start_us
-    }
-
-    fn end_us(&self) -> u64 {
-        self.end_us
+    fn span_us(&self) -> Range<u64> {
+        self.start_us..self.end_us
     }
 
     fn is_in_doubt(&self) -> bool {

@@ -6,6 +6,7 @@
 //! is not linearizable. An operation in doubt may take effect at any time after it began, or never.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The search gives up if it must track more states than this at a time.
 const STATES_MAX: usize = 3_000;
@@ -15,11 +16,8 @@ pub trait Linearizable: Clone {
     /// The state of the key in the model; absent by default.
     type State: Clone + Ord + Default;
 
-    /// When the request was sent.
-    fn start_us(&self) -> u64;
-
-    /// When the reply arrived; `u64::MAX` if there was none, or the operation is in doubt.
-    fn end_us(&self) -> u64;
+    /// From the request to its reply. The end is `u64::MAX` if there was no reply, or the operation is in doubt.
+    fn span_us(&self) -> Range<u64>;
 
     /// Whether it is unknown if the operation took effect.
     fn is_in_doubt(&self) -> bool;
@@ -103,15 +101,15 @@ fn search_order<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerd
     // A retry ends with the operation that it belongs to.
     let (retries, retry_ends_us): (Vec<T>, Vec<u64>) = history
         .iter()
-        .filter_map(|one| Some(((one.retry()?, one.end_us()), one.retries_max().min(retries_max))))
+        .filter_map(|one| Some(((one.retry()?, one.span_us().end), one.retries_max().min(retries_max))))
         .flat_map(|(retry, count)| std::iter::repeat_n(retry, count))
         .unzip();
     let operations: Vec<&T> = history.iter().chain(&retries).collect();
     let mut events = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
-        events.push((operation.start_us(), BEGINS, index));
+        events.push((operation.span_us().start, BEGINS, index));
         let (end_us, event) = match index.checked_sub(history.len()) {
-            None => (operation.end_us(), ENDS),
+            None => (operation.span_us().end, ENDS),
             Some(retry) => (retry_ends_us[retry], RETRY_ENDS),
         };
         if end_us != u64::MAX {
