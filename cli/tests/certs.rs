@@ -165,7 +165,6 @@ impl Cluster {
         })
     }
 
-    /// The answer to `stats tls`.
     fn stats(&self, node: usize) -> String {
         let mut read = self.read.lock();
         read[node].2 += 1;

@@ -147,7 +147,6 @@ fn a_dash_is_standard_output_and_standard_input() {
     assert!(code == Some(1) && errors.starts_with("memring: standard output: No space left"), "{errors}");
 }
 
-/// The numbers that follow `before` in these bytes.
 fn numbers_after(before: &str, bytes: &[u8]) -> BTreeSet<u32> {
     let text = String::from_utf8_lossy(bytes);
     text.split(before).skip(1).filter_map(|rest| rest.get(..4)?.parse().ok()).collect()

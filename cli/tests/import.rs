@@ -316,7 +316,6 @@ fn what_cannot_be_imported_is_one_line() {
     assert!(code == Some(1) && errors.starts_with("memring: notes.json: not the state of an import"), "{errors}");
 }
 
-/// Runs requests of the binary protocol.
 fn binary(server: &str, requests: &BinaryPipeline) -> Vec<Answer> {
     let limits = Limits { deadline: std::time::Duration::from_secs(60), ..Limits::default() };
     let run = async { Connection::open_binary(server, limits, &Access::default()).await?.run_binary(requests).await };

@@ -11,7 +11,6 @@ use crate::real::{Node, Process, eventually, serve_command, signal};
 /// How often a supervisor starts a process again that ends.
 const RESTARTS: usize = 4;
 
-/// How long that takes it.
 const RESTARTS_EVERY: Duration = Duration::from_secs(1);
 
 /// Three nodes that hold three copies.

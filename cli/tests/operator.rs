@@ -12,7 +12,6 @@ pub(crate) fn node(name: &str, join: &[&Node], options: &[&str]) -> Node {
     Node::run(&mut serve(memring(&[]), name, join, options))
 }
 
-/// The command for such a node, with this program.
 pub(crate) fn serve(mut program: Command, name: &str, join: &[&Node], options: &[&str]) -> Command {
     program.args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0", "--threads", "1", "--name", name]);
     if !join.is_empty() {
@@ -78,7 +77,6 @@ pub(crate) fn findings(mut doctor: Command) -> Vec<(String, String)> {
     found.iter().map(|finding| (text(finding, "finding"), text(finding, "remedy"))).collect()
 }
 
-/// `memring doctor` for these nodes.
 pub(crate) fn doctor(nodes: &[&Node]) -> Command {
     let servers: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
     memring(&["doctor", "--server", &servers.join(",")])

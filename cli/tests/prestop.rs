@@ -63,7 +63,6 @@ fn set(spec: &str) -> String {
     format!("HTTP/1.0 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-/// How a hook has ended.
 struct Ended {
     code: Option<i32>,
     said: String,

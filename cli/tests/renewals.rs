@@ -13,7 +13,6 @@ fn renew(files: &Authority, validity: Validity) {
     files.sign("n1", &names("n1", CLUSTER).each_ref().map(String::as_str), validity);
 }
 
-/// The answer to `refresh_certs`.
 fn refresh(node: &TlsNode) -> String {
     node.request("refresh_certs\r\nget nothing").concat()
 }

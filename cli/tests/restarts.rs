@@ -72,7 +72,6 @@ impl Cluster {
         (end, tcp_bytes(&self.nodes[2]))
     }
 
-    /// Sets the keys with these numbers.
     fn set(&self, keys: Range<usize>, value_bytes: usize) {
         let value = "x".repeat(value_bytes);
         self.request_all(keys, |key| format!("set k{key} 0 0 {value_bytes}\r\n{value}\r\n"), |line| line == "STORED");

@@ -113,7 +113,6 @@ pub(crate) fn ring(size: usize, arguments: &[&str]) -> Vec<Node> {
     nodes
 }
 
-/// The JSON at a path of the admin port.
 pub(crate) fn admin_json(node: &Node, path: &str) -> Value {
     let answer = node.get(path);
     let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);

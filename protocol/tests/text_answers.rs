@@ -32,7 +32,6 @@ fn every_line_is_called_wrong_or_read_as_memcached_does() {
     assert!(rows > 900, "only {rows} answers");
 }
 
-/// The errors that are sent to a client.
 fn errors(feed: &Feed) -> Vec<&str> {
     let is_reported = |line: &&str| {
         let word = line.split(' ').next().expect("a line has a word");

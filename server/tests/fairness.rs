@@ -13,7 +13,6 @@ use crate::node::OneNode;
 /// Pipelined gets of a greedy client: far more than one time slice answers.
 const GREEDY_GETS: usize = 200_000;
 
-/// Single gets of a client beside it.
 const SINGLE_GETS: usize = 5;
 
 /// Clients that send without a pause: more than a worker's io_uring has buffers (128).

@@ -34,7 +34,6 @@ fn assert_together(cluster: &Cluster, off_ms: u64) {
     }
 }
 
-/// One of a node's counts.
 fn stat(cluster: &mut Cluster, node: usize, name: &str) -> i64 {
     let Some(Response::Stats(lines)) = cluster.call(node, "stats") else { panic!("no stats") };
     let value = lines.iter().find(|(stat, _)| stat == name).map(|(_, value)| value.as_str());

@@ -39,7 +39,6 @@ fn random_names(seed: u64, count: usize) -> Vec<String> {
     (0..count).map(|_| format!("node-{:012x}", random.next_u64() >> 16)).collect()
 }
 
-/// How many of the keys lie in each partition.
 fn keys_by_partition() -> Vec<u64> {
     let mut counts = vec![0; usize::from(PARTITIONS)];
     for key in 0..KEYS {

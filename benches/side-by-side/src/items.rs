@@ -47,7 +47,6 @@ pub(crate) fn put_key(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(&key);
 }
 
-/// The number of a key, if it is one of these.
 pub(crate) fn key_number(key: &[u8]) -> Option<u64> {
     let digits = key.strip_prefix(b"side-by-side:").filter(|_| key.len() == KEY_BYTES)?;
     str::from_utf8(digits).ok()?.parse().ok()

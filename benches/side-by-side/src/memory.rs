@@ -33,7 +33,6 @@ const FILLING_TIME_MAX: Duration = Duration::from_secs(120);
 /// keep what is free for some seconds, as memring's does.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Looks at most.
 const LOOKS_MAX: usize = 10;
 
 /// Keys of the size flip have numbers of their own above these.
@@ -244,7 +243,6 @@ impl MemorySample {
         (self.resident_bytes as f64 - idle_bytes as f64 - self.held.bytes as f64) / self.held.items as f64
     }
 
-    /// The growth from idle as a share of the cap.
     pub(crate) fn growth_share(&self, idle_bytes: u64, plan: &Plan) -> f64 {
         (self.resident_bytes as f64 - idle_bytes as f64) / plan.cap_bytes() as f64
     }

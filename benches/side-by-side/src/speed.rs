@@ -32,10 +32,8 @@ pub(crate) use rounds::Plan;
 use targets::Target;
 use workloads::{GET_1K, GET_PIPELINE, Items, MULTIGET_1K, SET_1K, SINGLE, Workload};
 
-/// Where servers run.
 const SERVER_CORE: &str = "0";
 
-/// Where the generator runs.
 const GENERATOR_CORE: &str = "1";
 
 /// Where both run when two workers are measured.
@@ -110,7 +108,6 @@ fn loads(rows: &[Row]) -> impl Iterator<Item = &Workload> {
     rows.iter().map(|row| &row.workload)
 }
 
-/// Measures single servers.
 fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
     let row = |(workload, bar): (Workload, f64)| Row { name: workload.name.to_owned(), workload, bar };
     let rows = request.wanted(SINGLE.map(row).to_vec());

@@ -61,7 +61,6 @@ pub(crate) struct Held {
     pub(crate) bytes: u64,
 }
 
-/// One connection.
 pub(crate) struct Client {
     stream: TcpStream,
     words: ServerProtocol,

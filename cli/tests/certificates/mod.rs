@@ -14,7 +14,6 @@ pub(crate) struct Authority {
     own: memring_tls::Authority,
 }
 
-/// From now on.
 pub(crate) fn for_days(days: u64) -> Validity {
     #[expect(clippy::disallowed_methods, reason = "certificates are checked against the real time")]
     let now = SystemTime::now();
@@ -51,7 +50,6 @@ impl Authority {
         fs::write(self.path(&format!("{name}.key")), signed.key).expect("written");
     }
 
-    /// A server with a certificate for these names.
     pub(crate) fn server(&self, names: &[&str], verify: Verify) -> Arc<ServerConfig> {
         self.sign("server", names, for_days(1));
         self.server_of("server", verify)

@@ -44,7 +44,6 @@ pub(crate) fn serve_plain(name: &str) -> Command {
     serve
 }
 
-/// The same with these files.
 pub(crate) fn serve(files: &Authority, name: &str) -> Command {
     let mut serve = serve_plain(name);
     for (option, file) in [
@@ -64,7 +63,6 @@ pub(crate) fn write_key(files: &Authority, digit: char) {
     std::fs::write(files.path("gossip.keys"), format!("{}\n", digit.to_string().repeat(64))).expect("written");
 }
 
-/// The names that a node's certificate needs.
 pub(crate) fn names(node: &str, cluster: &str) -> [String; 4] {
     [format!("{node}.{cluster}.memring"), format!("{cluster}.memring"), "localhost".to_owned(), "127.0.0.1".to_owned()]
 }
@@ -86,7 +84,6 @@ impl TlsNode {
         Self { name: name.to_owned(), process, clients, open, peers, admin, log }
     }
 
-    /// What it has said.
     pub(crate) fn log(&self) -> Vec<String> {
         lines(&self.log)
     }
@@ -106,7 +103,6 @@ impl TlsNode {
         value.unwrap_or_else(|| panic!("{name} in {lines:?}")).parse().expect("a number")
     }
 
-    /// The sum of a metric.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let text = http_get(self.admin, "/metrics", TIMEOUT).expect("the admin port answers");
         let values =

@@ -58,7 +58,6 @@ pub(crate) fn scratch_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}", std::process::id()))
 }
 
-/// Creates an empty folder at such a path.
 pub(crate) fn empty_folder(name: &str) -> PathBuf {
     let folder = scratch_path(name);
     let _ = std::fs::remove_dir_all(&folder);
@@ -147,7 +146,6 @@ impl Node {
         Self::run(&mut serve)
     }
 
-    /// One that this command starts.
     pub(crate) fn run(serve: &mut Command) -> Self {
         let mut process = Process::start(serve.stderr(Stdio::piped()));
         let mut log = BufReader::new(process.0.stderr.take().expect("piped")).lines();

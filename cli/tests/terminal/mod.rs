@@ -26,7 +26,6 @@ fn size(number: u16) -> NonZeroU16 {
 }
 
 impl Terminal {
-    /// Runs a command in one with so many columns and lines.
     pub(crate) fn run(command: &Command, columns: u16, lines: u16) -> Self {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let end = openpt(flags).expect("a terminal");
@@ -48,7 +47,6 @@ impl Terminal {
         }
     }
 
-    /// Gives it another size.
     pub(crate) fn resize(&self, columns: u16, lines: u16) {
         self.shown.borrow_mut().set_size(size(lines), size(columns));
         let size = Winsize { ws_row: lines, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
@@ -99,7 +97,6 @@ impl Terminal {
         is_plain && self.look(|screen| !screen.alternate_screen() && !screen.hide_cursor())
     }
 
-    /// Whether any letter has a colour.
     pub(crate) fn has_colours(&self) -> bool {
         self.look(|screen| {
             let (lines, columns) = screen.size();

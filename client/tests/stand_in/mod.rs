@@ -66,7 +66,6 @@ impl StandIn {
         Self::at("127.0.0.1:0".parse().unwrap(), nature).await
     }
 
-    /// Listens there.
     pub(crate) async fn at(address: SocketAddr, nature: Nature) -> Self {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -85,7 +84,6 @@ impl StandIn {
         state.lines.iter().filter(|line| line.split(' ').next() == Some(word)).cloned().collect()
     }
 
-    /// Connections so far.
     pub(crate) fn connections(&self) -> usize {
         self.state.lock().connections
     }

@@ -109,7 +109,6 @@ impl World {
     }
 }
 
-/// The metadata of an item matches the model's.
 pub(crate) fn assert_same(listing: &ItemMetadata, record: &Record, now: UnixMillis) {
     let Body::Item(item) = &record.entry.body else { panic!("a tombstone is listed: {listing:?}") };
     let key = number_of(&listing.key);
@@ -119,7 +118,6 @@ pub(crate) fn assert_same(listing: &ItemMetadata, record: &Record, now: UnixMill
     assert_eq!(u64::from(listing.accessed_s), record.accessed_s, "when key {key} was read, at {}", now.seconds());
 }
 
-/// Whether all are of different keys.
 pub(crate) fn are_different(listings: &[ItemMetadata]) -> bool {
     let keys: BTreeSet<&[u8]> = listings.iter().map(|listing| &listing.key[..]).collect();
     keys.len() == listings.len()

@@ -14,7 +14,6 @@ pub(crate) const ITEM_BYTES_MAX: usize = 300 << 10;
 /// Keys that are used repeatedly. The numbers above are those of scans.
 pub(crate) const HOT_KEYS: u16 = 32;
 
-/// All keys there are.
 pub(crate) const KEYS: u16 = HOT_KEYS + 96 * 8 + SCAN_MAX;
 
 /// Items that one scan writes.

@@ -98,7 +98,6 @@ impl OneNode {
         Client(stream).until_closed(format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n"))
     }
 
-    /// Waits for the node's end.
     pub(crate) fn until_ended(self) {
         until(|| self.thread.is_finished());
         drop(self.thread.join());
@@ -121,7 +120,6 @@ impl Client<TcpStream> {
 }
 
 impl<S: Read + Write> Client<S> {
-    /// Sends this and expects exactly that.
     pub(crate) fn check(&mut self, request: impl AsRef<[u8]>, expected: impl AsRef<[u8]>) {
         self.send(request.as_ref());
         let mut answer = vec![0; expected.as_ref().len()];

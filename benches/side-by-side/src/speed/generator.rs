@@ -19,13 +19,11 @@ use crate::speed::workloads::{Items, Workload};
 /// Readiness that one call fetches at most.
 const EVENTS_MAX: usize = 256;
 
-/// What is read at once.
 const READ_BYTES: usize = 128 << 10;
 
 /// A server that answers nobody for so long is given up, with what it has said.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Which keys are requested.
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
     Random { items: Items, rng: SplitMix64 },
@@ -74,7 +72,6 @@ struct Connection {
     is_active: bool,
 }
 
-/// Connections with a workload.
 pub(crate) struct Generator {
     poll: Poll,
     events: Events,

@@ -48,7 +48,6 @@ impl Request {
         request
     }
 
-    /// One request of one key.
     fn put_one(&mut self, workload: &Workload) {
         let (command, more) = match (workload.command, workload.dialect, workload.batch) {
             (Command::Get, Dialect::Classic, _) => ("get ", ""),

@@ -20,7 +20,6 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) const FULL: Self =
         Self { rounds: 7, warm_up: Duration::from_millis(200), measuring: Duration::from_millis(1000) };
-    /// For trying it out.
     pub(crate) const QUICK: Self =
         Self { rounds: 3, warm_up: Duration::from_millis(100), measuring: Duration::from_millis(300) };
 }

@@ -21,7 +21,6 @@ const TOGETHER_TIME_MAX: Duration = Duration::from_secs(60);
 /// A write is answered before its last copy is made: so long a node may lack what was set.
 const COPY_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Between two looks.
 const LOOK_TIME: Duration = Duration::from_millis(100);
 
 /// Servers behind a proxy.
