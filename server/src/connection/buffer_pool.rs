@@ -35,7 +35,7 @@ pub(super) struct BufferPool<B> {
 
 impl<B> fmt::Debug for BufferPool<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SpareBuffers").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
+        f.debug_struct("BufferPool").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
     }
 }
 
@@ -54,7 +54,7 @@ impl<B: PooledBuffer> BufferPool<B> {
     }
 
     /// Clears a buffer and returns it to the pool, or frees it if the pool is full.
-    #[inline]
+    #[inline(always)]
     pub(super) fn put(&self, mut buffer: B) {
         let (mut buffers, bytes) = (self.buffers.borrow_mut(), self.bytes.get() + buffer.capacity());
         if bytes <= self.bytes_max && buffers.len() < BUFFERS_MAX {

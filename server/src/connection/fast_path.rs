@@ -33,6 +33,7 @@ impl Connection {
 
     /// Defers the received command to the end of the loop iteration if many clients are ready, so that their keys are
     /// prefetched together. Returns whether it did.
+    #[inline(always)]
     pub(super) fn defer_for_prefetch(&mut self, input: &mut Input) -> bool {
         if !self.thread.reactor.is_busy() {
             return false;

@@ -44,6 +44,7 @@ pub(crate) struct CommandLabel(u16);
 
 impl CommandLabel {
     /// Returns `None` for commands about the server itself, which are not timed.
+    #[inline(always)]
     pub(crate) fn of(command: &Command<'_>, level: Option<Level>) -> Option<Self> {
         Self::of_name(command.name(), level)
     }
@@ -206,6 +207,7 @@ impl Latencies {
         Self { histograms: (0..SERIES_COUNT).map(|_| Histogram::default()).collect() }
     }
 
+    #[inline(always)]
     fn add(&self, series: Series, us: u64, count: u64) {
         let histogram = &self.histograms[usize::from(series.0)];
         histogram.counts[bucket_of(us)].add(count);
