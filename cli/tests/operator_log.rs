@@ -20,7 +20,7 @@ fn the_log_says_who_emptied_the_cache_and_that_the_node_stopped() {
     std::fs::write(users.path(), "ann:x\n").expect("written");
     let mut node = Node::start(&["--replicas", "1", "--auth-file", users.path().to_str().expect("text")]);
     let requests = "set a 0 0 5\r\nann x\r\nget a\r\nflush_all noreply\r\nflush_over 600\r\ncache_memlimit 16\r\n";
-    let client = format!("{} (user ann) asked to ", send(&node, requests));
+    let client = format!("{} (user ann) sent a request to ", send(&node, requests));
     signal("TERM", node.process.0.id());
     let log: Vec<String> = node.log.by_ref().map(|line| line.expect("text")).collect();
     let requests: Vec<&str> = log.iter().filter_map(|line| Some(line.split_once(&client)?.1)).collect();

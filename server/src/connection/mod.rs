@@ -303,7 +303,7 @@ impl Connection {
         {
             return self.closing.finish(now.mono, &mut self.socket, &self.thread.handler.context);
         }
-        // Run again at once if the socket takes more, the time slice ran out, or the write has made room for replies.
+        // Run again at once if the socket takes more, the time slice ran out, or the write has freed space for replies.
         let continues = unsent > 0 && self.socket.is_writable()
             || stall == Stall::Yield && unsent < DUMP_AHEAD_BYTES
             || stall == Stall::Output && !self.mailbox.replies.borrow().is_full();

@@ -131,7 +131,7 @@ impl Connection {
         };
         let user = self.login.user().map(|name| format!(" (user {})", name.escape_ascii())).unwrap_or_default();
         let from = self.entry().from();
-        tracing::info!("client {from}{user} asked to {action}");
+        tracing::info!("client {from}{user} sent a request to {action}");
         Ok(())
     }
 
