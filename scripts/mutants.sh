@@ -219,10 +219,10 @@ mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
   'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::STALE); } let entry = &entry; let applied = match replicate.resend {'
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
 mutant won_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::Marks::WON); } let entry = &entry; let applied = match replicate.resend {'
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::WON); } let entry = &entry; let applied = match replicate.resend {'
 mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
   'call.takes_lease && marked(&item)' \
   'false && marked(&item)'
@@ -315,7 +315,7 @@ mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
 # What must not come back.
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
-  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now); } } let entry = &entry; let applied = match replicate.resend {'
+  'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now, memring_protocol::entry::WallOffset(0)); } } let entry = &entry; let applied = match replicate.resend {'
 mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
