@@ -313,13 +313,37 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
     assert_eq!([second, away].map(|node| get(&mut cluster, node, "key", "quorum")), [None, None]);
 }
 
-#[test]
-fn a_delete_that_finds_nothing_reaches_a_replica_that_is_joining() {
+/// A ring of one that holds "key", and a second node that has just started.
+fn ring_with_a_joiner() -> Cluster {
     let mut cluster = Cluster::new(ClusterOptions { nodes: 2, expect: Some(1), ..ClusterOptions::default() }, 1);
     cluster.start(0);
     cluster.await_healthy(&[0], seconds(20));
     set(&mut cluster, 0, "key", "value");
     cluster.start(1);
+    cluster
+}
+
+#[test]
+fn a_write_in_flight_at_the_end_of_a_join_is_not_undone_by_a_read() {
+    let mut cluster = ring_with_a_joiner();
+    let deadline = cluster.now_us() + 20_000_000;
+    let has_joined = |cluster: &Cluster, node| cluster.view(node).is_some_and(|view| view.epoch == 3);
+    while !has_joined(&cluster, 1) {
+        assert!(cluster.step(deadline) && !has_joined(&cluster, 0), "the new node knows it first");
+    }
+    // The new replica refuses the write's old epoch, and the read comes before it is sent again.
+    assert!(cluster.request_line(0, 1, "set key 0 0 3\r\nnew"));
+    cluster.evict(0, "key");
+    assert!(cluster.run_until(millis(10), |cluster| has_joined(cluster, 0)));
+    assert!(cluster.request_line(0, 2, "mg key v Lquorum"));
+    cluster.run_for(seconds(1));
+    assert_eq!(cluster.take_answers_to(1..2)[0].response, Response::Stored);
+    assert_ne!(get(&mut cluster, 0, "key", "quorum").as_deref(), Some("value"));
+}
+
+#[test]
+fn a_delete_that_finds_nothing_reaches_a_replica_that_is_joining() {
+    let mut cluster = ring_with_a_joiner();
     let deadline = cluster.now_us() + 20_000_000;
     while !cluster.holds(1, "key") {
         assert!(cluster.step(deadline), "the key is not copied");

@@ -243,15 +243,22 @@ impl Leader {
     /// Applies a set or delete at level one, which needs no term.
     fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
-        let (outcome, entry) = apply_unordered(ctx, &write.request);
         let (origin, partition) = (write.origin, write.request.key.partition());
+        let Some(layout) = ctx.topology.layout() else { return self.refuse(ctx, id, Refusal::NotReplica) };
+        // With a single replica, writes at quorum come here too. So a lookup must know when one is in flight.
+        let is_only_copy = layout.replicas(partition).len() == 1;
+        if is_only_copy {
+            ctx.shared.roles.begin_change(partition);
+        }
+        let (outcome, entry) = apply_unordered(ctx, &write.request);
         // Level one answers before replicating, unless the partition is moving away from its only replica, or has just
         // done so. Then the new replica must hold the write first.
-        let answers_now = ctx.topology.layout().is_some_and(|layout| {
-            layout.replicas(partition).len() > 1
-                || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology))
-        });
+        let answers_now =
+            !is_only_copy || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology));
         if answers_now || entry.is_none() {
+            if is_only_copy {
+                ctx.shared.roles.end_change(partition);
+            }
             self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
         }
         match entry {

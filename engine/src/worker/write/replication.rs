@@ -275,15 +275,14 @@ impl Leader {
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
-        let WritePhase::Replicate(Replication { quorum, fence, outcome, changed, answered, .. }) = &mut write.phase
-        else {
+        let WritePhase::Replicate(Replication { quorum, outcome, changed, answered, .. }) = &mut write.phase else {
             return;
         };
         let (all_acked, origin) = (quorum.is_held_by_all(), write.origin);
         let mut reply = None;
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
-            if *changed && fence.is_some() {
+            if *changed {
                 ctx.shared.roles.end_change(partition); // pairs with `begin_change` when the write was applied
             }
             reply = Some(match verdict {
@@ -336,7 +335,7 @@ impl Leader {
         if replication.answered {
             self.writes.discard(id, ctx);
         } else if overdue {
-            if replication.changed && replication.fence.is_some() {
+            if replication.changed {
                 ctx.shared.roles.end_change(write.request.key.partition());
             }
             let reply = in_doubt(&replication.quorum);
