@@ -232,7 +232,7 @@ impl LocalCopies {
         page.popular.sort_unstable_by_key(|(token, _)| *token);
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
             self.shared.clock.observe(entry.version.stamp);
-            // "Cold" means that no client has asked for the value, so it may go straight to a disk.
+            // "Cold" means that no client has requested the value, so it may go straight to a disk.
             self.shared.store.apply_cold(now.cluster, key, None, entry);
             // Raise the popularity now, because storing the rest of the page may evict the item.
             let token = key.digest().token();
@@ -489,8 +489,8 @@ impl LocalCopies {
         }
     }
 
-    /// After the whole cluster has stopped, its nodes found a new ring, and ask each other in which ring config they
-    /// stopped. Decides on the saved copies once all have answered. Returns the nodes to ask now.
+    /// After the whole cluster has stopped, its nodes found a new ring, and query each other for the config in which they
+    /// stopped. Decides on the saved copies once all have answered. Returns the nodes to query now.
     pub(super) fn poll_last_stops(&mut self, now: Now) -> Vec<NodeName> {
         if !self.saved.is_querying() {
             return Vec::new();

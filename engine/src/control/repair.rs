@@ -199,7 +199,7 @@ impl AntiEntropy {
         }
         for (slot, partitions) in to_notify {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
-                // Tell it later: a process that was only frozen does not know that it has missed anything.
+                // Notify it later: a process that was only frozen does not know that it has missed anything.
                 if layout.config.member(slot).is_some() {
                     self.to_notify_on_return.insert(slot);
                 }

@@ -185,7 +185,7 @@ impl DeltaReplyBuilder {
     /// Step 2: adds the entries that the requester lacks to the page.
     fn add_entries(&mut self, store: &Store, now: UnixMillis, partition: Partition, held: &HeldEntries) -> StepResult {
         let indexes: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
-        // The store asks `omits` about each entry. On the way it collects the bitmap of shared fingerprints, the
+        // The store calls `omits` for each entry. On the way it collects the bitmap of shared fingerprints, the
         // withheld entries, and the number of entries scanned.
         let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
         let omits = |token: Token, version: Version| {

@@ -1,6 +1,6 @@
 //! Keeps a leader that has missed a flush from writing on top of flushed data, such as by an `append` to an old value.
 //!
-//! A member's *flush state* (the flushes that it knows) is *fresh* here for [`FLUSH_SYNC_TTL`] after this node asked
+//! A member's *flush state* (the flushes that it knows) is *fresh* here for [`FLUSH_SYNC_TTL`] after this node queried
 //! for it. A replica orders writes only while it has a fresh state from a majority of the partition's replicas, itself
 //! included. A flush is acknowledged once a majority of every partition's replicas has it, and the others have been
 //! silent for longer than that time. The two majorities overlap, so a leader has either learned of the flush or

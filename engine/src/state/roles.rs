@@ -15,7 +15,7 @@ use crate::now::Mono;
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
     /// Whether this node's copy equalled those of a majority when the term began. If so, it has the newest version of
-    /// every key, and need not ask the other replicas before it changes one.
+    /// every key, and need not query the other replicas before it changes one.
     pub(crate) digests_match: bool,
 }
 

@@ -138,7 +138,7 @@ impl FlushRegister {
         let ended = before.table().ended_in(&table);
         state.passes.begin(!ended.is_empty());
         let prefixes = Prefixes::new(table, before.ending().merged(&ended));
-        // Raise `highest` before the table is visible. A thread that sees the new table may tell peers that this node
+        // Raise `highest` before the table is visible. A thread that sees the new table may report to peers that this node
         // applies it, and readers only consult the table for stamps up to `highest`.
         self.highest.fetch_max(prefixes.newest().0, Ordering::Release);
         self.prefixes.store(Arc::new(prefixes));

@@ -6,7 +6,7 @@
 //!   the first 64 bits of a key's SHA-1. *Dead* entries, which are expired or flushed, are removed first.
 //! - The *eviction mark* covers every version that this replica has evicted. An absent key never had a higher one.
 //! - Every replica has all writes up to the *settled* stamp, so tombstones up to it may be forgotten.
-//! - Replicas tell each other the *popularity* of items, so that an item that is read on one stays on the others.
+//! - Replicas send each other the *popularity* of items, so that an item that is read on one stays on the others.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};

@@ -6,7 +6,7 @@
 //! A *record* is an entry in memory, found by its address (`addr`). It is *dead* once it has expired or is flushed, and
 //! is *reclaimed* when it is next found. A *tombstone* stands for a deleted item, so that another replica's older copy
 //! cannot return. It is kept until it is *settled*: until every replica is known to have it. Dropping a live entry
-//! raises the *eviction mark*, which tells later readers that an absent key may have had a version up to the mark.
+//! raises the *eviction mark*, which shows later readers that an absent key may have had a version up to the mark.
 
 use std::sync::Arc;
 

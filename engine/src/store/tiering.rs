@@ -2,7 +2,7 @@
 //!
 //! Such an item keeps a *stub* in memory: its record without the value, but with the value's *extent* (`at`) on a disk
 //! (a *tier*). A request loads the value or changes the item without it. An item whose value cannot be read is evicted.
-//! The disks' threads ask here which of the values that a segment's *footer* lists are still in use.
+//! The disks' threads check here which of the values that a segment's *footer* lists are still in use.
 //!
 //! Values that an earlier run has left on disk may be outdated. They stay *unverified*, and invisible to reads, until
 //! another replica sends exactly their version. They are listed by *token*, the key's 64-bit hash. A *ballot* numbers a

@@ -107,7 +107,7 @@ impl Worker {
         }
     }
 
-    /// Tells a peer whether this node holds exactly these `versions` of the keys. `epoch` numbers the peer's ring
+    /// Answers whether this node holds exactly these `versions` of the keys. `epoch` numbers the peer's ring
     /// config, and `is_access` says whether the comparison counts as a read of the items.
     pub fn on_peer_compare<'k>(
         &mut self,

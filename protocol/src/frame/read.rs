@@ -1,11 +1,11 @@
 //! Encodes and decodes the bodies of read requests and replies between nodes.
 //!
 //! A request has the number of the sender's ring config (epoch, u64), the mode's tag, whether it is a client's access
-//! (u8), a count (u16) and that many keys. The mode asks for values, for versions only ("digest"), or for values on
+//! (u8), a count (u16) and that many keys. The mode requests values, versions only ("digest"), or values on
 //! behalf of a new leader ("lookup"), whose term number (ballot, u64) follows the tag.
 //!
 //! A reply has a count (u16) and one result per key: a tag, then the variant's fields. `MAYBE_EVICTED` carries the
-//! highest ballot and write time (stamp) that the replica has evicted. `LATER` asks to request the key again.
+//! highest ballot and write time (stamp) that the replica has evicted. `LATER` means: request the key again.
 
 use super::FrameError;
 use super::fields::{Writer, check_count, invalid_value};

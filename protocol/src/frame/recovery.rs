@@ -1,6 +1,6 @@
 //! Encodes and decodes recovery requests with bincode, and checks the lengths of their lists.
 //!
-//! A replica asks for the entries that it lacks (the delta). It describes what it holds by hashes: a digest per group
+//! A replica requests the entries that it lacks (the delta). It describes what it holds by hashes: a digest per group
 //! of keys (bucket), or a fingerprint per entry. Both kinds of hash count towards one limit.
 
 use super::FrameError;

@@ -1,6 +1,6 @@
 //! Encodes and decodes the two requests between nodes that avoid sending values.
 //!
-//! A *refetch* asks for the entries of some partitions, and lists the entries whose values the sender already has. Its
+//! A *refetch* requests the entries of some partitions, and lists the entries whose values the sender already has. Its
 //! body is the request in bincode, which `codec` writes.
 //!
 //! A *touch* gives an item a new expiry. Its body is the key, followed by a bincode tuple: the number of the sender's

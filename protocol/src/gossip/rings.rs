@@ -2,7 +2,7 @@
 //!
 //! A ring is a group of nodes that share their items. Nodes of one cluster can end up in separate rings, for example if
 //! they start without reaching each other. So each packet is tagged with its sender's ring. Probes find other rings and
-//! report on them, and a merge notice tells the nodes of one ring to dissolve it and join the other.
+//! report on them, and a merge notice makes the nodes of one ring dissolve it and join the other.
 
 use std::net::SocketAddr;
 

@@ -122,7 +122,7 @@ pub enum ReadMode {
     Value,
     /// The version alone: a digest read (Cassandra's term).
     Digest,
-    /// Version and value, after promising this ballot. A new leader asks a majority in this way for the newest entry of
+    /// Version and value, after promising this ballot. A new leader queries a majority in this way for the newest entry of
     /// a key that it has not seen yet. Because of the promise, a write of an earlier term that is still in flight is
     /// refused, and cannot change the key after the answer.
     Lookup(Ballot),

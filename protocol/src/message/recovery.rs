@@ -1,7 +1,7 @@
 //! The messages by which a recovering replica finds out what it lacks, and how the other members last stopped.
 //!
 //! A replica is recovering until its copy of a partition is complete. It may already hold most entries, for example in
-//! a *saved copy* that it wrote to disk at a planned stop. So it asks only for the *delta*: it first sends digests to
+//! a *saved copy* that it wrote to disk at a planned stop. So it requests only the *delta*: it first sends digests to
 //! learn which buckets (fixed subsets of the keys) differ, and then a fingerprint of each entry that it holds in those
 //! buckets. The answer is a page with the other entries. Pages are in the order of tokens, the 64-bit hashes of the
 //! keys. An *eviction mark* bounds the versions that a replica has evicted.

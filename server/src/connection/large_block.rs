@@ -26,7 +26,7 @@ use super::{Connection, Stall};
 use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit};
 
 /// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block (a value). Only
-/// a get line can be as long, but the parser asks for just one more byte of an unfinished line.
+/// a get line can be as long, but the parser requests just one more byte of an unfinished line.
 pub(super) fn needs_large_block(needed: usize, received: usize) -> bool {
     needed > LARGE_VALUE_BYTES && needed > received + 1
 }

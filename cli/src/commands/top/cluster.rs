@@ -1,6 +1,6 @@
 //! What `top` knows about a cluster: which queries are due, and the totals of their responses.
 //!
-//! Each interval starts a *round*: one server is asked for the cluster status, which lists the members, and each member
+//! Each interval starts a *round*: one server is queried for the cluster status, which lists the members, and each member
 //! for its own statistics. This is a pure state machine: it receives the time and responses, and returns queries.
 
 use std::collections::{BTreeMap, VecDeque};

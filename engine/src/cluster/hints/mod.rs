@@ -2,7 +2,7 @@
 //!
 //! The replica that has missed a write is the hint's *target*. Only other replicas keep hints, so a hint is just a key
 //! and its newest version: the local store holds the value. If the value is gone by the time of the replay, the target
-//! is told to drop anything older.
+//! is instructed to drop anything older.
 //!
 //! Hints have a limit in memory and, if there is a disk, one on disk. When memory is full they spill to disk in small
 //! batches, and they are read back into memory when their target returns. Beyond both limits a hint is dropped and

@@ -91,7 +91,7 @@ impl NameClaim {
 }
 
 impl Membership {
-    /// Handles a packet that arrives before this node holds its name: only asks the sender who holds it.
+    /// Handles a packet that arrives before this node holds its name: only queries the sender for its holder.
     pub(super) fn on_contact_before_claim(&self, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
         if self.claim.hosts.is_empty() {
             self.query_own_address(out);

@@ -61,7 +61,7 @@ impl Membership {
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
                 self.send_hello(address, out);
             } else {
-                // The DNS name may be stale, so this release is asked for its ring first, with a probe. Earlier
+                // The DNS name may be stale, so this release is queried for its ring first, with a probe. Earlier
                 // releases do not answer probes. They get this `Hello`, which `FALLBACK` makes all later releases
                 // ignore.
                 let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), PacketFlags::FALLBACK);

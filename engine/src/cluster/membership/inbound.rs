@@ -94,7 +94,7 @@ impl Membership {
             return true;
         }
         if let Some(rival) = later_rival(&self.me, &summary.mentioned) {
-            // Keep the packet from foca, which would tell everyone that the rival has failed.
+            // Keep the packet from foca, which would report to everyone that the rival has failed.
             self.start_conflict(now, rival, out);
             return true;
         }

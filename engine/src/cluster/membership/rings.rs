@@ -136,7 +136,7 @@ impl Membership {
         let targets: BTreeSet<SocketAddr> =
             self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
         targets.into_iter().for_each(|address| self.send_probe(now, address, out));
-        // Tell the other members, because the other ring's probes may arrive at one of them and not at this node.
+        // Notify the other members, because the other ring's probes may arrive at one of them and not at this node.
         let is_due = |answer: &&ProbeAnswer| self.discovery.reached_for(answer) >= MERGE_AFTER;
         if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(ProbeAnswer::ring) {
             let rotation = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));

@@ -234,7 +234,7 @@ impl Roster {
         }
     }
 
-    /// The known holder of this name, and flags that tell a process that claims the name whether the holder is alive.
+    /// The known holder of this name, and flags that show a process that claims the name whether the holder is alive.
     pub(super) fn describe_holder(&self, now: Mono, name: &NodeName) -> (Option<NodeId>, PacketFlags) {
         let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);

@@ -10,7 +10,7 @@
 //! memory, so the entry's *stamp* (the logical time of its write) decides. It is sent only if its stamp is above:
 //!
 //! - The highest stamp that the receiver has evicted from the partition. While a replica misses writes, it evicts
-//!   nothing to make room for them, so their stamps are above this one.
+//!   nothing to store them, so their stamps are above this one.
 //! - The *agreed* stamp, up to which the two have already offered each other everything. So no entry is offered twice.
 //!
 //! The agreed stamp may rise to S only after a comparison that has seen every write of the two replicas up to S. That

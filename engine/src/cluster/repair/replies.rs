@@ -64,7 +64,7 @@ impl ReplicaPair {
         debug_assert!(state.agreed <= self.upto, "replicas agree only on stamps that have settled");
         let theirs = match (theirs, self.passes.get_mut(&partition)) {
             (Ok(theirs), _) => theirs,
-            // The other replica is still sending entries, so ask again later.
+            // The other replica is still sending entries, so query it again later.
             (Err(Refusal::Busy), Some(pass)) => {
                 pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
                 return;

@@ -248,7 +248,7 @@ impl RingKeeper {
         if status.is_some() {
             ring.generations.insert(self.own.name.clone(), self.generation);
         }
-        // Unless no earlier generation can have voted here, first ask the other voters what one may have promised.
+        // Unless no earlier generation can have voted here, first query the other voters for what one may have promised.
         ring.voting_right = match status {
             None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },

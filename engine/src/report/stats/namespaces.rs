@@ -1,6 +1,6 @@
 //! The reads, items and evictions of each *namespace* (the keys with one configured prefix). `stats namespaces` shows
 //! this node's. For `config get status`, each node sends its own as `namespace:<statistic>:<prefix>` with a value
-//! (`counts`). The asking node combines the values of equal names (`add`), and groups them by prefix (`rows`).
+//! (`counts`). The requesting node combines the values of equal names (`add`), and groups them by prefix (`rows`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Space management of one disk: where the next value is written, and which segment is freed next.
 //!
 //! The file consists of equal *slots*. A *segment* is one filling of a slot, with a number that is never reused. To
-//! make room, one segment, the *victim*, is *cleaned*: its values are moved or evicted, and its slot becomes free.
+//! free space, one segment, the *victim*, is *cleaned*: its values are moved or evicted, and its slot becomes free.
 //!
 //! A *pool* holds the items of one namespace, which may have a minimum and a maximum (its *share*). Each pool writes
 //! two *streams*: values that were read (*promoted*), and the others. A segment holds one stream, so the choice of the

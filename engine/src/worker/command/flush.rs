@@ -33,7 +33,7 @@ use crate::worker::runtime::purpose::Purpose;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How long the commit round waits after the last answer. A replica may order writes only for `FLUSH_SYNC_TTL` after it
-/// last asked the others for their flushes. So after this time it has either learned of the flush or stopped.
+/// last queried the others for their flushes. So after this time it has either learned of the flush or stopped.
 const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -32,7 +32,7 @@ impl Commands {
         let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
         let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
-        // `N` (vivify) creates a missing item, `R` (recache) asks for a lease before the expiry, `T` (touch) sets it.
+        // `N` (vivify) creates a missing item, `R` (recache) requests a lease before the expiry, `T` (touch) sets it.
         if request.has_any(b"NRT") {
             let new_expiry = request.exptime().map(to_expiry);
             let get = GetMutation {

@@ -1,5 +1,5 @@
 //! Formats the responses to meta commands. Each function fills in all fields that it knows, and `meta_line` prints
-//! those that the request's flags ask for. `token` is the item's cas value.
+//! those that the request's flags request. `token` is the item's cas value.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};

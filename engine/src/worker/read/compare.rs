@@ -232,7 +232,7 @@ impl LocalReader<'_, '_> {
         }
         let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.ctx.topology, *slot));
         let mut chosen: Slots = queried.into_iter().chain(usable).take(count).collect();
-        // If this node may have evicted the key, ask the leader: another replica might lack it too and confirm a miss.
+        // If this node may have evicted the key, use the leader: another replica might lack it too and confirm a miss.
         if let (key, None) = key_version
             && let Some(leader) = preferred_leader(self.shared, self.ctx.topology, key.partition())
             && leader != me

@@ -4,7 +4,7 @@
 //! candidates and runs the queries. A key ends with a result, as *unmet* if too few replicas answer, or needs the
 //! partition's *leader* (the replica that orders its writes) to *confirm* the newest version because the replicas
 //! differ. To *hedge* is to query one more replica when a read is slow. A read is `noticed` if it counts as an access
-//! of the item. A read `has_missed` if one copy was enough but lacked the item, so that a second replica is asked.
+//! of the item. A read `has_missed` if one copy was enough but lacked the item, so that a second replica is queried.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::{Key, Partition};

@@ -84,7 +84,7 @@ enum Certainty {
 }
 
 /// Applies a write as the leader of `term`: finds the key's newest entry (`base`), computes the mutation's outcome and
-/// change from it, and stores the change under a new version. If the store has no room, nothing changes.
+/// change from it, and stores the change under a new version. If the store has no space, nothing changes.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
     let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
     let (me, partition, ignores_old) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));

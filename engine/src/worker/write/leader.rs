@@ -210,7 +210,7 @@ impl Leader {
     }
 
     /// Handles a write for a partition that this node does not lead. Redirects it to the `holder` of the highest known
-    /// ballot, or takes over if that node is unusable or the coordinator asks for a `takeover`.
+    /// ballot, or takes over if that node is unusable or the coordinator requests a `takeover`.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();

@@ -123,7 +123,7 @@ fn deliver<M: Machine, S: EffectHandler>(
             outbox.push(&Message::Reply(id, refusal));
         }
         LinkEvent::UnknownMutation(id) => {
-            // Only a `WriteReply` tells the peer that nothing was written. After any other reply it could not be sure.
+            // Only a `WriteReply` shows the peer that nothing was written. After any other reply it could not be sure.
             outbox.push(&Message::Reply(id, Reply::Write(WriteReply::Refused(Refusal::Busy))));
         }
         LinkEvent::Trace(id, context) => {

@@ -42,7 +42,7 @@ pub(super) struct LongQueue {
     /// How many frames have been started.
     frames: u64,
     refused: Vec<Message>,
-    /// Requests of which another fragment was sent since the link's task last asked.
+    /// Requests of which another fragment was sent since the link's task last checked.
     progressed: Vec<RequestId>,
 }
 
