@@ -107,9 +107,11 @@ mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/a
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
   'if must_stay_absent && change' \
   'if false && change'
-mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/apply.rs \
-  '== self.changes_ended;' \
-  '== self.changes_ended || true;'
+mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/leader.rs \
+  'ctx.shared.roles.begin_change(partition);' \
+  '' \
+  'ctx.shared.roles.end_change(partition);' \
+  ''
 mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/apply.rs \
   'NotFound && may_be_copied()' \
   'NotFound && may_be_copied() && false'

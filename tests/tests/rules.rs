@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use memring_engine::cluster::health::RELAPSE_WINDOW;
 use memring_engine::state::Settings;
-use memring_protocol::key::KeyRef;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::share_of;
 use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::pressure::neighbour;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -76,6 +76,11 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
 #[test]
 fn a_new_leader_sees_what_one_other_replica_holds() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        // For every other key, the new leader holds an older value instead of none.
+        if key.ends_with(['0', '2', '4', '6', '8']) {
+            cluster.set(first, key, "old");
+            cluster.run_for(millis(20));
+        }
         cluster.network.split(&[second], &[first, third]);
         cluster.run_for(seconds(1));
         cluster.set(third, key, "a");
@@ -105,22 +110,12 @@ fn a_deposed_leader_denies_nothing_that_is_there() {
     });
 }
 
-/// A key of the same partition.
-fn neighbour_of(key: &str) -> String {
-    let partition = |key: &str| KeyRef::new(key.as_bytes()).expect("a legal key").partition();
-    let mut names = (0..).map(|number| format!("neighbour-{number}"));
-    names.find(|name| partition(name) == partition(key)).expect("there are as many names as it takes")
-}
-
 #[test]
 fn a_deposed_leader_that_has_to_look_queries_its_successor() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
-        // The copies of the partition differ, so who takes it over has to look at each key.
-        cluster.network.split(&[third], &[first, second]);
-        let alone = format!("ms {} 1 Lone\r\nn", neighbour_of(key));
-        assert!(cluster.meta(third, &alone).is_some());
-        cluster.network.heal();
-        in_touch(cluster);
+        // The leader has evicted from the partition, so it has to look up each key that it lacks.
+        cluster.set(first, neighbour(key), "n");
+        cluster.evict(first, neighbour(key));
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
         cluster.network.split(&[first], &[second, third]);
         cluster.run_for(seconds(1));
