@@ -79,10 +79,8 @@ fn a_node_that_hears_of_a_ring_before_it_hears_a_clock_waits_for_one() {
         cluster.crash(late);
         cluster.skew_ms[late] = hour_either_way(seed);
         cluster.run_for(seconds(1));
-        // It hears the others when a fourth joins, but nobody hears it, so no clock reading is sent to it.
-        for other in (0..4).filter(|other| *other != late) {
-            cluster.network.cut(late, other);
-        }
+        // The config with a fourth node reaches it at once, while its own queries for the time are slow.
+        (0..4).for_each(|other| cluster.network.slow_link(late, other, 400_000));
         cluster.start(late);
         cluster.start(3);
         cluster.run_for(seconds(6));

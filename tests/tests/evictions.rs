@@ -313,6 +313,21 @@ fn a_deleted_item_does_not_return_when_its_tombstones_have_found_no_space() {
     assert_eq!([second, away].map(|node| get(&mut cluster, node, "key", "quorum")), [None, None]);
 }
 
+#[test]
+fn a_hint_of_an_evicted_item_hides_no_other_copy() {
+    let mut cluster = ring(1);
+    let [leader, second, behind] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    cluster.isolate(behind);
+    set(&mut cluster, leader, "key", "value");
+    cluster.evict(leader, "key");
+    cluster.network.heal();
+    cluster.network.split(&[behind], &[second]);
+    cluster.run_for(seconds(3));
+    cluster.network.heal();
+    cluster.run_for(seconds(3));
+    assert_eq!(get(&mut cluster, behind, "key", "all").as_deref(), Some("value"));
+}
+
 /// A ring of one that holds "key", and a second node that has just started.
 fn ring_with_a_joiner() -> Cluster {
     let mut cluster = Cluster::new(ClusterOptions { nodes: 2, expect: Some(1), ..ClusterOptions::default() }, 1);

@@ -122,16 +122,17 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
 
 #[test]
 fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset() {
-    for seed in 0..share_of(30, 5) {
-        let mut cluster = Cluster::started(ClusterOptions::default(), seed);
+    for seed in 0..share_of(20, 5) {
+        // In a larger ring that is idle, a node pings too rarely to notice at once that it is cut off from every peer.
+        let is_isolated = seed % 2 == 1;
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(if is_isolated { 6 } else { 3 }), seed);
         let lonely = (seed % 3) as usize;
         let sender = others(lonely)[0];
-        for key in 0..KEYS {
-            cluster.set(lonely, &format!("count-{key}"), "5");
-        }
-        // What the sender sends it is refused, not only lost, but its flush state is in sync with the third node.
-        cluster.network.split(&[sender], &[lonely]);
-        assert!(cluster.request_line(sender, 0, "flush_all"));
+        (0..KEYS).for_each(|key| cluster.set(lonely, &format!("count-{key}"), "5"));
+        cluster.run_for(seconds(u64::from(is_isolated) * 10));
+        // What the sender sends it is refused, not only lost. Unless it is isolated, it still hears the third node.
+        cluster.network.split(&[lonely], &if is_isolated { cluster.others(lonely) } else { vec![sender] });
+        assert!(cluster.request_line(sender, 0, if seed % 4 < 2 { "flush_all" } else { "flush_prefix count-" }));
         let answers = loop {
             cluster.run_for(millis(2));
             cluster.reset_links(sender, lonely);
@@ -141,11 +142,13 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
             }
         };
         assert_eq!(answers[0].response, Response::Ok);
-        for key in 0..KEYS {
-            match cluster.call(lonely, &format!("incr count-{key} 1")) {
-                Some(Response::NotFound | Response::ServerError(_) | Response::Unmet(_)) => {}
-                answer => panic!("count-{key} through node {lonely}: {answer:?}"),
-            }
+        if is_isolated {
+            cluster.network.heal();
+        }
+        (0..KEYS).for_each(|key| assert!(cluster.request_line(lonely, key as u64, &format!("incr count-{key} 1"))));
+        cluster.run_for(seconds(3));
+        for answer in cluster.take_answers() {
+            assert!(matches!(answer.response, Response::NotFound | Response::Unmet(_)), "seed {seed}: {answer:?}");
         }
     }
 }

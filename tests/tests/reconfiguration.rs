@@ -102,6 +102,7 @@ fn a_node_that_is_cut_off_does_not_take_an_earlier_stop_for_a_shutdown() {
 #[test]
 fn two_nodes_that_cannot_hear_each_other_do_not_stop_together() {
     let mut cluster = Cluster::started(options(4, 3), 9);
+    cluster.run_for(seconds(3));
     cluster.network.split(&[0], &[1]);
     (0..2).for_each(|node| cluster.terminate(node, STOP_WAIT));
     cluster.run_for(seconds(2));

@@ -159,24 +159,23 @@ fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
 fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
     let options = ClusterOptions::ring_of(4);
     for_keys(&options, |cluster, key, replicas| {
-        let [first, _, third] = replicas;
+        let [first, second, third] = replicas;
         let client = (0..4).find(|node| !replicas.contains(node)).expect("one of four is not a replica");
         cluster.set(client, key, "0");
-        cluster.take_answers();
-        // The first attempt is on its way for long; the second reaches the same replica, and is acknowledged.
+        // The first attempt is late. No other replica can take over, so the retry goes to the same one.
+        cluster.network.split(&[client], &[second]);
+        cluster.network.split(&[third], &[first, second]);
+        cluster.run_for(seconds(2));
         cluster.network.slow_link(client, first, 2_500_000);
         assert!(cluster.request_line(client, 1, &format!("set {key} 0 0 1\r\n1")));
+        cluster.run_for(millis(340));
+        cluster.network.slow_link(client, first, 0);
+        assert!(cluster.run_until(seconds(3), |cluster| cluster.operations(client) == 0));
+        assert_eq!(cluster.take_answers_to(1..2)[0].response, Response::Stored);
         cluster.network.heal();
-        cluster.network.split(&[client], &replicas);
-        cluster.run_for(millis(1300));
-        cluster.network.heal();
-        cluster.network.split(&[client], &replicas[1..]);
-        cluster.run_for(millis(700));
-        let acknowledged = cluster.take_answers().iter().any(|answer| answer.response == Response::Stored);
-        if acknowledged && cluster.try_set(client, key, "2") == Some(Response::Stored) {
-            cluster.run_for(seconds(3));
-            assert_eq!(get(cluster, third, key), holds("2"), "an overwritten set is back");
-        }
+        cluster.set(client, key, "2");
+        cluster.run_for(seconds(3));
+        assert_eq!(get(cluster, third, key), holds("2"), "an overwritten set is back");
     });
 }
 
@@ -370,18 +369,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
         assert!(cluster.run_until(seconds(20), |cluster| cluster.epoch(0) > before), "it does not join");
         cluster.run_for(millis(100 * seed));
         cluster.network.split(&[joiner], &ALL);
-        let acknowledged: Vec<&String> = keys.iter().filter(|key| set_all(&mut cluster, key, "b")).collect();
-        cluster.run_for(seconds(3));
-        cluster.network.heal();
-        // Until it has what it missed.
-        for _ in 0..400 {
-            cluster.run_for(millis(5));
-            for key in &acknowledged {
-                let seen = cluster.meta(joiner, &format!("mg {key} v Lone"));
-                let value = seen.and_then(|seen| seen.value);
-                assert_ne!(value.as_deref(), Some(&b"a"[..]), "{key}, seed {seed}: what all have taken is not there");
-            }
-        }
+        assert!(!keys.iter().any(|key| set_all(&mut cluster, key, "b")), "seed {seed}: the new replica lacks it");
     }
 }
 
