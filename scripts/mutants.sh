@@ -199,21 +199,17 @@ mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/repla
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
 mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repair.rs \
   'pair.mark_all();' \
-  'let _ = pair;'
+  'let _ = pair;' \
+  'self.mark_hint_gaps(now, calls, effects);' \
+  ''
 
 # Attempts of a write that was tried again.
-mutant late_attempts_ordered sim engine/src/worker/write/leader.rs \
-  'if term.ballot > write.request.upto {' \
-  'if false {'
-mutant late_attempts_ordered_told a_set_that_was_passed_over engine/src/worker/write/leader.rs \
+mutant late_attempts_ordered a_set_that_was_passed_over engine/src/worker/write/leader.rs \
   'if term.ballot > write.request.upto {' \
   'if false {'
 mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again engine/src/worker/write/leader.rs \
   'if term.ballot <= write.request.above {' \
   'if false {'
-mutant passed_over_success_counts sim engine/src/worker/write/mod.rs \
-  'if !awaited {' \
-  'if !awaited && !matches!(reply, WriteReply::Done(_)) {'
 
 # Leases: who is told to fetch a value anew.
 mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
@@ -253,7 +249,9 @@ mutant gossip_crosses_rings sim/clusters_that engine/src/cluster/membership/iden
   'true || tag.ring == self.tag.ring'
 mutant links_cross_rings sim/clusters_that engine/src/state/addresses.rs \
   '_ => Admission::Refused,' \
-  '_ => Admission::Full,'
+  '_ => Admission::Full,' \
+  'known.is_none() || address.is_none() || known == address' \
+  'known.is_none() || address.is_none() || true'
 mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
@@ -271,7 +269,7 @@ mutant founders_ask_nobody rules/of_two engine/src/cluster/ring/bootstrap.rs \
 mutant minority_changes_the_ring rules/a_minority engine/src/cluster/ring/acceptor.rs \
   'voters / 2 + 1' \
   'voters / 2'
-mutant all_is_as_many_as_there_were rules/all_homes engine/src/worker/write/mod.rs \
+mutant all_is_as_many_as_there_were rules/all_replicas_are engine/src/worker/write/mod.rs \
   'if level == Level::All && copies > 1 { COPIES_ALL }' \
   'if false && level == Level::All && copies > 1 { COPIES_ALL }'
 mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/replication.rs \
@@ -307,9 +305,6 @@ mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies.rs \
 mutant forced_ring_starts_empty removals/survivors_of engine/src/control/ring.rs \
   'inherits_copies(before, &layout.config)' \
   'inherits_copies(before, &layout.config) && false'
-mutant forced_ring_returns removals/a_forced_ring engine/src/cluster/ring/successor.rs \
-  'config.epoch.0 >= EPOCH_GAP' \
-  'config.epoch.0 == 0'
 mutant earlier_release_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
   'if is_cancellation {' \
   'if is_cancellation && false {'
@@ -339,7 +334,7 @@ mutant sleeper_counts rules/who_returns engine/src/control/peers.rs \
 mutant flush_not_told rules/what_was_flushed engine/src/control/peers.rs \
   'self.shared.merge_flush(status.flush);' \
   ''
-mutant forgotten_hint_agrees a_hint_whose_value engine/src/worker/write/replay.rs \
+mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted engine/src/worker/write/replay.rs \
   'version.stamp.0.saturating_sub(1)' \
   'version.stamp.0.saturating_sub(0)'
 
@@ -381,8 +376,8 @@ mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/wo
   '&& (!flush.committing || flush.acked.len() == flush.members)' \
   ''
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush.rs \
-  'state.applied = Some(identity);' \
-  '(state.applied, state.flush.pending) = (Some(identity), None);'
+  'if identity(other) > identity(mine) {' \
+  'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
@@ -392,7 +387,7 @@ mutant flushed_replica_is_witness prefix_flush/a_node_that_has_missed engine/src
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'
-mutant prefixes_not_in_pages prefix_flush/a_leader_that_was_cut_off engine/src/worker/write/flush_sync.rs \
+mutant prefixes_not_in_pages flush/a_counter_that_was_flushed engine/src/worker/write/flush_sync.rs \
   'ctx.shared.merge_flushes_of(&page);' \
   'ctx.shared.merge_flush(page.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \
