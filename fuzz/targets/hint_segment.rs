@@ -9,9 +9,9 @@ use memring_protocol::ring::{NodeName, RingId};
 
 fuzz_target!(|bytes: &[u8]| {
     check(bytes);
-    // Once more behind a true header, so that most inputs reach the records.
+    // Once more after a valid header, so that most inputs reach the records.
     let target = NodeName::new("n1").expect("a legal name");
-    let mut segment = SegmentHeader { ring: RingId(1), target, made: UnixMillis(1) }.to_bytes();
+    let mut segment = SegmentHeader { ring: RingId(1), target, created: UnixMillis(1) }.to_bytes();
     segment.extend_from_slice(bytes);
     check(&segment);
 });
@@ -19,7 +19,7 @@ fuzz_target!(|bytes: &[u8]| {
 fn check(bytes: &[u8]) {
     let Ok(found) = scan(bytes) else { return };
     let mut written = found.header.to_bytes();
-    assert_eq!(written.len() as u64, found.begins);
+    assert_eq!(written.len() as u64, found.records_start);
     let mut rest = &bytes[written.len()..];
     let mut hints = 0;
     while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
@@ -28,8 +28,8 @@ fn check(bytes: &[u8]) {
         rest = &rest[length..];
         hints += 1;
     }
-    assert_eq!((hints, written.len() as u64), (found.hints, found.ends));
+    assert_eq!((hints, written.len() as u64), (found.hints, found.records_end));
     assert_eq!(written, bytes[..written.len()], "what was read is not what is written");
     assert_eq!(found.file_bytes, bytes.len() as u64);
-    assert_eq!(found.changed, matches!(parse_record(rest), ParsedRecord::Corrupt));
+    assert_eq!(found.is_corrupt, matches!(parse_record(rest), ParsedRecord::Corrupt));
 }

@@ -14,7 +14,7 @@ use shuttle::sync::Arc;
 use shuttle::{Config, Runner, thread};
 
 use super::{at, config_of, item, item_of, key, version_at};
-use crate::store::{Applied, Change, Store, StoreConfig, Updated};
+use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 /// Schedules of each kind for a scenario. A scenario that fails prints its schedule; the seed is always the same.
 const SCHEDULES: usize = 1000;
@@ -51,7 +51,7 @@ fn large(now: UnixMillis) -> Entry {
 
 fn fill(store: &Store, names: &str, count: usize) {
     for number in 0..count {
-        assert_eq!(store.apply(at(0), &key(&format!("{names}{number}")), None, &large(at(0))), Applied::Stored);
+        assert_eq!(store.apply(at(0), &key(&format!("{names}{number}")), None, &large(at(0))), ApplyOutcome::Stored);
     }
 }
 
@@ -74,7 +74,7 @@ fn a_reader_of_two_writers_never_goes_back_while_a_sweep_passes() {
             thread::spawn(move || {
                 for number in [first, first + 2] {
                     let applied = store.apply(at(6), &key("a"), None, &numbered(at(6), number));
-                    assert!(matches!(applied, Applied::Stored | Applied::Superseded), "{applied:?}");
+                    assert!(matches!(applied, ApplyOutcome::Stored | ApplyOutcome::Superseded), "{applied:?}");
                     let version = store.version(at(6), &key("a"), true);
                     assert!(version >= Some(numbered(at(6), number).version), "its own write is not there");
                 }
@@ -110,9 +110,9 @@ fn two_that_count_the_same_key_lose_no_step() {
                         let count = held.entry().map_or(0, |entry| entry.value_len());
                         let stamp = Stamp(held.version().map_or(version_at(at(0)).stamp, |held| held.stamp).0 + 1);
                         let version = Version { stamp, ..version_at(at(0)) };
-                        (Change::Put(item_of(version, &vec![1; count + 1], Expiry::NEVER)), ())
+                        (EntryChange::Put(item_of(version, &vec![1; count + 1], Expiry::NEVER)), ())
                     });
-                    assert_eq!(updated, Updated::Put);
+                    assert_eq!(updated, UpdateOutcome::Put);
                 }
             })
         };
@@ -133,11 +133,11 @@ fn whoever_sees_that_no_flush_is_due_sees_the_floor_that_came_of_it() {
             thread::spawn(move || {
                 assert_eq!(store.get(at(10), &key("a")), None, "flushed");
                 let late = store.apply(at(10), &key("a"), None, &item(at(9), b"late"));
-                assert_eq!(late, Applied::Superseded, "flushed before it came");
+                assert_eq!(late, ApplyOutcome::Superseded, "flushed before it came");
             })
         };
         let readers = [reader(), reader()];
-        assert_eq!(store.apply(at(11), &key("b"), None, &item(at(11), b"new")), Applied::Stored);
+        assert_eq!(store.apply(at(11), &key("b"), None, &item(at(11), b"new")), ApplyOutcome::Stored);
         readers.into_iter().for_each(|thread| thread.join().expect("ends"));
         assert!(store.get(at(11), &key("b")).is_some(), "written after the flush");
         assert_eq!(
@@ -168,10 +168,10 @@ fn merges_of_flushes_end_the_same_in_any_order_and_no_floor_sinks() {
             merger(FlushState { floor: Stamp::ZERO, pending: pending(5, 3), paced: None }, at(3)),
             merger(FlushState { floor: version_at(at(1)).stamp, pending: pending(4, 9), paced: None }, at(3)),
         ];
-        let mut is_disconnected = false;
+        let mut is_gone = false;
         for _ in 0..4 {
             let found = store.get(at(3), &key("a")).is_some();
-            assert!(!(found && is_disconnected), "a floor sank");
+            assert!(!(found && is_gone), "a floor sank");
             is_gone = !found;
             assert!(store.get(at(3), &key("b")).is_some(), "no flush is so late");
         }
@@ -194,7 +194,7 @@ fn a_limit_that_is_lowered_while_others_write_is_kept_to() {
         let writers = [writer("x"), writer("y")];
         assert!(store.set_limit(1 << 20));
         let mut steps = 0;
-        while !store.fit(at(0), 4) {
+        while !store.shrink_to_limit(at(0), 4) {
             steps += 1;
             assert!(steps < 20, "it never fits");
         }
