@@ -32,14 +32,17 @@ language() {
 }
 
 lint_scripts() {
-  local file python=() shell=()
+  local file exempt_files python=() shell=()
   if ! git cat-file -e "$exempt_commit^{commit}" 2>/dev/null; then
     echo "lint: git's history is needed to tell which scripts are new (git fetch --unshallow)" >&2
     exit 1
   fi
   scripts/install-tools.sh linters || exit
+  exempt_files=$(git ls-tree -r "$exempt_commit")
   while IFS= read -r -d '' file; do
     [ -f "$file" ] || continue
+    # A script that has only moved is still exempt.
+    if grep -qF "$(git hash-object -- "$file")" <<<"$exempt_files"; then continue; fi
     case $(language "$file") in
       python) python+=("$file") ;;
       shell) shell+=("$file") ;;
