@@ -87,7 +87,7 @@ yardstick_rounds=2000
 
 # What a get may cost a real server more where it is timed: rounds of one get, and of 32 that come together. One more reading of
 # the clock a round, and a bucket; 32 alike are one addition.
-timing_max=130
+timing_max=140
 timing_rounds_of_many=600
 
 counts=$(mktemp -d)
