@@ -319,7 +319,7 @@ impl Leader {
             Some(ReadResult::MaybeEvicted(mark))
                 if mark.ballot == Ballot::NONE && ctx.shared.store.is_flushed(now, &write.request.key, mark.stamp) =>
             {
-                // The replica has evicted only versions up to `mark`, and all of those were flushed anyway.
+                // The mark covers only versions that this node knows to be flushed too.
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
