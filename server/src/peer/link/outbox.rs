@@ -55,7 +55,10 @@ impl PeerFeatures {
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
         let downgraded = message.without_prefix_fields();
-        if downgraded.is_some() || self.has_evictions() { downgraded } else { message.without_eviction_fields() }
+        if self.has_evictions() {
+            return downgraded;
+        }
+        downgraded.as_ref().unwrap_or(message).without_eviction_fields().or(downgraded)
     }
 
     fn expiry_format(self) -> ExpiryFormat {
