@@ -142,6 +142,19 @@ mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copi
 mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/saved_copies.rs \
   'return if is_rebuilt {' \
   'return if false && is_rebuilt {'
+# Witness records.
+mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/cluster/lookup.rs \
+  'if with_value < own.version.max(self.witnessed) {' \
+  'if with_value < own.version.max(self.witnessed) && false {'
+mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/apply.rs \
+  ' && !held.is_witness(),' \
+  ','
+mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/witnesses.rs \
+  'self.discard(addr);' \
+  'self.remove(addr);'
+mutant witness_takes_any_value cold_replicas/an_outdated_value engine/src/store/witnesses.rs \
+  '.filter(|addr| self.version(*addr) == version) else' \
+  ' else'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   '.filter(|_| !popular.is_empty())' \
   '.filter(|_| popular.is_empty())'

@@ -132,6 +132,7 @@ impl<'a> Tracer<'a> {
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::Recovery(_) => "recovery".to_owned(),
             Request::Touch(_) => "keep a new expiry".to_owned(),
+            Request::Values(values) => format!("take {} values", values.len()),
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
             Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),

@@ -42,6 +42,8 @@ pub enum KeyCopy {
         /// Whether its value is only on disk.
         is_on_disk: bool,
     },
+    /// A witness record: the version of a live item whose value only other replicas hold.
+    Witness(Version),
 }
 
 impl KeyCopy {
@@ -49,7 +51,9 @@ impl KeyCopy {
     pub fn version(self) -> Option<Version> {
         match self {
             Self::Absent => None,
-            Self::Dead(version) | Self::Tombstone(version) | Self::Item { version, .. } => Some(version),
+            Self::Dead(version) | Self::Tombstone(version) | Self::Item { version, .. } | Self::Witness(version) => {
+                Some(version)
+            }
         }
     }
 }

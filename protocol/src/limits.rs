@@ -27,6 +27,9 @@ pub const DIGEST_PARTITIONS_MAX: usize = 1024;
 /// Items in one report of popularity: 72 KB.
 pub const POPULAR_ITEMS_MAX: usize = 8192;
 
+/// The most values that a stopping node hands to another in one message.
+pub const HANDED_VALUES_MAX: usize = 4096;
+
 /// Buckets per partition. Their digests narrow down where two copies differ.
 pub const BUCKETS: usize = 64;
 

@@ -16,10 +16,11 @@ use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
     ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
-    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, Message,
-    Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
-    ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
-    Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply, WriteRequest,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, HandedValue, Invalidate, ItemResult,
+    KeyVersions, Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest,
+    PromiseReply, ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply,
+    Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WitnessedValue,
+    WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -232,6 +233,7 @@ fn replies_have_these_bytes() {
     let partitions = vec![fetched(Ok(state), Some(300)), fetched(Err(Refusal::Busy), None)];
     check_reply(
         Reply::Fetch(FetchReply {
+            witnesses: Vec::new(),
             partitions,
             entries: vec![(key("key"), entry())],
             flush: flush(),
@@ -381,6 +383,7 @@ fn messages_with_milliseconds_have_these_bytes() {
     };
     let counted = ArithmeticResult { number: 12, token: 0x33, old_expiry: Expiry::NEVER, expiry: ends };
     let page = FetchReply {
+        witnesses: Vec::new(),
         partitions: Vec::new(),
         entries: vec![(key("a"), entry.clone())],
         flush: flush(),
@@ -589,6 +592,7 @@ fn recovery_requests_and_their_answers() {
     let delta = Some(Box::new(Delta { results: findings, acknowledges_single_copies: true }));
     check_reply(
         Reply::Fetch(FetchReply {
+            witnesses: Vec::new(),
             partitions: Vec::new(),
             entries: Vec::new(),
             flush: flush(),
@@ -600,6 +604,43 @@ fn recovery_requests_and_their_answers() {
     );
     check_request(Request::Recovery(Box::new(RecoveryRequest::LastStop)), "0100000001130000 01");
     check_reply(Reply::Control(ControlReply::LastStop(Box::new(LastStop::Alone))), "0200000001850000 0701");
+}
+
+#[test]
+fn witness_records_and_what_an_earlier_release_gets_instead() {
+    let version = Version { ballot: Ballot(3), stamp: Stamp(5) };
+    let handed = HandedValue { key: key("k"), version, value: Bytes::from_static(b"v") };
+    check_request(
+        Request::Values(vec![handed]),
+        "1b000000010f0000 01000000016b030000000000000005000000000000000100000076",
+    );
+    let witness = Reply::Read(vec![ReadResult::Witness(version)]);
+    check_reply(witness.clone(), "1300000001810000 01000703000000000000000500000000000000");
+
+    let item = Item { value: Bytes::new(), flags: 0, cas: 5, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
+    let entry = |name| (key(name), Entry { version, body: Body::Item(item.clone()) });
+    let page = |entries, witnesses| {
+        let (partitions, popular) = (Vec::new(), Vec::new());
+        Reply::Fetch(FetchReply {
+            partitions,
+            entries,
+            flush: flush(),
+            popular,
+            witnesses,
+            prefixes: None,
+            delta: None,
+        })
+    };
+    let witnessed = WitnessedValue { token: Token::of(b"cold").0, value_len: 9 };
+    let with_witness = page(vec![entry("cold"), entry("empty")], vec![witnessed]);
+    let mut bytes = BytesMut::new();
+    encode(&Message::Reply(ID, with_witness.clone()), &mut bytes).unwrap();
+    assert_eq!(decode(&mut bytes), Ok(Some(Message::Reply(ID, with_witness.clone()))));
+    for (new, old) in
+        [(witness, Reply::Read(vec![ReadResult::Absent])), (with_witness, page(vec![entry("empty")], Vec::new()))]
+    {
+        assert_eq!(Message::Reply(ID, new).without_eviction_fields(), Some(Message::Reply(ID, old)));
+    }
 }
 
 #[test]
@@ -636,6 +677,7 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
         let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
         let partitions = vec![FetchedPartition { partition: Partition::new(1).unwrap(), state, cursor: None }];
         Reply::Fetch(FetchReply {
+            witnesses: Vec::new(),
             partitions,
             entries: Vec::new(),
             flush: flush(),
@@ -670,6 +712,7 @@ fn prefix_flushes_and_what_an_earlier_release_gets_instead() {
     let page = |prefixes| {
         let flush = FlushState::default();
         Reply::Fetch(FetchReply {
+            witnesses: Vec::new(),
             partitions: Vec::new(),
             entries: Vec::new(),
             flush,

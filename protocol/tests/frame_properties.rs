@@ -312,6 +312,7 @@ fn reply(reply: Reply) -> Message {
 
 fn fetch_reply(partitions: Vec<FetchedPartition>, entries: Vec<(Key, Entry)>) -> Message {
     reply(Reply::Fetch(FetchReply {
+        witnesses: Vec::new(),
         partitions,
         entries,
         flush: FlushState::default(),

@@ -4,6 +4,7 @@
 
 mod client;
 mod clocks;
+mod cold_replicas;
 mod comparing;
 mod detection;
 mod events;

@@ -106,6 +106,7 @@ fn as_json(effective: &config::EffectiveConfig, in_use: &[SocketAddr]) -> String
                 "write": level(namespace.write),
                 "memory_min": share(namespace.memory_min),
                 "memory_max": share(namespace.memory_max),
+                "cold_replicas": namespace.cold_replicas,
             })
         })
         .collect();

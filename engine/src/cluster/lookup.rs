@@ -5,6 +5,9 @@
 //! have stored a newer one: it holds that version or an older one, or it lacks the key and its mark does not cover the
 //! version. Every acknowledged write was stored on a majority. So if the witnesses overlap every majority, no newer
 //! write was acknowledged.
+//!
+//! A replica with a *witness record* holds a version without its value. That version is of use only if another replica
+//! has the value.
 
 use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};
@@ -18,6 +21,8 @@ use super::witness::witnesses_needed;
 pub struct LeaderCopy {
     /// The version that it holds.
     pub version: Option<Version>,
+    /// Whether it has only a witness record of that version.
+    pub is_witness: bool,
     /// Its eviction mark for the key's partition.
     pub eviction_mark: EvictionMark,
     /// Whether it had no write of the partition in flight during the lookup. It could have evicted such a write before
@@ -37,6 +42,8 @@ pub struct QuorumLookup {
     /// The replicas that have refused, or will not answer.
     failed: Slots,
     newest: Option<Entry>,
+    /// The newest version of which another replica has a witness record.
+    witnessed: Option<Version>,
 }
 
 impl QuorumLookup {
@@ -51,6 +58,7 @@ impl QuorumLookup {
             marks: SmallVec::new(),
             failed: Slots::new(),
             newest: None,
+            witnessed: None,
         }
     }
 
@@ -60,6 +68,13 @@ impl QuorumLookup {
             && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version)
         {
             self.newest = Some(entry);
+        }
+    }
+
+    /// Records that a replica has a witness record of this version.
+    pub fn on_witness(&mut self, from: Slot, version: Version) {
+        if self.count_answer(from, EvictionMark::NONE) {
+            self.witnessed = self.witnessed.max(Some(version));
         }
     }
 
@@ -101,10 +116,19 @@ impl QuorumLookup {
         self.newest.as_ref()
     }
 
-    /// Whether no acknowledged write is newer than the newest version found, the leader's own included. If none was
+    /// The newest version that another replica holds, with or without its value.
+    pub fn newest_version(&self) -> Option<Version> {
+        self.witnessed.max(self.newest.as_ref().map(|entry| entry.version))
+    }
+
+    /// Whether no acknowledged write is newer than the newest entry found, the leader's own included. If none was
     /// found: whether no write was acknowledged at all.
     pub fn proves_newest(&self, own: LeaderCopy) -> bool {
-        let newest = own.version.max(self.newest.as_ref().map(|entry| entry.version)).unwrap_or_default();
+        let with_value = own.version.filter(|_| !own.is_witness).max(self.newest.as_ref().map(|entry| entry.version));
+        if with_value < own.version.max(self.witnessed) {
+            return false;
+        }
+        let newest = with_value.unwrap_or_default();
         let is_witness = |mark: EvictionMark| !mark.covers(newest);
         let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
         let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
@@ -164,8 +188,12 @@ mod tests {
         }
         assert_eq!(look.is_complete(), !replicas.iter().any(|replica| matches!(replica, Down)));
         look.proves_newest(match replicas[0] {
-            Holds(stamp) => LeaderCopy { version: Some(version(stamp)), eviction_mark: mark_at(99), was_idle },
-            EvictedUpTo(mark) => LeaderCopy { version: None, eviction_mark: mark_at(mark), was_idle },
+            Holds(stamp) => {
+                LeaderCopy { version: Some(version(stamp)), is_witness: false, eviction_mark: mark_at(99), was_idle }
+            }
+            EvictedUpTo(mark) => {
+                LeaderCopy { version: None, is_witness: false, eviction_mark: mark_at(mark), was_idle }
+            }
             Down => panic!("the leader runs"),
         })
     }

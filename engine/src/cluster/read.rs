@@ -8,6 +8,9 @@
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
 //! this one has not received or has evicted. So one more replica is queried, and the newer reply counts.
 //!
+//! A replica with a *witness record* knows an item's version but not its value. It counts like any other, and the read
+//! goes on until a replica has sent the value. If none has it, the read is a miss.
+//!
 //! A *tombstone* is the entry of a deleted key. A *move* is a change of the ring's members, during which the key has
 //! current and next replicas. The worker sends the queries, passes in the replies, and handles timeouts.
 
@@ -37,6 +40,8 @@ pub enum ReadStep {
 enum NewestValue {
     Unknown,
     Absent,
+    /// Only witness records have this version so far.
+    Witnessed(Version),
     Found(Entry, AccessInfo),
 }
 
@@ -44,6 +49,7 @@ impl NewestValue {
     fn version(&self) -> Option<Version> {
         match self {
             Self::Found(entry, _) => Some(entry.version),
+            Self::Witnessed(version) => Some(*version),
             Self::Unknown | Self::Absent => None,
         }
     }
@@ -71,6 +77,8 @@ pub struct ReadOp {
     waiting: u64,
     waiting_for_value: u64,
     answered: u64,
+    /// Those of `answered` that hold an item or a tombstone.
+    holders: u64,
     /// The numbers of bits in `answered` and in `waiting`. A refusal is no answer.
     answers: u32,
     pending: u32,
@@ -104,6 +112,7 @@ impl ReadOp {
             waiting: 0,
             waiting_for_value: 0,
             answered: 0,
+            holders: 0,
             answers: 0,
             pending: 0,
             first_version: None,
@@ -158,7 +167,7 @@ impl ReadOp {
         debug_assert_eq!(self.answers, self.answered.count_ones(), "each replica counts once");
         debug_assert_eq!(self.pending, self.waiting.count_ones(), "each replica has one query in flight");
         if self.answers >= self.needed && !self.start_miss_retry() {
-            return self.conclude();
+            return if self.lacks_holder() { self.find_holder() } else { self.conclude() };
         }
         if self.answers + self.pending >= self.needed {
             return None;
@@ -173,8 +182,8 @@ impl ReadOp {
             return Some(self.finish(step));
         };
         // One value is enough, so the other replicas send only their version, the "digest".
-        let value_is_coming =
-            !self.has_missed() && (self.waiting_for_value != 0 || !matches!(self.newest, NewestValue::Unknown));
+        let has_value = matches!(self.newest, NewestValue::Absent | NewestValue::Found(..));
+        let value_is_coming = !self.has_missed() && (self.waiting_for_value != 0 || has_value);
         Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
     }
 
@@ -197,8 +206,18 @@ impl ReadOp {
             // The replica has deferred this key, and the worker requests it again.
             ReadResult::Later => return,
             ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
-            ReadResult::Digest(version) => Some(version),
+            ReadResult::Digest(version) => {
+                self.holders |= bit;
+                Some(version)
+            }
+            ReadResult::Witness(version) => {
+                if Some(version) > self.newest.version() {
+                    self.newest = NewestValue::Witnessed(version);
+                }
+                Some(version)
+            }
             ReadResult::Found(entry, access) => {
+                self.holders |= bit;
                 let version = Some(entry.version);
                 if version >= self.newest.version() {
                     self.newest = NewestValue::Found(entry, access);
@@ -243,6 +262,11 @@ impl ReadOp {
         self.miss_retry == MissRetry::Taken && self.answers > 0
     }
 
+    /// Whether the item is known to exist, and all that have answered lack its value.
+    pub fn lacks_holder(&self) -> bool {
+        self.holders == 0 && matches!(self.newest, NewestValue::Witnessed(_))
+    }
+
     /// Stops waiting for an item that may not exist: if any replica has answered, the next step is the answer.
     pub fn stop_waiting(&mut self) {
         self.needed = self.needed.min(self.answers.max(1));
@@ -264,6 +288,7 @@ impl ReadOp {
         }
         let has_item = match &self.newest {
             NewestValue::Found(entry, _) => matches!(entry.body, Body::Item(_)),
+            NewestValue::Witnessed(_) => false,
             NewestValue::Unknown | NewestValue::Absent => self.first_version.is_some(),
         };
         if !has_item {
@@ -271,6 +296,19 @@ impl ReadOp {
             self.needed = self.answers + 1;
         }
         !has_item
+    }
+
+    /// Queries the remaining replicas for the value, one after the other.
+    #[cold]
+    fn find_holder(&mut self) -> Option<ReadStep> {
+        if self.pending > 0 {
+            return None;
+        }
+        Some(match self.next_candidate() {
+            Some(index) => self.query(index, ReadMode::Value),
+            None if self.is_disputed => self.finish(ReadStep::Confirm),
+            None => self.finish(ReadStep::Answer(None)),
+        })
     }
 
     fn next_candidate(&mut self) -> Option<usize> {
@@ -316,10 +354,14 @@ impl ReadOp {
         if self.waiting_for_value != 0 {
             return None;
         }
-        // The replica that was queried for the value has failed. Query the first that has answered, this time for the
-        // value, and take its answer back until then.
-        let index = self.answered.trailing_zeros() as usize;
+        // The replica that was queried for the value has failed or lacks it. Query the first that holds it, this time for
+        // the value, and take its answer back until then.
+        if self.holders == 0 {
+            return Some(self.finish(ReadStep::Confirm));
+        }
+        let index = self.holders.trailing_zeros() as usize;
         self.answered &= !(1 << index);
+        self.holders &= !(1 << index);
         self.answers -= 1;
         Some(self.query(index, ReadMode::Value))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use memring_protocol::key::{Partition, Token};
+use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{FetchRange, Message, Request, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Slot, Version};
@@ -45,6 +45,10 @@ pub(super) enum CallKind {
     AntiEntropy(Slot),
     /// A departing node's query for which copies of a replica are complete.
     Copies(Slot),
+    /// A read of the values of these keys' witness records.
+    Wanted(Vec<Key>),
+    /// Values that a stopping node hands over.
+    Handover,
     /// A request whose reply is ignored.
     Notification,
 }
@@ -82,6 +86,10 @@ impl ControlCalls {
 
     pub(super) fn close(&mut self, peer: SocketAddr, id: RequestId) -> Option<CallKind> {
         self.open.extract_if(id..=id, |_, call| call.peer == peer).next().map(|(_, call)| call.kind)
+    }
+
+    pub(super) fn count(&self, is_counted: impl Fn(&CallKind) -> bool) -> usize {
+        self.open.values().filter(|call| is_counted(&call.kind)).count()
     }
 
     pub(super) fn close_all_to(&mut self, peer: SocketAddr) -> Vec<CallKind> {

@@ -25,8 +25,9 @@ use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     DeltaRequest, DeltaResult, FetchRange, FetchReply, FetchRequest, FetchedPartition, LastStop, Provenance, Refusal,
-    RequestId,
+    RequestId, WitnessedValue,
 };
+use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 
@@ -45,7 +46,7 @@ use crate::replica::pages::PendingPages;
 use crate::replica::{self, delta};
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};
-use crate::store::{DiskRead, KnownEntries, LoadOutcome};
+use crate::store::{DiskRead, KnownEntries, LoadOutcome, WitnessState};
 
 /// How many unverified values one tick drops: a few milliseconds of work.
 const DROPPED_PER_TICK: usize = 50_000;
@@ -146,10 +147,15 @@ impl LocalCopies {
         let replicas = layout.replicas(partition);
         // If a member leaves without a successor, its copy may be one of the majority that holds a write. So the
         // remaining replicas fetch from each other first. Their copies count in quorums meanwhile.
-        let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());
+        // So does a replica that becomes a keeper of cold items, because it needs their values.
+        let me = self.shared.topology().me();
+        let rank = |replicas: &[Slot]| replicas.iter().position(|slot| Some(*slot) == me);
+        let must_compare = layout.next_replicas(partition).is_some_and(|next| {
+            next.len() < replicas.len()
+                || rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to))
+        });
         let is_complete = roles.is_synced(partition);
-        if shrinks || !is_complete {
-            let me = self.shared.topology().me();
+        if must_compare || !is_complete {
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // A synced local copy replaces one source. So recovery can end even if the leaving member dies meanwhile.
             let sources_needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
@@ -157,7 +163,7 @@ impl LocalCopies {
             let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
             self.recovery.begin(partition, &sources, sources_needed, is_incoming);
             // A copy that was synced once has vetted its entries. It needs witnesses only if a replica is leaving.
-            let witnesses = match (self.was_synced[partition.index()], shrinks) {
+            let witnesses = match (self.was_synced[partition.index()], must_compare) {
                 (true, false) => 0,
                 (true, true) => witnesses_needed(replicas.len()) - 1,
                 (false, _) => witnesses_to_copy(replicas.len()),
@@ -229,17 +235,7 @@ impl LocalCopies {
         tokens.extend(self.apply_delta(from, &page, &fetch.listed));
         tokens.sort_unstable();
         self.confirm_known_values(now, &mut page, &fetch.known);
-        page.popular.sort_unstable_by_key(|(token, _)| *token);
-        for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
-            self.shared.clock.observe(entry.version.stamp);
-            // "Cold" means that no client has requested the value, so it may go straight to a disk.
-            self.shared.store.apply_cold(now.cluster, key, None, entry);
-            // Raise the popularity now, because storing the rest of the page may evict the item.
-            let token = key.digest().token();
-            if let Ok(index) = page.popular.binary_search_by_key(&token, |(token, _)| *token) {
-                self.shared.store.raise_popularity(token, page.popular[index].1);
-            }
-        }
+        self.store_entries(now, &mut page);
         for fetched in &page.partitions {
             if let (Ok(state), true) = (fetched.state, self.owned[fetched.partition.index()]) {
                 self.shared.store.raise_promised(fetched.partition, state.promised);
@@ -248,6 +244,30 @@ impl LocalCopies {
         self.recovery.on_page(now.mono, from, &page.partitions, &tokens);
         self.empty_outdated(&page.partitions, page.delta.is_some());
         self.has_progress = true;
+    }
+
+    fn store_entries(&self, now: Now, page: &mut FetchReply) {
+        let store = &self.shared.store;
+        page.popular.sort_unstable_by_key(|(token, _)| *token);
+        page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+        for (key, entry) in page.entries.iter().filter(|(key, _)| self.owned[key.partition().index()]) {
+            self.shared.clock.observe(entry.version.stamp);
+            let token = key.digest().token();
+            let index = page.popular.binary_search_by_key(&token, |(token, _)| *token);
+            let popularity = index.ok().map(|index| page.popular[index].1);
+            if let Some(WitnessedValue { value_len, .. }) = WitnessedValue::find(&page.witnesses, key, entry) {
+                let Popularity { frequency, is_promoted } = popularity.unwrap_or_default();
+                let state = WitnessState { value_len: value_len as usize, is_promoted, frequency };
+                store.apply_witness(now.cluster, &key.into(), &entry.into(), state);
+                continue;
+            }
+            // "Cold" means that no client has requested the value, so it may go straight to a disk.
+            store.apply_cold(now.cluster, key, None, entry);
+            // Raise the popularity now, because storing the rest of the page may evict the item.
+            if let Some(popularity) = popularity {
+                store.raise_popularity(token, popularity);
+            }
+        }
     }
 
     /// The tokens of the entries that a page shows its source to hold.

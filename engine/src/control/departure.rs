@@ -25,6 +25,7 @@ use memring_protocol::ring::{Epoch, MemberState, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::calls::{CallKind, ControlCalls};
+use super::handover::ValueHandover;
 use crate::cluster::departure::{CopyRequirement, OtherCopies, needed_to_stop};
 use crate::cluster::membership::{MemberView, Membership};
 use crate::cluster::quorum::Slots;
@@ -78,6 +79,7 @@ pub(super) struct Departure {
     /// When it stops in any case. `None`: it leaves the ring, and runs until it is stopped.
     give_up_at: Option<Mono>,
     copies: OtherCopies,
+    values: ValueHandover,
     announce_at: Mono,
     stop_began: Mono,
     /// The members that have been up at some time since the departure began.
@@ -197,7 +199,15 @@ impl Departure {
         let is_safe = others.is_shutdown || (others_suffice && !self.is_announcing(now) && layout.replica_count() > 1);
         // A node that is still joining has no vote, and nobody depends on its copies.
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
-        self.decide_stop(now, shared, is_safe || is_joiner, plan, keeper);
+        // Values go once the others have heard of the stop. They may take half of the wait, which leaves time to save.
+        let has_time = self.give_up_at.is_some_and(|at| now.mono.since(self.stop_began) < at.since(now.mono));
+        let is_handing_over = has_time
+            && !hands_over
+            && !self.is_announcing(now)
+            && !self.values.advance(now, shared, (topology, layout), &others.staying, calls, effects);
+        if !is_safe || !is_handing_over {
+            self.decide_stop(now, shared, is_safe || is_joiner, plan, keeper);
+        }
         self.query_copies(now, shared, topology, &requirements, calls, effects);
     }
 

@@ -10,7 +10,7 @@
 //! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
 //! ring messages ─── RingKeeper ──┼── topology ────┼── AntiEntropy   repair
 //! pings ─┬───────── PeerMonitor ─┘                └── Departure     stop and drain
-//!        └── TimeSync, PrefixSync
+//!        └── TimeSync, PrefixSync, Keepers
 //! ```
 
 mod availability;
@@ -20,6 +20,8 @@ mod copies;
 mod copy_log;
 mod departure;
 mod fetcher;
+mod handover;
+mod keepers;
 mod operator;
 mod peers;
 mod popularity;
@@ -48,6 +50,7 @@ use self::calls::{CallKind, ControlCalls};
 use self::clocks::TimeSync;
 use self::copies::LocalCopies;
 use self::departure::Departure;
+use self::keepers::Keepers;
 pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
@@ -90,6 +93,7 @@ pub struct Control {
     peers: PeerMonitor,
     copies: LocalCopies,
     repair: AntiEntropy,
+    keepers: Keepers,
     prefix_sync: PrefixSync,
     departure: Departure,
     availability: AvailabilityTracker,
@@ -132,6 +136,7 @@ impl Control {
             peers: PeerMonitor::new(Arc::clone(&shared)),
             copies: LocalCopies::new(Arc::clone(&shared), saved),
             repair: AntiEntropy::new(Arc::clone(&shared)),
+            keepers: Keepers::default(),
             prefix_sync: PrefixSync::default(),
             departure: Departure::default(),
             availability: AvailabilityTracker::default(),
@@ -285,7 +290,11 @@ impl Control {
             }
             (CallKind::AntiEntropy(slot), Some(_)) => self.repair.on_reply(now, slot, None, &mut self.calls, effects),
             (CallKind::AntiEntropy(slot), None) => self.repair.on_lost(now, slot),
-            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Notification, _) => {}
+            (CallKind::Wanted(keys), Some(Reply::Read(results))) => {
+                keepers::on_values(now, &self.shared, &keys, &results)
+            }
+            (CallKind::Handover, _) => self.advance_departure(now, effects),
+            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted(_) | CallKind::Notification, _) => {}
         }
         self.finish_input(now, effects);
     }
@@ -310,7 +319,12 @@ impl Control {
                 CallKind::Fetch(slot, _) => self.copies.on_fetch_lost(now, slot),
                 CallKind::AntiEntropy(slot) => self.repair.on_lost(now, slot),
                 CallKind::Copies(slot) => self.on_departure_reply(now, slot, None, effects),
-                CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::LastStop(_) | CallKind::Notification => {}
+                CallKind::Ping { .. }
+                | CallKind::Prefixes { .. }
+                | CallKind::LastStop(_)
+                | CallKind::Wanted(_)
+                | CallKind::Handover
+                | CallKind::Notification => {}
             }
         }
         if self.peers.is_responsive(peer) {
@@ -369,6 +383,7 @@ impl Control {
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
         let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
+        self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
             self.advance_departure(now, effects);

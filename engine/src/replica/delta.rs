@@ -74,6 +74,9 @@ pub(crate) fn build_queries(
         let buckets = differing.unwrap_or(u64::MAX);
         let mut held = store.versions(now, partition, buckets, Token(cursor), usize::MAX).entries;
         scanned += held.len();
+        // A keeper needs the values of its witness records, so it claims neither to hold nor to have evicted them.
+        let lacking = store.lacking_values(partition);
+        held.retain(|(token, _)| lacking.binary_search(token).is_err());
         let query = if differing.is_none() && cursor == 0 && !held.is_empty() {
             // Step 1. A power of two divides the buckets evenly among the digests.
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
@@ -85,7 +88,8 @@ pub(crate) fn build_queries(
             held.truncate(budget);
             budget -= held.len();
             let fingerprints = held.iter().map(|(token, version)| entry_digest(token.0, *version)).collect();
-            let EvictionMark { ballot, stamp } = store.eviction_mark(partition);
+            let EvictionMark { ballot, stamp } =
+                if lacking.is_empty() { store.eviction_mark(partition) } else { EvictionMark::NONE };
             let evicted = Version { ballot, stamp };
             DeltaQuery::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
         };
@@ -150,11 +154,11 @@ pub(crate) fn answer(
             break;
         }
     }
-    let EntryPage { entries, disk_reads, mut popular, .. } = builder.page;
+    let EntryPage { entries, disk_reads, mut popular, witnesses, .. } = builder.page;
     popular.truncate(POPULAR_ITEMS_MAX);
     let delta = Some(Box::new(Delta { results, acknowledges_single_copies: false }));
     let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
-    (FetchReply { partitions, entries, flush, popular, prefixes, delta }, disk_reads)
+    (FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta }, disk_reads)
 }
 
 /// The token at which the next query continues (`None` if the partition is done), and the result to send.
@@ -204,7 +208,7 @@ impl DeltaReplyBuilder {
             withholds
         };
         let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
-        let EntryPage { entries, next, disk_reads: on_disk, popular } =
+        let EntryPage { entries, next, disk_reads: on_disk, popular, witnesses } =
             store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
         let (shared, withheld, scanned) = found.into_inner();
         self.scanned += scanned;
@@ -216,6 +220,7 @@ impl DeltaReplyBuilder {
         self.page.disk_reads.extend(holes);
         self.page.entries.extend(entries);
         self.page.popular.extend(popular);
+        self.page.witnesses.extend(witnesses);
         (next, DeltaResult::Compared { shared, withheld })
     }
 }

@@ -19,8 +19,8 @@ use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRange, FetchReply, FetchRequest,
-    FetchedPartition, PartitionState, PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply,
-    Request, Resend, TouchRequest,
+    FetchedPartition, HandedValue, PartitionState, PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal,
+    ReplicateRef, Reply, Request, Resend, TouchRequest,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
@@ -28,7 +28,7 @@ use smallvec::SmallVec;
 
 use self::compare::holds_versions;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, EntryPage, ItemLookup, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store};
+use crate::store::{ApplyOutcome, EntryPage, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store, StoredEntry};
 
 /// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -76,6 +76,12 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         }
         Request::Popular(items) => {
             items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
+            Some(Reply::Control(ControlReply::Done))
+        }
+        Request::Values(values) => {
+            for HandedValue { key, version, value } in &values {
+                shared.store.restore_value(now, key, *version, value, true);
+            }
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
@@ -154,19 +160,22 @@ pub(crate) fn read_key(
     }
     match options.want {
         ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
-            ItemLookup::Found((entry, seen)) => ReadResult::Found(entry, seen),
-            ItemLookup::Absent if options.want == ReadMode::Value => ReadResult::Absent,
+            StoredEntry::Found(entry, seen) => ReadResult::Found(entry, seen),
+            StoredEntry::Witness(version) => ReadResult::Witness(version),
+            StoredEntry::Absent if options.want == ReadMode::Value => ReadResult::Absent,
             // A leader's lookup must know whether the key may have been evicted or flushed here. Read the mark after
             // the key, so that it includes a removal in between.
-            ItemLookup::Absent => match shared.store.absence_mark(now, key) {
+            StoredEntry::Absent => match shared.store.absence_mark(now, key) {
                 EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
             },
-            ItemLookup::Declined => ON_DISK,
+            StoredEntry::OnDisk => ON_DISK,
         },
-        ReadMode::Digest => {
-            shared.store.version(now, key, options.noticed).map_or(ReadResult::Absent, ReadResult::Digest)
-        }
+        ReadMode::Digest => match shared.store.version_and_is_witness(now, key, options.noticed) {
+            Some((version, false)) => ReadResult::Digest(version),
+            Some((version, true)) => ReadResult::Witness(version),
+            None => ReadResult::Absent,
+        },
     }
 }
 
@@ -282,8 +291,8 @@ pub(crate) fn answer_fetch(
 ) -> (FetchReply, Vec<MissingValue>) {
     let mut holes = Vec::new();
     let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
-    let mut reply =
-        FetchReply { partitions: Vec::new(), entries: Vec::new(), flush, popular: Vec::new(), prefixes, delta: None };
+    let (partitions, entries, popular, witnesses) = Default::default();
+    let mut reply = FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta: None };
     let mut budget = FETCH_REPLY_BYTES;
     for range in &fetch.ranges {
         let (first_entry, first_hole) = (reply.entries.len(), holes.len());
@@ -330,11 +339,12 @@ fn fetch_partition(
     let mut cursor = None;
     // Equal digests at the start of a partition mean equal copies, so no entries need to be sent.
     if range.cursor != 0 || range.digest != digest {
-        let EntryPage { entries, next, disk_reads: on_disk, popular } =
+        let EntryPage { entries, next, disk_reads: on_disk, popular, witnesses } =
             shared.store.page_with_disk_reads(now, partition, range.cursor, budget, known);
         holes.extend(on_disk.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
         reply.entries.extend(entries);
         reply.popular.extend(popular);
+        reply.witnesses.extend(witnesses);
         cursor = next;
     }
     // Read the mark after the entries, so that it includes all evictions during the scan.

@@ -105,6 +105,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         // These versions are only compared, and not stored.
         | Request::Compare(_)
         | Request::Popular(_)
+        | Request::Values(_)
         | Request::Explain(_)
         | Request::Refetch(_)
         | Request::Recovery(_)
@@ -133,7 +134,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         Reply::Read(results) => results.iter().all(|result| match result {
             ReadResult::Absent | ReadResult::Later => true,
             ReadResult::MaybeEvicted(mark) => horizon.mark(*mark),
-            ReadResult::Digest(version) => horizon.version(*version),
+            ReadResult::Digest(version) | ReadResult::Witness(version) => horizon.version(*version),
             ReadResult::Found(entry, _) => horizon.version(entry.version),
             ReadResult::Refused(refusal) => horizon.refusal(*refusal),
         }),

@@ -201,6 +201,16 @@ counters! {
         ("tombstones", "memring_tombstones") = Summed(|node| node.store.tombstones);
         /// Tombstones dropped early for lack of memory.
         ("tombstones_dropped", "memring_tombstones_dropped_total") = Summed(|node| node.store.tombstones_dropped);
+        /// Bytes of spare copies: those that a full cache gives up first.
+        ("spare_bytes", "memring_spare_bytes") = Summed(|node| node.store.spare_bytes);
+        /// Spare copies that were replaced by witness records.
+        ("spares_dropped", "memring_spares_dropped_total") = Summed(|node| node.store.spares_dropped);
+        /// Witness records held: versions of items whose values only other replicas keep.
+        ("witness_records", "memring_witness_records") = Summed(|node| node.store.witnesses);
+        /// Bytes of the witness records.
+        ("witness_bytes", "memring_witness_bytes") = Summed(|node| node.store.witness_bytes);
+        /// Witness records that got their values back.
+        ("values_restored", "memring_values_restored_total") = Summed(|node| node.store.values_restored);
         /// Reads that too few copies answered.
         ("reads_unmet", "memring_reads_unmet_total") counted in reads_unmet;
         /// Writes in doubt: too few copies acknowledged them.

@@ -27,10 +27,17 @@ impl Shared {
         self.store.evict(now, key);
     }
 
-    /// The version that this node holds of a key, and whether it is an item: the simulator compares replicas.
+    /// Replaces one item by a witness record: the simulator chooses which replicas lose a value.
+    pub fn drop_value(&self, now: UnixMillis, key: &Key) {
+        self.store.drop_value(now, key);
+    }
+
+    /// The version that this node holds of a key, and whether it is an item with its value: the simulator compares
+    /// replicas.
     pub fn held(&self, now: UnixMillis, key: &Key) -> Option<(Version, bool)> {
         let is_tombstone = self.store.peek(now, key).is_some_and(|entry| entry.body == Body::Tombstone);
-        self.store.version(now, key, false).map(|version| (version, !is_tombstone))
+        let held = self.store.version_and_is_witness(now, key, false);
+        held.map(|(version, is_witness)| (version, !is_tombstone && !is_witness))
     }
 
     /// As [`Shared::restore`], for items whose values are on disk.

@@ -14,6 +14,7 @@ mod disks;
 mod drain;
 mod explain;
 pub(crate) mod flush_sync;
+mod keepers;
 mod key_reports;
 mod levels;
 pub(crate) mod list_version;
@@ -55,6 +56,7 @@ use self::demand::PartitionDemand;
 use self::details::DetailStats;
 pub use self::drain::{DrainState, DrainView};
 use self::flush_sync::FlushSync;
+use self::keepers::KeeperCounts;
 use self::key_reports::{DroppedKeys, FailedWrites};
 pub use self::levels::{LevelsView, NamespaceView};
 use self::list_version::AdvertisedList;
@@ -99,6 +101,7 @@ pub(crate) struct PingReport {
 pub struct Shared {
     settings: Settings,
     pub(crate) levels: LiveLevels,
+    pub(crate) keepers: KeeperCounts,
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) roles: PartitionRoles,
@@ -173,6 +176,7 @@ impl Shared {
         let shared = Self {
             store: Store::with_namespaces(config, &prefixes),
             shares: Mutex::default(),
+            keepers: KeeperCounts::new(&settings),
             levels: LiveLevels::new(settings.levels()),
             clock: HybridClock::default(),
             roles: PartitionRoles::new(),

@@ -3,8 +3,9 @@
 //! ```text
 //! section     tag u8, body. A reader that does not know a tag must not use any of the sections.
 //! 1 stop      the first section: codec of SavedCopies
-//! 2 entries   one after another: kind u8 (0 item, 1 tombstone, 2 item whose value is in the file of values), ballot u64, and
-//!             an item as in `snapshot`, with its times in cluster time
+//! 2 entries   one after another: kind u8 (0 item, 1 tombstone, 2 item whose value is in the file of values, 3 witness
+//!             record), ballot u64, and an item as in `snapshot`, with its times in cluster time. A witness record has
+//!             the length of the value that it lacks in place of the last access.
 //! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
 //! ```
 //!
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use super::Shared;
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, ItemHead, PAGE_BYTES, RestoreStats, SnapshotPage};
-use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem};
+use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem, WitnessState};
 
 const STOP: u8 = 1;
 const ENTRIES: u8 = 2;
@@ -36,6 +37,7 @@ const MARKS: u8 = 3;
 const ITEM: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const ON_DISK: u8 = 2;
+const WITNESS: u8 = 3;
 
 /// Bytes of a section with one large value before the head of its item: tag, kind and ballot.
 pub const BEFORE_ITEM_BYTES: usize = 10;
@@ -106,7 +108,8 @@ impl<'a> SectionWriter<'a> {
         }
         let Some(partitions_done) = self.partitions_done.take() else { return false };
         if let Some(partition) = saved.partitions.get(partitions_done) {
-            store.hand_over_valueless(saved.at, *partition, |key, entry| sections.put_valueless(key, entry));
+            let put = |key: &[u8], entry: &Entry, witness| sections.put_valueless(key, entry, witness);
+            store.hand_over_valueless(saved.at, *partition, put);
             self.partitions_done = Some(partitions_done + 1);
             return true;
         }
@@ -148,13 +151,17 @@ impl Sections {
         self.close_if_full();
     }
 
-    fn put_valueless(&mut self, key: &[u8], entry: &Entry) {
+    fn put_valueless(&mut self, key: &[u8], entry: &Entry, witness: Option<WitnessState>) {
         let (kind, flags, cas, expiry, marks) = match &entry.body {
-            Body::Item(item) => (ON_DISK, item.flags, item.cas, item.expiry, item.marks),
+            Body::Item(item) => {
+                (if witness.is_some() { WITNESS } else { ON_DISK }, item.flags, item.cas, item.expiry, item.marks)
+            }
             Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, ItemMarks::NONE),
         };
-        let (stamp, reads) = (entry.version.stamp, AccessState::default());
-        let head = ItemHead { key, stamp, reads, marks, value_len: 0, flags, cas, expiry };
+        let reads = witness.map_or(AccessState::default(), |WitnessState { value_len, is_promoted, frequency }| {
+            AccessState { promoted: is_promoted, fetched: false, frequency, accessed_s: value_len as u32 }
+        });
+        let head = ItemHead { key, stamp: entry.version.stamp, reads, marks, value_len: 0, flags, cas, expiry };
         put_head(&mut self.open, kind, entry.version.ballot, &head);
         self.close_if_full();
     }
@@ -177,7 +184,7 @@ fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHea
     section.bytes.put_u8(kind);
     section.bytes.put_u64_le(ballot.0);
     head.put(&mut section.bytes);
-    section.items += u64::from(kind != TOMBSTONE);
+    section.items += u64::from(matches!(kind, ITEM | ON_DISK));
 }
 
 /// Loads sections, on any number of threads, before the node has a ring and after its disks were read.
@@ -235,12 +242,21 @@ impl<'a> SectionLoader<'a> {
             ITEM => store.inherit(now, &key, &entry, reads),
             TOMBSTONE => store.apply(now, key, None, EntryRef { body: BodyRef::Tombstone, ..entry }),
             ON_DISK => self.load_stub(&key, &entry),
+            WITNESS if entry.value_len() == 0 => {
+                let AccessState { promoted: is_promoted, frequency, accessed_s: value_len, .. } = reads;
+                store.apply_witness(
+                    now,
+                    &key,
+                    &entry,
+                    WitnessState { value_len: value_len as usize, is_promoted, frequency },
+                )
+            }
             _ => return None,
         };
         if applied != ApplyOutcome::Stored {
             store.raise_eviction_mark(key.partition(), EvictionMark::of(entry.version));
         }
-        restored.items += u64::from(kind != TOMBSTONE);
+        restored.items += u64::from(matches!(kind, ITEM | ON_DISK));
         restored.too_large += u64::from(applied == ApplyOutcome::TooLarge);
         Some(())
     }

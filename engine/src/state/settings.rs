@@ -33,6 +33,8 @@ pub struct Namespace {
     pub memory_min: Option<MemoryPortion>,
     /// While the namespace holds more memory than this, its items are evicted first.
     pub memory_max: Option<MemoryPortion>,
+    /// Instead of the node's number of replicas that keep a cold item.
+    pub cold_replicas: Option<u8>,
 }
 
 /// memcached's options that `stats settings` reports. No decision of the engine depends on them.
@@ -84,6 +86,8 @@ pub struct Settings {
     pub replicas: u8,
     /// Whether `replicas` is not merely the default. A ring changes to a number that all its members were given.
     pub is_replicas_given: bool,
+    /// How many replicas keep a rarely read item when memory is full; `None`: all.
+    pub cold_replicas: Option<u8>,
     /// Whether it saves its items at a planned stop, and so is expected back.
     pub keeps_items: bool,
     /// Vnodes of weight 100, when it founds a ring.
@@ -194,6 +198,7 @@ impl Default for Settings {
             weight: 100,
             replicas: 3,
             is_replicas_given: false,
+            cold_replicas: None,
             keeps_items: false,
             vnodes: 256,
             read: None,

@@ -1,7 +1,7 @@
 //! The arguments and results of the store's operations on one key.
 
-use memring_protocol::entry::{Entry, EntryRef};
-use memring_protocol::version::Ballot;
+use memring_protocol::entry::{AccessInfo, Entry, EntryRef};
+use memring_protocol::version::{Ballot, Version};
 
 /// The result of applying an entry that was ordered elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,8 +57,21 @@ pub enum UpdateOutcome {
 pub enum ItemLookup<R> {
     /// There is no live item.
     Absent,
-    /// There is a live item, but the caller declined it or its value is only on disk.
+    /// There is a live item, but the caller declined it or its value is not in this node's memory.
     Declined,
     /// There is a live item, and this is what the caller made of it.
     Found(R),
+}
+
+/// The result of [`Store::read_in_memory`](super::Store::read_in_memory).
+#[derive(Clone, PartialEq, Debug)]
+pub enum StoredEntry {
+    /// There is no entry, or it has expired or is flushed.
+    Absent,
+    /// There is an item whose value is only on disk.
+    OnDisk,
+    /// There is a witness record of this version.
+    Witness(Version),
+    /// The item or tombstone, and its access state before this read.
+    Found(Entry, AccessInfo),
 }

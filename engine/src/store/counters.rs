@@ -9,6 +9,8 @@ use super::classes::{CLASSES, ClassStats, Classes, class_of, item_size};
 use super::context::AccessContext;
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::queue::Queue;
+use super::record::Record;
+use super::spares::spare_bytes;
 use super::stats::StoreStats;
 use super::table::RecordTable;
 
@@ -43,9 +45,15 @@ impl ShardCounters {
         self.stats.get_hits
     }
 
+    /// Returns the number of items, including those whose values are only on disk.
+    pub(super) fn items(&self, table: &RecordTable) -> usize {
+        table.keys() + table.logs()[Queue::WITNESSES].len() - self.stats.witnesses as usize
+    }
+
     pub(super) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
         StoreStats {
-            curr_items: table.keys() as u64,
+            curr_items: self.items(table) as u64,
+            spare_bytes: spare_bytes(table) as u64,
             tombstones: table.logs()[Queue::TOMBSTONES].len() as u64,
             used_bytes: used_bytes as u64,
             index_bytes: table.index().bytes() as u64,
@@ -58,7 +66,7 @@ impl ShardCounters {
     pub(super) fn total_namespace_stats(&self, table: &RecordTable) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         let StoreStats { bytes, evictions, .. } = self.stats;
-        NamespaceStats { items: table.keys() as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
+        NamespaceStats { items: self.items(table) as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
     }
 
     /// Returns the statistics of each class, with the current ages of its oldest items.
@@ -67,7 +75,7 @@ impl ShardCounters {
         for queue in table.item_queues() {
             for addr in table.logs()[queue].oldest_first(table.segments()).take(AGES_MAX) {
                 let record = table.record(addr);
-                if record.is_removed() {
+                if record.is_removed() || record.is_witness() {
                     continue;
                 }
                 let age = u64::from(record.seen(now).idle_s);
@@ -81,7 +89,8 @@ impl ShardCounters {
 
     /// Clears the counters and keeps the gauges.
     pub(super) fn reset_stats(&mut self) {
-        self.stats = StoreStats { bytes: self.stats.bytes, ..StoreStats::default() };
+        let StoreStats { bytes, witnesses, witness_bytes, .. } = self.stats;
+        self.stats = StoreStats { bytes, witnesses, witness_bytes, ..StoreStats::default() };
         self.classes.reset();
         if let Some(namespaces) = &mut self.namespaces {
             namespaces.reset();
@@ -126,6 +135,14 @@ impl ShardCounters {
         }
     }
 
+    pub(super) fn count_dropped_spare(&mut self) {
+        self.stats.spares_dropped += 1;
+    }
+
+    pub(super) fn count_restored_value(&mut self) {
+        self.stats.values_restored += 1;
+    }
+
     pub(super) fn count_dropped_tombstone(&mut self) {
         self.stats.tombstones_dropped += 1;
     }
@@ -141,7 +158,7 @@ impl ShardCounters {
     /// Counts a client's access to an expired or flushed item.
     pub(super) fn count_dead(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32) {
         let record = table.record(addr);
-        if record.is_tombstone() {
+        if !record.is_item() {
             return;
         }
         if ctx.is_flushed(record) {
@@ -153,7 +170,7 @@ impl ShardCounters {
 
     #[inline]
     pub(super) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
-        let Some(footprint) = footprint(table, addr) else { return };
+        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), 1) };
         self.stats.bytes += footprint.bytes;
         let class = self.classes.of_size(footprint.size);
         class.number += 1;
@@ -172,7 +189,7 @@ impl ShardCounters {
     /// Subtracts a record that is about to be removed from the gauges.
     #[inline]
     pub(super) fn count_remove(&mut self, table: &RecordTable, addr: u32) {
-        let Some(footprint) = footprint(table, addr) else { return };
+        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), -1) };
         self.stats.bytes -= footprint.bytes;
         let class = self.classes.of_size(footprint.size);
         class.number -= 1;
@@ -184,6 +201,15 @@ impl ShardCounters {
                 (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - footprint.bytes);
                 stats.disk_bytes -= on_disk;
             });
+        }
+    }
+
+    /// Adds a record to the gauges of witness records, or with a `sign` of -1 subtracts it, if it is one.
+    #[cold]
+    fn count_witness(&mut self, record: Record<'_>, sign: i64) {
+        if record.is_witness() {
+            self.stats.witnesses = self.stats.witnesses.wrapping_add_signed(sign);
+            self.stats.witness_bytes = self.stats.witness_bytes.wrapping_add_signed(sign * record.len() as i64);
         }
     }
 
@@ -208,6 +234,9 @@ impl ShardCounters {
     /// Counts a record that is about to be promoted to the main queue, or reinserted in its own.
     #[inline]
     pub(super) fn count_move(&mut self, table: &RecordTable, addr: u32, to: Queue) {
+        if !table.record(addr).is_item() {
+            return;
+        }
         let (size, len, from) = (table.item_size(table.record(addr)), table.record(addr).len(), table.queue(addr));
         self.stats.moves += 1;
         self.stats.moved_bytes += len as u64;
@@ -247,7 +276,7 @@ impl ShardCounters {
 
     /// Counts an expired or flushed record that eviction is about to reclaim.
     pub(super) fn count_eviction_reclaim(&mut self, table: &RecordTable, addr: u32) {
-        if !table.record(addr).is_tombstone() {
+        if table.record(addr).is_item() {
             let size = table.item_size(table.record(addr));
             self.stats.reclaimed_by_eviction += 1;
             self.classes.of_size(size).reclaimed += 1;
@@ -256,7 +285,7 @@ impl ShardCounters {
 
     /// Counts an item that a sweep examines. Returns `is_reclaimed`.
     pub(super) fn count_examined(&mut self, table: &RecordTable, addr: u32, is_reclaimed: bool) -> bool {
-        if !table.record(addr).is_tombstone() {
+        if table.record(addr).is_item() {
             let size = table.item_size(table.record(addr));
             let class = self.classes.of_size(size);
             class.crawler_items_checked += 1;
@@ -275,13 +304,13 @@ impl ShardCounters {
     }
 }
 
-/// Returns what a record adds to the gauges, or `None` for a tombstone.
+/// Returns what a record adds to the gauges, or `None` if it is no item.
 #[inline(always)]
 fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
     let (number, offset) = table.segments().split(addr);
     let segment = table.segments().get(number);
     let record = segment.record(offset);
-    if record.is_tombstone() {
+    if !record.is_item() {
         return None;
     }
     let value_len = table.value_len(record);

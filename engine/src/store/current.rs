@@ -28,19 +28,25 @@ impl CurrentEntry<'_> {
         self.version
     }
 
-    /// Returns a copy of the live item or tombstone, or `None` if it is absent, expired or flushed. The value is empty
-    /// if it is [only on disk](CurrentEntry::is_on_disk_only).
+    /// Returns a copy of the live item or tombstone, or `None` if it is absent, expired, flushed or a witness record.
+    /// The value is empty if it is [only on disk](CurrentEntry::is_on_disk_only).
     pub fn entry(&self) -> Option<Entry> {
         let addr = self.addr?;
         let dead = self.ctx.is_dead(self.shard.record(addr));
         self.found_dead.set(dead);
-        (!dead).then(|| self.shard.table.entry(addr))
+        (!dead && !self.shard.record(addr).is_witness()).then(|| self.shard.table.entry(addr))
     }
 
     /// Returns whether it is a live item whose value is only on disk.
     pub fn is_on_disk_only(&self) -> bool {
         let record = self.addr.map(|addr| self.shard.record(addr));
         record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
+    }
+
+    /// Returns whether it is a witness record of a live item, whose value only other replicas hold.
+    pub fn is_witness(&self) -> bool {
+        let record = self.addr.map(|addr| self.shard.record(addr));
+        record.is_some_and(|record| record.is_witness() && !self.ctx.is_dead(record))
     }
 
     /// Returns a mark that covers every version that was evicted from the key's partition.
@@ -55,7 +61,8 @@ impl CurrentEntry<'_> {
 
     /// Returns whether and when the entry was read.
     pub fn seen(&self) -> AccessInfo {
-        self.addr.map_or(AccessInfo::default(), |addr| self.shard.record(addr).seen(self.ctx.now))
+        let record = self.addr.map(|addr| self.shard.record(addr)).filter(|record| !record.is_witness());
+        record.map_or(AccessInfo::default(), |record| record.seen(self.ctx.now))
     }
 
     /// Returns the ballot of the newest leader that the key's partition has promised to follow.

@@ -32,6 +32,7 @@ use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
 use super::shard::Shard;
 use super::shares::DEFAULT_NAMESPACE;
+use super::spares::CopyFate;
 
 /// The small queue gets the memory divided by this. The paper uses a tenth, but evicts items that were read once. Here
 /// they are reinserted, so half of that is enough.
@@ -162,8 +163,11 @@ impl Shard {
         // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
         (work.is_in_advance, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
-        if !self.table.has_one_pool() && self.config.evict && !for_tombstone && need.queue != Queue::STUBS {
-            self.enforce_pool_maximum(ctx, &mut work, need);
+        if !self.table.has_one_pool()
+            && self.config.evict
+            && let Some(pool) = need.queue.pool()
+        {
+            self.enforce_pool_maximum(ctx, &mut work, pool, need.len + need.large);
         }
         loop {
             // Allocate, deallocate and evict until the write has its segments and the shard is within its budget.
@@ -265,8 +269,7 @@ impl Shard {
 
     /// Evicts from a pool that is above its maximum, up to twice the size of the write.
     #[cold]
-    fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, need: &SpaceRequest) {
-        let (pool, needed) = (need.queue.pool(), need.len + need.large);
+    fn enforce_pool_maximum(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize, needed: usize) {
         let excess = self.excess_of(pool, needed).min(2 * needed);
         let target = self.pool_weight(pool).saturating_sub(excess);
         while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
@@ -313,7 +316,7 @@ impl Shard {
             let step = if self.table.has_one_pool() {
                 self.evict_next(ctx, work, 0)
             } else {
-                self.evict_from_pool(ctx, work, self.victim_pool())
+                self.evict_among_many(ctx, work)
             };
             if step != TailStep::Empty {
                 return step == TailStep::Done;
@@ -325,6 +328,18 @@ impl Shard {
             return true;
         }
         !work.is_in_advance && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
+    }
+
+    /// Does one step of eviction among the spare copies if they are above their share, or else in a pool.
+    #[cold]
+    fn evict_among_many(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> TailStep {
+        if self.excess_spares().is_none()
+            && let step @ (TailStep::Done | TailStep::Stuck) = self.evict_from_pool(ctx, work, self.victim_pool())
+        {
+            return step;
+        }
+        let queue = self.excess_spares().or_else(|| self.any_spares());
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue, TailGoal::Evict))
     }
 
     /// Does one step of eviction in one of several pools.
@@ -431,6 +446,18 @@ impl Shard {
             },
             (TailGoal::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.main_queue_for(addr), frequency)),
         };
+        let reinsertion = match goal {
+            TailGoal::Evict if self.spares.is_some() => match self.fate_of_copy(addr, reinsertion, work.is_exhausted())
+            {
+                CopyFate::Ordinary(reinsertion) => reinsertion,
+                CopyFate::Drop => {
+                    self.drop_spare(ctx, addr);
+                    work.changed = true;
+                    return true;
+                }
+            },
+            TailGoal::Evict | TailGoal::Compact => reinsertion,
+        };
         match reinsertion {
             Some((to, frequency))
                 if !work.is_exhausted() && self.table.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
@@ -447,7 +474,7 @@ impl Shard {
         true
     }
 
-    fn main_queue_for(&self, addr: u32) -> Queue {
+    pub(super) fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
@@ -476,8 +503,9 @@ impl Shard {
 
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
     pub(super) fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
-        debug_assert!(self.record(addr).has_value(), "stubs and tombstones have their own eviction");
-        if !self.table.has_disks() || !self.demote(ctx, addr) {
+        if !self.record(addr).has_value() {
+            self.evict_witness(ctx, addr);
+        } else if !self.table.has_disks() || !self.demote(ctx, addr) {
             self.record_eviction(ctx, addr, queue);
             self.remove(addr);
         }

@@ -17,6 +17,7 @@ use super::popularity::{Heat, heat_of};
 use super::record::{AccessHistory, set_history};
 use super::segments::NONE;
 use super::table::{ItemView, RecordTable};
+use super::witnesses::WitnessState;
 
 /// The passes of an export, as `(promoted, heat)`. The most valuable items come first.
 const PASSES: [(bool, Heat); 4] = [(true, Heat::Hot), (false, Heat::Hot), (false, Heat::Warm), (false, Heat::Cold)];
@@ -78,18 +79,18 @@ impl Store {
         true
     }
 
-    /// Visits a partition's tombstones, and its items whose values are only on disk. An expired item that another
-    /// replica may have missed appears as a tombstone.
+    /// Visits a partition's tombstones, witness records, and items whose values are only on disk. An expired item that
+    /// another replica may have missed appears as a tombstone.
     pub(crate) fn hand_over_valueless(
         &self,
         now: UnixMillis,
         partition: Partition,
-        mut visit: impl FnMut(&[u8], &Entry),
+        mut visit: impl FnMut(&[u8], &Entry, Option<WitnessState>),
     ) {
         let (ctx, mut shard) = (self.context(now), self.lock(partition));
         shard.reclaim_dead_of(ctx, partition);
         for addr in shard.table.members_where(partition, |record| !record.has_value()) {
-            visit(shard.record(addr).key(), &shard.table.entry_with(addr, Bytes::new()));
+            visit(shard.record(addr).key(), &shard.table.entry_with(addr, Bytes::new()), shard.witness_state(addr));
         }
     }
 
@@ -148,7 +149,7 @@ fn visit_segment(
     }
     for addr in table.addrs_in(number) {
         let record = table.record(addr);
-        if record.is_removed() || record.is_tombstone() || ctx.is_dead(record) || heat_of(table, addr) != heat {
+        if record.is_removed() || !record.is_item() || ctx.is_dead(record) || heat_of(table, addr) != heat {
             continue;
         }
         let AccessHistory { fetched, frequency, accessed_s } = record.history();

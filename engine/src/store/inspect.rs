@@ -173,7 +173,10 @@ impl Store {
         };
         let (record, version) = (shard.record(addr), shard.version(addr));
         let is_dead = ctx.is_dead(record);
-        if !is_dead && !record.is_tombstone() {
+        if !is_dead && record.is_witness() {
+            return KeyReport { copy: KeyCopy::Witness(version), ..KeyReport::default() };
+        }
+        if !is_dead && record.is_item() {
             let (bytes, expires_ms) = (shard.table.value_len(record) as u64, record.expiry().unix_millis());
             let copy = KeyCopy::Item { version, bytes, expires_ms, is_on_disk: record.is_on_disk_only() };
             return KeyReport { copy, ..KeyReport::default() };

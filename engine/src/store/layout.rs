@@ -8,7 +8,7 @@ use super::disk::Extent;
 use super::record::{
     ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
     HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
-    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len,
+    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, WITNESS, optional_len,
 };
 
 /// Where a record's value is stored in memory.
@@ -59,9 +59,19 @@ impl RecordLayout {
         Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
+    /// Turns the layout of an item with an empty value into that of a witness record.
+    pub(super) fn as_witness(self) -> Self {
+        debug_assert!(self.has_value() && self.value_len == 0);
+        Self { tag: self.tag | WITNESS, ..self }
+    }
+
     /// Whether it is an item whose value is in memory.
     pub(super) fn has_value(&self) -> bool {
         self.tag & (TOMBSTONE | DISK_ONLY) == 0
+    }
+
+    pub(super) fn is_witness(&self) -> bool {
+        self.tag & WITNESS == WITNESS
     }
 
     pub(super) fn expires(&self) -> bool {

@@ -70,7 +70,8 @@ impl Store {
     /// Evicts one item as if memory were full.
     pub(crate) fn evict(&self, now: UnixMillis, key: &Key) {
         self.with_shard(now, key.partition(), |shard, ctx| {
-            if let Some(addr) = shard.find_live(ctx, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
+            if let Some(addr) = shard.find_live(ctx, &key.into(), false)
+                && (shard.record(addr).has_value() || shard.record(addr).is_witness())
             {
                 shard.evict(ctx, addr, shard.table.queue(addr));
             }

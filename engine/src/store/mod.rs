@@ -24,7 +24,8 @@
 //! number of the term of the leader that wrote it, and then by *stamp*, a logical time. A *record* is an entry as it is
 //! laid out in memory, and an *address* (`addr`) locates it within its shard. An entry is *dead* when it has expired or
 //! is flushed: no reader sees it, but it stays until an access, eviction or scan *reclaims* it. To *bump* an item is to
-//! record a read of it for eviction. A *stub* is the record of an item whose value is only on disk.
+//! record a read of it for eviction. A *stub* is the record of an item whose value is only on disk, and a
+//! *witness record* that of an item whose value only other replicas hold.
 
 mod accounting;
 mod budget;
@@ -59,6 +60,7 @@ mod removals;
 mod segments;
 mod shard;
 mod shares;
+mod spares;
 mod stats;
 mod stubs;
 mod sweep;
@@ -69,6 +71,7 @@ mod terms;
 mod tests;
 mod tiering;
 mod watermarks;
+mod witnesses;
 mod write;
 
 use std::cell::Cell;
@@ -82,7 +85,7 @@ use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use self::budget::SharedPool;
-pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, UpdateOutcome};
+pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, StoredEntry, UpdateOutcome};
 pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
 use self::context::AccessContext;
@@ -106,10 +109,12 @@ use self::shard::Shard;
 pub use self::shard::TOMBSTONE_TTL_MS;
 pub use self::shares::MemoryShare;
 use self::shares::NamespaceShares;
+pub(crate) use self::spares::KeeperRanks;
 pub use self::stats::StoreStats;
 use self::sweep::SweepState;
 use self::sync::{Mutex, MutexGuard};
 pub use self::table::{ItemView, PREFETCH_KEYS_MAX};
+pub(crate) use self::witnesses::WitnessState;
 use self::write::WriteError;
 
 /// The least memory per shard: enough for a small queue of useful size.
@@ -289,22 +294,31 @@ impl Store {
     /// Returns an item or tombstone and its previous access state, for a peer's read. Expired and flushed entries are
     /// `None`. Counts no hit or miss, and bumps the item only if `bump` is set.
     pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, AccessInfo)> {
-        if let ItemLookup::Found(found) = self.read_in_memory(now, key, bump) { Some(found) } else { None }
+        if let StoredEntry::Found(entry, seen) = self.read_in_memory(now, key, bump) {
+            Some((entry, seen))
+        } else {
+            None
+        }
     }
 
-    /// Like [`Store::read`], but declines an item whose value is only on disk.
-    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> ItemLookup<(Entry, AccessInfo)> {
+    /// Like [`Store::read`], but also reports an item whose value is on disk or on other replicas.
+    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> StoredEntry {
         let ctx = self.context(now);
         let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return ItemLookup::Absent };
-        if shard.record(addr).is_on_disk_only() {
-            return ItemLookup::Declined;
+        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return StoredEntry::Absent };
+        let record = shard.record(addr);
+        if record.is_on_disk_only() {
+            return StoredEntry::OnDisk;
         }
-        let found = (shard.table.entry(addr), shard.record(addr).seen(now));
+        let found = if record.is_witness() {
+            StoredEntry::Witness(shard.version(addr))
+        } else {
+            StoredEntry::Found(shard.table.entry(addr), record.seen(now))
+        };
         if bump {
             shard.bump(ctx, addr);
         }
-        ItemLookup::Found(found)
+        found
     }
 
     /// Like [`Store::read`], without a bump.
@@ -312,15 +326,26 @@ impl Store {
         self.read(now, key, false).map(|(entry, _)| entry)
     }
 
-    /// The version of what [`Store::read`] would return, without a copy of the value.
+    /// The version of a key's live record of any kind, without a copy of the value.
     pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<Version> {
+        self.version_and_is_witness(now, key, bump).map(|(version, _)| version)
+    }
+
+    /// Like [`Store::version`], and also returns whether the record is a witness record.
+    #[inline]
+    pub fn version_and_is_witness<'k>(
+        &self,
+        now: UnixMillis,
+        key: impl Into<KeyRef<'k>>,
+        bump: bool,
+    ) -> Option<(Version, bool)> {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let addr = shard.find_live(ctx, &key, bump)?;
         if bump {
             shard.bump(ctx, addr);
         }
-        Some(shard.version(addr))
+        Some((shard.version(addr), shard.record(addr).is_witness()))
     }
 
     /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.
@@ -337,8 +362,8 @@ impl Store {
         let Some(addr) = shard.find_live(ctx, &key, bump) else { return (None, ItemLookup::Absent) };
         let version = Some(shard.version(addr));
         if !shard.record(addr).has_value() {
-            let is_on_disk_only = shard.record(addr).is_on_disk_only();
-            return (version, if is_on_disk_only { ItemLookup::Declined } else { ItemLookup::Absent });
+            let is_tombstone = shard.record(addr).is_tombstone();
+            return (version, if is_tombstone { ItemLookup::Absent } else { ItemLookup::Declined });
         }
         let view = ItemView::new(&shard.table, addr, now);
         let (found, size) = (view_item(&view), view.size());

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
+use memring_protocol::message::WitnessedValue;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
@@ -36,6 +37,8 @@ pub struct EntryPage {
     pub disk_reads: Vec<MissingValue>,
     /// The popularity of the entries that have been read.
     pub popular: PopularItems,
+    /// The entries that are witness records, which have empty values.
+    pub witnesses: Vec<WitnessedValue>,
 }
 
 /// One page of the versions in some buckets of a partition, without keys and values.
@@ -76,6 +79,7 @@ struct RawPage {
     next: Option<u64>,
     disk_reads: Vec<MissingValue>,
     popular: PopularItems,
+    witnesses: Vec<WitnessedValue>,
 }
 
 impl Store {
@@ -117,15 +121,16 @@ impl Store {
         cursor: u64,
         limit_bytes: usize,
     ) -> (Vec<(Key, Entry)>, Option<u64>) {
-        let EntryPage { mut entries, next, disk_reads, .. } =
+        let EntryPage { mut entries, next, disk_reads, witnesses, .. } =
             self.page_with_disk_reads(now, partition, cursor, limit_bytes, KnownEntries::default());
         for missing in disk_reads.into_iter().rev() {
             entries.remove(missing.entry);
         }
+        entries.retain(|(key, entry)| WitnessedValue::find(&witnesses, key, entry).is_none());
         (entries, next)
     }
 
-    /// Like [`Store::page`], but includes the items whose values are only on disk, with empty values.
+    /// Like [`Store::page`], but includes witness records and the items whose values are only on disk, with empty values.
     pub fn page_with_disk_reads(
         &self,
         now: UnixMillis,
@@ -307,6 +312,7 @@ impl Store {
         let mut shard = self.lock(token.partition());
         if let Some(addr) = shard.table.find_token(token) {
             raise_popularity(&mut shard.table, addr, popularity);
+            shard.on_read_elsewhere(addr, popularity);
         }
     }
 
@@ -337,14 +343,14 @@ fn read_page(
     let table = &shard.table;
     let token = |addr| table.record(addr).token().0;
     let mut members = table.members_where(partition, |record| record.token().0 >= cursor);
-    members.retain(|&addr| heat.is_none_or(|heat| heat_of(table, addr) == heat));
+    members.retain(|&addr| heat.is_none_or(|heat| heat_of(table, addr) == heat && !table.record(addr).is_witness()));
     members.sort_unstable_by_key(|&addr| (token(addr), table.record(addr).key()));
-    let (mut entries, mut disk_reads, mut popular) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut entries, mut disk_reads, mut popular, mut witnesses) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let (mut bytes, mut last) = (0, cursor);
     for &addr in &members {
         // A page ends between tokens only: the next one starts at a token.
         if (bytes > limit_bytes && token(addr) != last) || until.is_some_and(|until| token(addr) >= until) {
-            return RawPage { entries, next: Some(token(addr)), disk_reads, popular };
+            return RawPage { entries, next: Some(token(addr)), disk_reads, popular, witnesses };
         }
         if known.omits.is_some_and(|omits| omits(Token(token(addr)), table.version(addr))) {
             continue;
@@ -354,7 +360,12 @@ fn read_page(
         bytes += key.len() + PAGE_ENTRY_BYTES + if is_known { 0 } else { table.value_len(table.record(addr)) };
         last = token(addr);
         // `None`: the record has its value in memory, or is a tombstone. `Err`: the value must be read from a disk.
-        let located = if is_known { Some(Ok(Bytes::new())) } else { shard.locate_value(addr) };
+        let is_witness = table.record(addr).is_witness();
+        if is_witness && !is_known {
+            let value_len = table.record(addr).witness_value_len() as u32;
+            witnesses.push(WitnessedValue { token: token(addr), value_len });
+        }
+        let located = if is_known || is_witness { Some(Ok(Bytes::new())) } else { shard.locate_value(addr) };
         let entry = match located {
             Some(Ok(value)) => table.entry_with(addr, value),
             Some(Err(read)) => {
@@ -368,11 +379,11 @@ fn read_page(
             popular.push((Token(token(addr)), popularity_of(table, addr)));
         }
     }
-    RawPage { entries, next: None, disk_reads, popular }
+    RawPage { entries, next: None, disk_reads, popular, witnesses }
 }
 
 /// Converts a page's key bytes to keys. That hashes them, so it is done outside the lock.
-fn with_keys(RawPage { entries, next, disk_reads, popular }: RawPage) -> EntryPage {
+fn with_keys(RawPage { entries, next, disk_reads, popular, witnesses }: RawPage) -> EntryPage {
     let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
-    EntryPage { entries: entries.into_iter().map(with_key).collect(), next, disk_reads, popular }
+    EntryPage { entries: entries.into_iter().map(with_key).collect(), next, disk_reads, popular, witnesses }
 }

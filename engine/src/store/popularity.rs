@@ -69,7 +69,7 @@ pub(super) fn raise_popularity(table: &mut RecordTable, addr: u32, popularity: P
     } else if record.is_on_disk_only() {
         // Of a value on disk only one read is counted.
         u8::from(popularity != Popularity::default())
-    } else if popularity.is_promoted && queue.is_small() {
+    } else if popularity.is_promoted && queue.is_small() && !queue.is_spare() {
         FREQUENCY_MAX
     } else {
         popularity.frequency.min(FREQUENCY_MAX)

@@ -1,5 +1,5 @@
-//! The queues of a shard and their logs: one for tombstones, one for stubs, and a small and a main one for each pool of
-//! items.
+//! The queues of a shard and their logs: one each for tombstones, stubs and the witness records of values on other
+//! nodes' disks, and a small and a main one for each pool of items and for spare copies.
 //!
 //! A pool holds the items of one namespace that has a share of the memory. The first pool holds all other items. Its
 //! logs are inline in the shard, because every write uses them.
@@ -16,57 +16,73 @@ impl Queue {
     pub(super) const TOMBSTONES: Self = Self(0);
     /// The queue of stubs: the records of items whose values are only on disk.
     pub(super) const STUBS: Self = Self(1);
-    pub(super) const SMALL: Self = Self::small(0);
-    pub(super) const MAIN: Self = Self::main(0);
+    /// The queue of witness records whose items have probably moved to the disk of another replica.
+    pub(super) const WITNESSES: Self = Self(2);
+    pub(super) const SMALL: Self = Self(Self::ITEMS);
+    pub(super) const MAIN: Self = Self(Self::ITEMS + 1);
+    /// The queues of spare copies, which belong to no pool.
+    pub(super) const SPARE_SMALL: Self = Self(Self::ITEMS + 2);
+    pub(super) const SPARE_MAIN: Self = Self(Self::ITEMS + 3);
 
     /// The first number of a queue of items in memory.
-    const ITEMS: u16 = 2;
+    const ITEMS: u16 = 3;
 
     /// Returns a pool's small queue, where new items are on probation.
     pub(super) const fn small(pool: usize) -> Self {
-        Self(2 * pool as u16 + Self::ITEMS)
+        if pool == 0 { Self::SMALL } else { Self(2 * pool as u16 + Self::SPARE_SMALL.0) }
     }
 
     /// Returns a pool's main queue, which holds the promoted items.
     pub(super) const fn main(pool: usize) -> Self {
-        Self(2 * pool as u16 + Self::ITEMS + 1)
+        Self(Self::small(pool).0 + 1)
     }
 
     pub(super) fn is_small(self) -> bool {
-        self.0 & 1 == 0 && self.0 >= Self::ITEMS
-    }
-
-    pub(super) fn is_main(self) -> bool {
         self.0 & 1 == 1 && self.0 >= Self::ITEMS
     }
 
-    pub(super) fn pool(self) -> usize {
-        usize::from(self.0 - Self::ITEMS) / 2
+    pub(super) fn is_main(self) -> bool {
+        self.0 & 1 == 0 && self.0 >= Self::ITEMS
+    }
+
+    pub(super) fn is_spare(self) -> bool {
+        self == Self::SPARE_SMALL || self == Self::SPARE_MAIN
+    }
+
+    /// Returns the pool that it belongs to, if any.
+    pub(super) fn pool(self) -> Option<usize> {
+        (self.0 >= Self::ITEMS && !self.is_spare()).then(|| usize::from(self.0.saturating_sub(Self::SPARE_SMALL.0)) / 2)
     }
 }
 
 pub(super) struct Logs {
-    /// The logs of tombstones, of stubs, and of the first pool.
-    first: [Log; 4],
-    /// The logs of the other pools.
+    /// The logs of records without a value, and of the first pool.
+    first: [Log; 5],
+    /// The logs of spare copies, then those of the other pools. Empty if the shard needs neither.
     more: Vec<Log>,
 }
 
 impl Logs {
     pub(super) fn new() -> Self {
-        Self { first: [Queue::TOMBSTONES, Queue::STUBS, Queue::SMALL, Queue::MAIN].map(Log::new), more: Vec::new() }
+        let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::WITNESSES, Queue::SMALL, Queue::MAIN];
+        Self { first: first.map(Log::new), more: Vec::new() }
     }
 
     pub(super) fn pools(&self) -> usize {
-        1 + self.more.len() / 2
+        (self.more.len() / 2).max(1)
     }
 
+    /// Whether the first pool's queues are the only ones with items.
     #[inline(always)]
     pub(super) fn has_one_pool(&self) -> bool {
         self.more.is_empty()
     }
 
+    /// Adds the logs of spare copies, and of as many pools as are missing.
     pub(super) fn grow_pools(&mut self, pools: usize) {
+        if self.more.is_empty() {
+            self.more.extend([Queue::SPARE_SMALL, Queue::SPARE_MAIN].map(Log::new));
+        }
         for pool in self.pools()..pools {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
         }
@@ -82,10 +98,14 @@ impl Logs {
         self.first.iter().chain(&self.more)
     }
 
+    pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
+        (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue)
+    }
+
     /// Sums a measure over the logs of the items in memory. Every write calls this, so with one pool there is no loop.
     #[inline(always)]
     pub(super) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {
-        let [_, _, small, main] = &self.first;
+        let [.., small, main] = &self.first;
         let sum = measure(small) + measure(main);
         if self.more.is_empty() { sum } else { sum + self.more.iter().map(measure).sum::<usize>() }
     }

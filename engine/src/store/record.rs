@@ -14,6 +14,9 @@
 //! 19  8  stamp
 //! ```
 //!
+//! A *witness record* stands for an item whose value only other replicas hold. It has the item's head and no value, and
+//! keeps the value's length in place of the last access.
+//!
 //! The layout is private to the store and may change from build to build.
 
 use memring_protocol::entry::{AccessInfo, Expiry, ItemMarks, UnixMillis};
@@ -52,6 +55,12 @@ const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 /// The value is on disk. It is also in memory unless `DISK_ONLY` is set.
 pub(super) const HAS_DISK: u16 = 1 << 13;
 pub(super) const DISK_ONLY: u16 = 1 << 14;
+
+/// Both bits together mark a witness record. Like a tombstone, it is no item for statistics and listings.
+pub(super) const WITNESS: u16 = TOMBSTONE | HELD_ELSEWHERE;
+
+/// On an item: the replicas that keep its last copies are known to have stored it.
+const HELD_ELSEWHERE: u16 = 1 << 15;
 
 pub(super) const OPTIONAL_BITS: u16 =
     HAS_BALLOT | HAS_FLAGS | HAS_CAS | HAS_EXPIRY | HAS_MARKS | HAS_LONG | HAS_LARGE | HAS_DISK;
@@ -101,6 +110,11 @@ pub(super) struct AccessHistory {
 impl AccessHistory {
     pub(super) fn fresh(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
+    }
+
+    /// Returns the history of a witness record: see [`Record::witness_value_len`].
+    pub(super) fn of_witness(value_len: usize, frequency: u8) -> Self {
+        Self { fetched: false, frequency, accessed_s: u32::try_from(value_len).unwrap_or(u32::MAX) }
     }
 }
 
@@ -228,7 +242,29 @@ impl<'a> Record<'a> {
 
     #[inline]
     pub(super) fn is_tombstone(self) -> bool {
-        self.tag() & TOMBSTONE != 0
+        self.tag() & WITNESS == TOMBSTONE
+    }
+
+    /// Whether it is an item, with its value in memory or on disk.
+    #[inline]
+    pub(super) fn is_item(self) -> bool {
+        self.tag() & TOMBSTONE == 0
+    }
+
+    #[inline]
+    pub(super) fn is_witness(self) -> bool {
+        self.tag() & WITNESS == WITNESS
+    }
+
+    /// Returns the length of the value that a witness record stands for.
+    pub(super) fn witness_value_len(self) -> usize {
+        debug_assert!(self.is_witness());
+        self.accessed_s() as usize
+    }
+
+    /// Whether [`set_held_elsewhere`] was called for this version.
+    pub(super) fn is_held_elsewhere(self) -> bool {
+        self.tag() & HELD_ELSEWHERE != 0
     }
 
     /// Returns whether it was removed or replaced, so that its bytes are garbage.
@@ -242,11 +278,11 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_FLAGS == 0 { 0 } else { self.u32_at(self.offset_of(HAS_FLAGS)) }
     }
 
-    /// The cas token; `None` for a tombstone.
+    /// The cas token; `None` for a tombstone, but not for a witness record.
     #[inline]
     pub(super) fn cas(self) -> Option<u64> {
         match self.tag() {
-            tag if tag & TOMBSTONE != 0 => None,
+            tag if tag & WITNESS == TOMBSTONE => None,
             tag if tag & HAS_CAS == 0 => Some(self.stamp().0),
             _ => Some(self.u64_at(self.offset_of(HAS_CAS))),
         }
@@ -367,6 +403,11 @@ pub(super) fn set_history(bytes: &mut [u8], history: AccessHistory) {
 pub(super) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
     let at = Record::new(bytes).offset_of(HAS_DISK);
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
+}
+
+pub(super) fn set_held_elsewhere(bytes: &mut [u8]) {
+    debug_assert!(Record::new(bytes).is_item(), "a tombstone would become a witness record");
+    set_tag(bytes, Record::new(bytes).tag() | HELD_ELSEWHERE);
 }
 
 pub(super) fn set_removed(bytes: &mut [u8]) {

@@ -1,7 +1,8 @@
 //! One shard: its parts, and how its records are read, reclaimed and removed.
 //!
 //! The parts keep their own state and invariants. The shard's methods are the policy that spans them: here, and in
-//! `write` (storing), `evict` (freeing memory), `stubs` (values on disk) and `sweep` (background work).
+//! `write` (storing), `evict` (freeing memory), `stubs` (values on disk), `spares` and `witnesses` (fewer copies of
+//! cold items) and `sweep` (background work).
 //!
 //! A *record* is an entry in memory, found by its address (`addr`). It is *dead* once it has expired or is flushed, and
 //! is *reclaimed* when it is next found. A *tombstone* stands for a deleted item, so that another replica's older copy
@@ -18,7 +19,6 @@ use super::budget::{Budget, SharedPool};
 use super::config::StoreConfig;
 use super::context::AccessContext;
 use super::counters::ShardCounters;
-use super::disk::Extent;
 use super::ghost::GhostQueue;
 use super::hot::HotKeys;
 use super::index::Index;
@@ -30,8 +30,9 @@ use super::queue::Queue;
 use super::record::{FIXED_BYTES, Record, record_fetch};
 use super::removals::Removals;
 use super::segments::Segments;
+use super::spares::Spares;
 use super::sync::Mutex;
-use super::table::RecordTable;
+use super::table::{RecordTable, Valueless};
 use super::watermarks::WatermarkTable;
 
 /// Values up to a shard's memory divided by this are stored in the log. Space for moving a few of them is kept free.
@@ -66,6 +67,8 @@ pub(super) struct Shard {
     pub(super) counters: ShardCounters,
     pub(super) watermarks: WatermarkTable,
     pub(super) reports: PopularityReports,
+    /// `None` if every item keeps all its copies.
+    pub(super) spares: Option<Box<Spares>>,
     pub(super) ghost: GhostQueue,
     pub(super) removals: Removals,
     pub(super) hot: HotKeys,
@@ -97,6 +100,7 @@ impl Shard {
             counters: ShardCounters::new(),
             watermarks: WatermarkTable::new(shards),
             reports: PopularityReports::default(),
+            spares: None,
             ghost: GhostQueue::new(),
             removals,
             hot,
@@ -196,8 +200,10 @@ impl Shard {
 
     /// Records a read of an item, for eviction and for the access state that meta commands report.
     pub(super) fn bump(&mut self, ctx: AccessContext, addr: u32) {
-        if !self.record(addr).is_tombstone() {
+        if self.record(addr).is_item() {
             self.bump_item(ctx, addr, self.table.item_size(self.record(addr)));
+        } else if self.record(addr).is_witness() {
+            self.bump_witness(addr);
         }
     }
 
@@ -231,11 +237,11 @@ impl Shard {
     pub(super) fn reclaim(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
         self.record_removal(ctx, addr);
         let record = self.table.record(addr);
-        let (is_item, is_flushed) = (!record.is_tombstone(), ctx.is_flushed(record));
-        if is_item {
+        let is_flushed = ctx.is_flushed(record);
+        if record.is_item() {
             self.counters.count_reclaim(self.table.item_size(record), !record.was_fetched() && !is_flushed);
         }
-        if is_item && !is_flushed && !self.watermarks.is_settled(record) {
+        if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record) {
             return self.replace_by_tombstone(ctx, addr);
         }
         self.remove(addr);
@@ -273,10 +279,10 @@ impl Shard {
         self.table.remove(addr);
     }
 
-    /// Replaces an item by a stub or a tombstone: see [`RecordTable::strip_value`].
-    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, disk: Option<&Extent>) -> u32 {
+    /// Replaces an item by a record without a value: see [`RecordTable::strip_value`].
+    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
         self.counters.count_remove(&self.table, addr);
-        let stripped = self.table.strip_value(ctx, addr, disk);
+        let stripped = self.table.strip_value(ctx, addr, to);
         self.counters.count_insert(&self.table, stripped);
         stripped
     }
@@ -290,7 +296,7 @@ impl Shard {
             self.drop_tombstone(addr);
             return None;
         }
-        Some(self.strip_value(ctx, addr, None))
+        Some(self.strip_value(ctx, addr, Valueless::Tombstone))
     }
 
     /// Drops the oldest tombstones while they exceed their share, except for the last one. If their queue is mostly

@@ -41,6 +41,16 @@ stats_struct! {
         total_items,
         /// Tombstones stored.
         tombstones,
+        /// Bytes of the spare copies, a part of `used_bytes`.
+        spare_bytes,
+        /// Spare copies that were replaced by witness records.
+        spares_dropped,
+        /// Witness records stored.
+        witnesses,
+        /// Bytes of these records, a part of `used_bytes`.
+        witness_bytes,
+        /// Witness records that got their values back.
+        values_restored,
         /// Live items evicted.
         evictions,
         /// Evictions from the small queue.

@@ -17,7 +17,7 @@ use super::log::Tail;
 use super::queue::Queue;
 use super::record::second_of;
 use super::shard::Shard;
-use super::table::{STUB_HEAD_BYTES_MAX, item_of};
+use super::table::{STUB_HEAD_BYTES_MAX, Valueless, item_of};
 
 /// Stubs may take a shard's memory divided by this.
 pub(super) const STUBS_DIVISOR: usize = 2;
@@ -125,7 +125,7 @@ impl Shard {
             return false;
         }
         let Some(at) = self.write_to_disk(ctx, addr) else { return false };
-        let stub = self.strip_value(ctx, addr, Some(&at));
+        let stub = self.strip_value(ctx, addr, Valueless::Stub(&at));
         self.table.track_expiry(stub, second_of(ctx.now));
         self.compact_stubs(ctx);
         true
@@ -154,7 +154,7 @@ impl Shard {
     }
 
     /// Queues the value of an entry that is not stored yet, and returns its extent with one reference. Returns `None`
-    /// if no disk admits it, or if the entry is superseded.
+    /// if no disk admits it, if it would be a spare copy, or if the entry is superseded.
     pub(super) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
         let tier =
@@ -164,6 +164,7 @@ impl Shard {
             (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });
         let stored = self.find(key).map(|addr| self.version(addr));
         if self.is_superseded(key, stored, entry.version, entry.version.stamp)
+            || self.is_spare(key.partition(), key.as_bytes(), value_len)
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)
         {
@@ -207,17 +208,21 @@ impl Shard {
     }
 
     pub(super) fn has_too_many_stubs(&self) -> bool {
-        self.log(Queue::STUBS).segments() * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR
+        let segments = self.log(Queue::STUBS).segments() + self.log(Queue::WITNESSES).segments();
+        segments * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR
     }
 
     /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
-    /// instead. Returns false if the queue is empty.
+    /// instead. Witness records of values on other disks go in step with the stubs. Returns false if neither is left.
     #[cold]
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
+        if self.has_too_many_witnesses() {
+            return self.evict_oldest_witness(ctx);
+        }
         let mut moves = 0;
         loop {
             let addr = match self.table.tail(Queue::STUBS) {
-                Tail::Empty => return false,
+                Tail::Empty => return self.evict_oldest_witness(ctx),
                 Tail::Garbage(_) => return true,
                 Tail::Live(addr) => addr,
             };
@@ -235,7 +240,7 @@ impl Shard {
     /// memory.
     fn is_below_minimum(&self, key: &[u8]) -> bool {
         let Some(namespaces) = self.counters.namespaces() else { return false };
-        let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
+        let (namespace, all) = (namespaces.shares().namespace_of(key), self.counters.items(&self.table));
         namespaces.stats()[namespace].items
             < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
     }
@@ -251,7 +256,7 @@ impl Shard {
 }
 
 /// Returns whether a value is large enough, and far enough from its expiry, to be written to disk.
-fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
+pub(super) fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
     let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
     value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
 }

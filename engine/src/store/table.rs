@@ -71,6 +71,14 @@ impl Draft<'_> {
     }
 }
 
+/// What stays of an item that loses its value.
+#[derive(Clone, Copy)]
+pub(super) enum Valueless<'a> {
+    Tombstone,
+    Stub(&'a Extent),
+    Witness { queue: Queue, frequency: u8 },
+}
+
 pub(super) struct RecordTable {
     segments: Segments,
     logs: Logs,
@@ -116,7 +124,7 @@ impl RecordTable {
         self.index.tables_bytes() + self.terms.bytes()
     }
 
-    /// Returns the number of items, including those whose values are only on disk.
+    /// Returns the number of records in the queues of items and of stubs, witness records included.
     #[inline]
     pub(super) fn keys(&self) -> usize {
         self.logs.sum_of_items(Log::len) + self.logs[Queue::STUBS].len()
@@ -128,7 +136,7 @@ impl RecordTable {
     }
 
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
-        (0..self.logs.pools()).flat_map(|pool| [Queue::small(pool), Queue::main(pool)])
+        self.logs.item_queues()
     }
 
     #[inline]
@@ -201,6 +209,7 @@ impl RecordTable {
     #[inline]
     pub(super) fn item(&self, addr: u32) -> Option<Item> {
         let record = self.record(addr);
+        debug_assert!(!record.is_witness(), "a witness record has no value to return");
         let cas = record.cas()?;
         let value = self.value(addr);
         Some(Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() })
@@ -218,11 +227,11 @@ impl RecordTable {
         Entry { version: self.version(addr), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
     }
 
-    /// Returns an item's metadata, or `None` for a tombstone.
+    /// Returns an item's metadata, or `None` for a tombstone or a witness record.
     pub(super) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
         let record = self.record(addr);
         Some(ItemMetadata {
-            cas: record.cas()?,
+            cas: record.cas().filter(|_| record.is_item())?,
             key: Bytes::copy_from_slice(record.key()),
             expiry: record.expiry(),
             accessed_s: record.accessed_s(),
@@ -408,7 +417,10 @@ impl RecordTable {
     /// Moves a record to the head of a queue and returns its new address. Segments must be free as for an append.
     #[inline]
     pub(super) fn relocate(&mut self, ctx: AccessContext, addr: u32, to: Queue) -> u32 {
-        debug_assert_eq!(self.record(addr).has_value(), to.is_small() || to.is_main(), "the queue suits the record");
+        debug_assert!(
+            self.record(addr).is_witness() || self.record(addr).has_value() == (to.is_small() || to.is_main()),
+            "the queue suits the record"
+        );
         let from = self.queue(addr);
         let moved = self.logs[to].append_copy(&mut self.segments, ctx.floors.everywhere, addr);
         self.index.replace(&self.segments, addr, moved);
@@ -422,24 +434,27 @@ impl RecordTable {
         moved
     }
 
-    /// Replaces an item by a record of the same version without a value, and returns its address: by a stub if the
-    /// value is on `disk`, and otherwise by a tombstone. Enough segments must be free.
-    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, disk: Option<&Extent>) -> u32 {
+    /// Replaces an item by a record of the same version without a value, and returns its address. Enough segments must
+    /// be free.
+    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
         let version = self.version(addr);
         let term = self.acquire_term(version.ballot);
         let record = self.record(addr);
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
-        let (queue, body, history) = match disk {
-            Some(&at) => {
-                // A stub's frequency records whether the value was read since it was written to disk.
-                let history = AccessHistory { frequency: (record.disk() == Some(at)).into(), ..record.history() };
-                (Queue::STUBS, BodyRef::Item(item_of(record)), history)
-            }
-            None => (Queue::TOMBSTONES, BodyRef::Tombstone, AccessHistory::fresh(ctx.now)),
-        };
+        let body = if let Valueless::Tombstone = to { BodyRef::Tombstone } else { BodyRef::Item(item_of(record)) };
         let entry = EntryRef { version, body };
         let layout = RecordLayout::of(&key, &entry, term, false);
-        let layout = if disk.is_some() { layout.on_disk(&key, true) } else { layout };
+        let (queue, layout, disk, history) = match to {
+            Valueless::Tombstone => (Queue::TOMBSTONES, layout, None, AccessHistory::fresh(ctx.now)),
+            Valueless::Stub(at) => {
+                // A stub's frequency records whether the value was read since it was written to disk.
+                let history = AccessHistory { frequency: (record.disk() == Some(*at)).into(), ..record.history() };
+                (Queue::STUBS, layout.on_disk(&key, true), Some(at), history)
+            }
+            Valueless::Witness { queue, frequency } => {
+                (queue, layout.as_witness(), None, AccessHistory::of_witness(self.value_len(record), frequency))
+            }
+        };
         let (mut head, len) = ([0; STUB_HEAD_BYTES_MAX], layout.head_len);
         layout.write_head(&mut head, &key, &entry, &HeadFields { term, storage: ValueStorage::Log, disk, history });
         let write_head = |into: &mut [u8]| into.copy_from_slice(&head[..len]);
@@ -499,7 +514,7 @@ pub(super) fn expiry_second(record: Record<'_>) -> Option<u32> {
 
 /// Returns a record's item with an empty value.
 pub(super) fn item_of(record: Record<'_>) -> ItemRef<'_> {
-    let cas = record.cas().expect("only items go to disk");
+    let cas = record.cas().expect("it is no tombstone");
     let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
     ItemRef { value: ValueRef::Borrowed(&[]), flags, cas, expiry, marks }
 }

@@ -88,7 +88,9 @@ impl Store {
             // Have the value copied: a shared slice of it would keep the whole received message in memory.
             let full = EntryRef::borrowed(entry);
             let (BodyRef::Item(item), Some(at)) = (full.body, shard.write_cold(ctx, &key, entry)) else {
-                return shard.apply(ctx, &key, None, &full, entry.version.stamp);
+                let applied = shard.apply(ctx, &key, None, &full, entry.version.stamp);
+                shard.mark_held_elsewhere(&key, entry.version);
+                return applied;
             };
             let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
             let applied = shard.apply_on_disk(ctx, &key, &stub, at);
@@ -118,13 +120,17 @@ impl Store {
             if shard.version(addr) >= to {
                 return Some(ApplyOutcome::Superseded);
             }
-            let mut entry = Some(shard.table.entry(addr)).filter(|entry| entry.version == from)?;
+            let witness = shard.witness_state(addr);
+            let entry =
+                if witness.is_some() { shard.table.entry_with(addr, Bytes::new()) } else { shard.table.entry(addr) };
+            let mut entry = Some(entry).filter(|entry| entry.version == from)?;
             let Body::Item(item) = &mut entry.body else { return None };
             (entry.version, item.expiry) = (to, expiry);
             let entry = EntryRef::from(&entry);
-            Some(match shard.record(addr).disk() {
-                Some(at) => shard.apply_on_disk(ctx, &key, &entry, at),
-                None => shard.apply(ctx, &key, None, &entry, to.stamp),
+            Some(match (shard.record(addr).disk(), witness) {
+                (Some(at), _) => shard.apply_on_disk(ctx, &key, &entry, at),
+                (None, Some(witness)) => shard.apply_witness(ctx, &key, &entry, witness),
+                (None, None) => shard.apply(ctx, &key, None, &entry, to.stamp),
             })
         })
     }
@@ -154,7 +160,10 @@ impl Store {
             let addrs: Vec<u32> =
                 queues.flat_map(|queue| shard.log(queue).oldest_first(shard.table.segments())).collect();
             for addr in addrs {
-                if !shard.record(addr).is_removed() && !ctx.is_dead(shard.record(addr)) {
+                if !shard.record(addr).is_removed()
+                    && shard.record(addr).has_value()
+                    && !ctx.is_dead(shard.record(addr))
+                {
                     shard.demote(ctx, addr);
                 }
             }

@@ -57,6 +57,7 @@ impl Shard {
         let current = self.find(key).map(|addr| (addr, self.version(addr)));
         let stored = current.map(|(_, version)| version);
         if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
+            self.restore_if_keeper(ctx, key, entry);
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
@@ -167,7 +168,7 @@ impl Shard {
         disk: Option<&Extent>,
     ) -> Result<u32, WriteError> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
-        let current_item = current.map(|addr| self.record(addr)).filter(|current| is_item && !current.is_tombstone());
+        let current_item = current.map(|addr| self.record(addr)).filter(|current| is_item && current.is_item());
         let amends = amends && current_item.is_some_and(|current| !ctx.is_dead(current));
         let history = history(ctx, current_item, amends);
         let is_large = entry.value_len() > self.log_value_max;
@@ -175,14 +176,21 @@ impl Shard {
         let layout = RecordLayout::of(key, entry, term, is_large);
         let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
         let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
-        let addr = self.append_draft(ctx, current, &mut draft).ok_or_else(|| self.refuse(&draft))?;
+        let queue = self.queue_for(current, &mut draft);
+        let addr = self.append_draft(ctx, queue, current, &mut draft).ok_or_else(|| self.refuse(&draft))?;
         self.counters.count_stored(is_item && !amends);
         Ok(addr)
     }
 
     /// Does the work of [`Shard::append`]. Returns `None` if there is no memory.
-    fn append_draft(&mut self, ctx: AccessContext, current: Option<u32>, draft: &mut Draft<'_>) -> Option<u32> {
-        let queue = self.queue_for(current, draft);
+    #[inline(always)]
+    pub(super) fn append_draft(
+        &mut self,
+        ctx: AccessContext,
+        queue: Queue,
+        current: Option<u32>,
+        draft: &mut Draft<'_>,
+    ) -> Option<u32> {
         let mut need = SpaceRequest {
             queue,
             head_len: draft.layout.head_len,
@@ -197,7 +205,7 @@ impl Shard {
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
         let current = if self.reserve_space(ctx, &need)? { self.find(draft.key) } else { current };
-        if was_stored && current.is_none() {
+        if was_stored && current.is_none() && !draft.layout.is_witness() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
         if let Some(current) = current {
@@ -216,6 +224,11 @@ impl Shard {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
         match current.map(|addr| self.table.queue(addr)) {
+            _ if self.spares.is_some()
+                && let Some(queue) = self.spare_queue_for(current, draft) =>
+            {
+                queue
+            }
             Some(queue) if queue.is_small() || queue.is_main() => queue,
             _ => {
                 let pool = self.pool_of(draft.key.as_bytes());
@@ -244,7 +257,7 @@ impl Shard {
     }
 
     #[cold]
-    fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
+    pub(super) fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
         self.table.release_term(draft.term);
         // Return the budget that was claimed for it.
         self.trim_budget();
@@ -267,7 +280,7 @@ fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> Acc
 
 fn same_value(current: Record<'_>, entry: &EntryRef<'_>) -> bool {
     match &entry.body {
-        BodyRef::Item(item) => current.cas() == Some(item.cas),
+        BodyRef::Item(item) => current.cas() == Some(item.cas) && current.is_item(),
         BodyRef::Tombstone => false,
     }
 }

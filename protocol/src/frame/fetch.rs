@@ -1,13 +1,14 @@
 //! Bodies of fetches, by which a replica copies partitions from another, one page per reply.
 //!
-//! `codec:` marks a part in bincode. Later releases have appended two optional groups to the reply, which the decoder
-//! detects by the bytes that remain. So the first group must be written whenever the second is.
+//! `codec:` marks a part in bincode. Later releases have appended three optional groups to the reply, which the decoder
+//! detects by the bytes that remain. So a group must be written whenever a later one is.
 //!
 //! ```text
 //! request  codec: FetchRequest
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
 //!          optionally: an eviction mark (as a version) for each partition that is not refused, popular items,
-//!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option
+//!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option,
+//!          and after these optionally: codec: the entries that are witness records
 //! ```
 
 use std::sync::Arc;
@@ -48,7 +49,7 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
         writer.key(key)?;
         writer.entry(entry)?;
     }
-    let has_second_group = reply.prefixes.is_some() || reply.delta.is_some();
+    let has_second_group = reply.prefixes.is_some() || reply.delta.is_some() || !reply.witnesses.is_empty();
     if reply.has_eviction_fields() || has_second_group {
         for state in reply.partitions.iter().filter_map(|fetched| fetched.state.ok()) {
             writer.version(Version { ballot: state.eviction_mark.ballot, stamp: state.eviction_mark.stamp });
@@ -57,6 +58,9 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
     }
     if has_second_group {
         codec::encode(&(reply.prefixes.as_deref(), &reply.delta), writer.buffer())?;
+    }
+    if !reply.witnesses.is_empty() {
+        codec::encode(&reply.witnesses, writer.buffer())?;
     }
     Ok(())
 }
@@ -78,5 +82,6 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
     }
     let (prefixes, delta): (Option<_>, _) =
         if reader.rest().is_empty() { (None, None) } else { codec::decode(reader.rest())? };
-    Ok(FetchReply { partitions, entries, flush, popular, prefixes: prefixes.map(Arc::new), delta })
+    let witnesses = if reader.rest().is_empty() { Vec::new() } else { codec::decode(reader.rest())? };
+    Ok(FetchReply { partitions, entries, flush, popular, witnesses, prefixes: prefixes.map(Arc::new), delta })
 }

@@ -55,6 +55,7 @@ pub(super) enum FrameKind {
     RefetchRequest = 0x0c,
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
+    ValuesRequest = 0x0f,
     /// A control request with a vote on cancelling a member's departure. Earlier releases cannot decode it. It has its
     /// own kind because they only refuse an unknown kind, but close the link on an unknown body.
     CancelVoteRequest = 0x11,
@@ -81,7 +82,7 @@ pub(super) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 30] = [
+    const ALL: [Self; 31] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -106,6 +107,7 @@ impl FrameKind {
         Self::RecoveryRequest,
         Self::TouchRequest,
         Self::PopularRequest,
+        Self::ValuesRequest,
         Self::WantsReplicasRequest,
         Self::ExplainRequest,
         Self::ExplainReply,
@@ -152,6 +154,7 @@ impl FrameKind {
             Request::Recovery(_) => Self::RecoveryRequest,
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
+            Request::Values(_) => Self::ValuesRequest,
             Request::Explain(_) => Self::ExplainRequest,
             Request::Prefixes(_) => Self::PrefixRequest,
             Request::AntiEntropy(_) => Self::AntiEntropyRequest,

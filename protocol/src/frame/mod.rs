@@ -32,8 +32,8 @@
 //! - [`MILLISECONDS`]: kinds with bit 0x40 encode expiry times in milliseconds and not in seconds, and their pongs
 //!   include the sender's wall clock.
 //! - [`CONTEXTS`]: a traced request is preceded by its trace context.
-//! - [`EVICTIONS`]: messages include eviction marks and the reason for a resend (see
-//!   [`Message::without_eviction_fields`]). Other peers refuse a report of popularity.
+//! - [`EVICTIONS`]: messages include eviction marks, witness records and the reason for a resend (see
+//!   [`Message::without_eviction_fields`]). Other peers refuse a report of popularity, and handed values.
 //! - [`PREFIX_FLUSHES`]: pongs and fetch replies include prefix flushes (see [`Message::without_prefix_fields`]). Other
 //!   peers refuse a request about them.
 //!
@@ -63,6 +63,7 @@ mod recovery;
 mod replicate;
 mod streams;
 mod valueless;
+mod values;
 mod write;
 
 use bytes::{Buf, BytesMut};
@@ -292,6 +293,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Recovery(request) => recovery::put_request(request, writer),
             Request::Touch(request) => valueless::put_touch(request, writer),
             Request::Popular(items) => popularity::put_items(items, writer),
+            Request::Values(values) => values::put_request(values, writer),
             Request::Explain(key) => explain::put_request(key, writer),
             Request::Prefixes(request) => prefixes::put_request(request, writer),
             Request::AntiEntropy(request) => anti_entropy::put_request(request, writer),
@@ -332,6 +334,7 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
         FrameKind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
         FrameKind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         FrameKind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
+        FrameKind::ValuesRequest => request(Request::Values(values::take_request(reader)?)),
         FrameKind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
         FrameKind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
         FrameKind::ControlRequest | FrameKind::CancelVoteRequest | FrameKind::WantsReplicasRequest => {

@@ -48,7 +48,7 @@ pub const MILLISECONDS: u64 = 1 << 2;
 /// Feature: the node accepts a trace context before a request.
 pub const CONTEXTS: u64 = 1 << 3;
 
-/// Feature: it decodes eviction marks, the popularity of fetched items, and the reason for a resend.
+/// Feature: it decodes eviction marks, witness records, the popularity of fetched items, and the reason for a resend.
 pub const EVICTIONS: u64 = 1 << 4;
 
 /// Feature: it decodes prefix flushes in pongs and fetch replies. Every node with it has [`EVICTIONS`] too.

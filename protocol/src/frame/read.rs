@@ -25,6 +25,7 @@ const FOUND: u8 = 3;
 const REFUSED: u8 = 4;
 const LATER: u8 = 5;
 const MAYBE_EVICTED: u8 = 6;
+const WITNESS: u8 = 7;
 
 /// The count is two bytes on the wire.
 const _: () = assert!(READ_KEYS_MAX <= u16::MAX as usize);
@@ -82,6 +83,10 @@ pub(super) fn put_reply(results: &[ReadResult], writer: &mut Writer<'_>) -> Resu
                 writer.u8(REFUSED);
                 writer.refusal(*refusal);
             }
+            ReadResult::Witness(version) => {
+                writer.u8(WITNESS);
+                writer.version(*version);
+            }
             ReadResult::Later => writer.u8(LATER),
             ReadResult::MaybeEvicted(mark) => {
                 writer.u8(MAYBE_EVICTED);
@@ -103,6 +108,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, Fra
             FOUND => ReadResult::Found(reader.entry()?, reader.access_info()?),
             REFUSED => ReadResult::Refused(reader.refusal()?),
             LATER => ReadResult::Later,
+            WITNESS => ReadResult::Witness(reader.version()?),
             MAYBE_EVICTED => ReadResult::MaybeEvicted(EvictionMark::of(reader.version()?)),
             other => return Err(invalid_value("result of a read", other)),
         });

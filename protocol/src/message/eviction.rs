@@ -4,7 +4,7 @@
 //! "evicted" from "never stored". An item's popularity says how much it is read, so that a new copy is not evicted as
 //! unread.
 
-use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
+use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WitnessedValue, WriteRequest};
 use crate::popularity::Popularity;
 use crate::version::{EvictionMark, Stamp};
 
@@ -35,6 +35,9 @@ impl Message {
             Self::Reply(id, Reply::Fetch(page)) if page.has_eviction_fields() => {
                 let mut page = page.clone();
                 page.popular.clear();
+                let mut witnesses = std::mem::take(&mut page.witnesses);
+                witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+                page.entries.retain(|(key, entry)| WitnessedValue::find(&witnesses, key, entry).is_none());
                 for state in page.partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
                     state.eviction_mark = EvictionMark::NONE;
                 }
@@ -48,10 +51,12 @@ impl Message {
 impl FetchReply {
     pub(crate) fn has_eviction_fields(&self) -> bool {
         let mut states = self.partitions.iter().filter_map(|fetched| fetched.state.ok());
-        !self.popular.is_empty() || states.any(|state| state.eviction_mark != EvictionMark::NONE)
+        !self.popular.is_empty()
+            || !self.witnesses.is_empty()
+            || states.any(|state| state.eviction_mark != EvictionMark::NONE)
     }
 }
 
 fn is_evicted(result: &ReadResult) -> bool {
-    matches!(result, ReadResult::MaybeEvicted(_))
+    matches!(result, ReadResult::MaybeEvicted(_) | ReadResult::Witness(_))
 }

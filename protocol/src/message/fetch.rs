@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delta, Refusal};
+use super::{Delta, Refusal, WitnessedValue};
 use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::{Key, Partition};
@@ -47,6 +47,8 @@ pub struct FetchReply {
     pub flush: FlushState,
     /// The popularity of those entries that clients read.
     pub popular: PopularItems,
+    /// Those entries that are witness records, in any order.
+    pub witnesses: Vec<WitnessedValue>,
     /// The prefix flushes of the answering node, if any is pending.
     pub prefixes: Option<Arc<PrefixTable>>,
     /// Only in the answer to a [`super::DeltaRequest`].

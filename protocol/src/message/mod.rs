@@ -17,6 +17,7 @@ mod mutation;
 mod prefixes;
 mod recovery;
 mod valueless;
+mod witness;
 
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,7 @@ pub use self::recovery::{
     Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
 };
 pub use self::valueless::{RefetchRequest, TouchRequest};
+pub use self::witness::{HandedValue, WitnessedValue};
 pub use crate::entry::StoreMode;
 
 use crate::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
@@ -84,6 +86,9 @@ pub enum Request {
     /// Names items that clients read on the sender, so that the receiver keeps them. Answered by
     /// [`ControlReply::Done`].
     Popular(PopularItems),
+    /// Values that only the sender holds, which is about to stop. The receiver takes those for which it has a witness
+    /// record of the same version. At most [`crate::limits::HANDED_VALUES_MAX`]. Answered by [`ControlReply::Done`].
+    Values(Vec<HandedValue>),
     /// Requests a report on a key, and changes nothing.
     Explain(Key),
     /// Merges the sender's prefix flushes, and requests the receiver's.
@@ -151,6 +156,8 @@ pub enum ReadResult {
     MaybeEvicted(EvictionMark),
     /// The entry's version, in answer to a digest read.
     Digest(Version),
+    /// The version of an item whose value only other replicas hold, in answer to any read.
+    Witness(Version),
     /// The item or tombstone, and this copy's access information, in answer to a value read.
     Found(Entry, AccessInfo),
     /// The replica cannot answer for this key.

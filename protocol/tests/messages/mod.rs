@@ -131,6 +131,7 @@ fn read_result() -> BoxedStrategy<ReadResult> {
         Just(ReadResult::Absent),
         version().prop_map(EvictionMark::of).prop_map(ReadResult::MaybeEvicted),
         version().prop_map(ReadResult::Digest),
+        version().prop_map(ReadResult::Witness),
         (entry(), seen()).prop_map(|(entry, seen)| ReadResult::Found(entry, seen)),
         refusal().prop_map(ReadResult::Refused),
         Just(ReadResult::Later),
@@ -321,6 +322,7 @@ fn fetch_reply() -> BoxedStrategy<FetchReply> {
         option::of(prefix_table().prop_map(Arc::new)),
     )
         .prop_map(|(partitions, entries, flush, popular, prefixes)| FetchReply {
+            witnesses: Vec::new(),
             partitions,
             entries,
             flush,

@@ -103,7 +103,22 @@ fn check_levels(config: &Config, provided: &ProvidedValues) -> Result<(), Config
             return Err(ConfigError(format!("{}: more than {}", describe(provided, name, level, ""), replicas())));
         }
     }
+    let exceeds = |cold: &u8| *cold > config.engine.replicas;
+    if let Some(cold) = config.engine.cold_replicas.filter(exceeds) {
+        return Err(ConfigError(format!(
+            "{}: more than {}",
+            describe(provided, "cold-replicas", cold, ""),
+            replicas()
+        )));
+    }
     for namespace in &config.engine.namespaces {
+        if let Some(cold) = namespace.cold_replicas.filter(exceeds) {
+            let prefix = namespace.prefix.escape_ascii();
+            return Err(ConfigError(format!(
+                "namespace \"{prefix}\": cold_replicas = {cold}: more than {}",
+                replicas()
+            )));
+        }
         for (name, level) in [("read", namespace.read), ("write", namespace.write)] {
             if let Some(level) = level.filter(|&level| too_many(Some(level))) {
                 let prefix = namespace.prefix.escape_ascii();

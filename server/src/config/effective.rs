@@ -122,6 +122,9 @@ impl fmt::Display for EffectiveConfig {
                     writeln!(f, "{name} = {}", toml::Value::String(portion.to_string()))?;
                 }
             }
+            if let Some(cold) = namespace.cold_replicas {
+                writeln!(f, "cold_replicas = {cold}")?;
+            }
         }
         self.limits.iter().try_for_each(|limit| write_limit(f, limit))
     }

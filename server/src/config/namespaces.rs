@@ -1,4 +1,4 @@
-//! Consistency levels and memory shares by key prefix: the `[[namespace]]` tables of the configuration file.
+//! Consistency levels, memory shares and cold replicas by key prefix: the `[[namespace]]` tables of the configuration file.
 
 use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;
@@ -28,6 +28,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     };
     let prefix = take("prefix")?.ok_or("namespace: the prefix is missing")?;
     let (read, write, min, max) = (take("read")?, take("write")?, take("memory_min")?, take("memory_max")?);
+    let cold = take("cold_replicas")?;
     if prefix.is_empty() || prefix.len() > KEY_BYTES_MAX || prefix.contains(' ') {
         return Err(format!("namespace: prefix = {prefix:?}: expected a key prefix of 1 to 250 bytes without spaces"));
     }
@@ -39,12 +40,17 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     let memory = |name: &str, text: Option<String>| -> Result<Option<MemoryPortion>, String> {
         text.map(|text| portion(&text).map_err(|error| wrong(name, &text, &error))).transpose()
     };
+    let count = |text: String| {
+        let count = text.parse().ok().filter(|count| *count > 0);
+        count.ok_or_else(|| wrong("cold_replicas", &text, &"expected a number from 1 to that of the replicas"))
+    };
     let namespace = Namespace {
         prefix: prefix.clone().into_bytes(),
         read: level("read", read)?,
         write: level("write", write)?,
         memory_min: memory("memory_min", min)?,
         memory_max: memory("memory_max", max)?,
+        cold_replicas: cold.map(count).transpose()?,
     };
     match table.keys().next() {
         Some(unknown) => Err(format!("namespace {prefix:?}: unknown key {unknown}")),

@@ -65,7 +65,7 @@ const HEADINGS: &[(&str, &[&str])] = &[
         "name", "join", "expect", "cluster-name", "zone", "weight", "peer-port", "peer-listen", "advertise",
         "advertise-client-port", "advertise-admin-port", "rejoin-empty",
     ]),
-    ("Replication and consistency", &["replicas", "read", "write", "unmet", "sloppy"]),
+    ("Replication and consistency", &["replicas", "cold-replicas", "read", "write", "unmet", "sloppy"]),
     ("Failures and restarts", &["refound-after", "remove-after", "stop-wait", "hint-memory", "hint-disk", "hint-rate"]),
     ("Access control", &[
         "auth-file", "admin-token-file", "enable-shutdown", "disable-flush-all", "disable-drain", "disable-dumping",
@@ -197,6 +197,9 @@ pub(super) const OPTIONS: &[OptionSpec] = &[
     option("replicas", None, Value("NUMBER"), "3",
         "Copies of each item; a running ring changes to a number that all its nodes are given",
         |c, t| put(&mut c.engine.replicas, number(t, 1, 15))),
+    option("cold-replicas", None, Value("NUMBER"), "as --replicas",
+        "Copies that a full cache keeps of a rarely read item. Fewer give more hits, but a crash loses such items",
+        |c, t| put(&mut c.engine.cold_replicas, number(t, 1, 15).map(Some))),
     option("vnodes", None, Value("NUMBER"), "256", "", |c, t| put(&mut c.engine.vnodes, number(t, 1, 4096))),
     option("read", None, Value("LEVEL"), "quorum; one with 2 replicas",
         "Copies that a read waits for: one, quorum, all or a number",

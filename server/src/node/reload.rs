@@ -132,6 +132,11 @@ impl Reloader {
             |namespace: &Namespace| self.started.engine.namespaces.iter().any(|own| own.prefix == namespace.prefix);
         let (known, new): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(is_known);
         report.refused(&share_changes(&[], &new), "the share of a new prefix needs a restart");
+        let cold: [Field<u8>; 1] = [("cold_replicas", |namespace| namespace.cold_replicas)];
+        report.refused(
+            &namespace_changes(&self.started.engine.namespaces, requested, cold, "(default)"),
+            "it needs a restart",
+        );
         let (shared, changes) = (&self.context.shared, share_changes(&self.shares, &known));
         match config::check_shares(&known, shared.memory_limit_bytes(), self.started.engine.store.evict) {
             Ok(()) => {
@@ -201,7 +206,7 @@ type Field<T> = (&'static str, fn(&Namespace) -> Option<T>);
 fn namespace_changes<T: PartialEq + ToString>(
     old: &[Namespace],
     new: &[Namespace],
-    fields: [Field<T>; 2],
+    fields: impl IntoIterator<Item = Field<T>> + Copy,
     unset: &str,
 ) -> Vec<SettingChange> {
     let prefixes: BTreeSet<&[u8]> = old.iter().chain(new).map(|namespace| &namespace.prefix[..]).collect();

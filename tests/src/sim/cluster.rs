@@ -220,6 +220,8 @@ pub struct Cluster {
     pub subnets: Vec<u8>,
     /// Each node's `-m` in bytes, from its next start on.
     pub memory_bytes: Vec<usize>,
+    /// `--cold-replicas` of the nodes that start from now on.
+    pub cold_replicas: Option<u8>,
     /// The load that keeps memory full, if there is one.
     pub(super) pressure: Option<MemoryPressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
@@ -277,6 +279,7 @@ impl Cluster {
             drift_ppm: vec![0; options.nodes],
             subnets: vec![0; options.nodes],
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
+            cold_replicas: None,
             pressure: None,
             weights: vec![100; options.nodes],
             given_replicas: vec![None; options.nodes],
@@ -384,6 +387,7 @@ impl Cluster {
     fn settings(&mut self, node: usize) -> Settings {
         let mut settings = Settings {
             replicas: self.given_replicas[node].unwrap_or(self.options.replicas),
+            cold_replicas: self.cold_replicas,
             is_replicas_given: self.given_replicas[node].is_some(),
             keeps_items: self.options.has_data_dir || self.options.value_segments.is_some(),
             vnodes: 64,

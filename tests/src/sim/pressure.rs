@@ -2,7 +2,8 @@
 //! watch.
 //!
 //! The watched keys are small and hot, so the eviction policy alone would spare them. They are evicted at random
-//! instead, on any subset of their replicas, and so are other keys of their partitions.
+//! instead, on any subset of their replicas, and so are other keys of their partitions. Every fourth seed, and with
+//! `SIM_COLD=1` each, runs with `--cold-replicas 1`. There the watched keys also lose their values on any replicas.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::LazyLock;
@@ -83,6 +84,7 @@ impl MemoryPressure {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6675_6c6c);
         let is_unequal = random.random_bool(0.4);
         cluster.memory_bytes.fill_with(|| MEMORY_BYTES[usize::from(is_unequal && random.random_bool(0.5))]);
+        cluster.cold_replicas = (seed.is_multiple_of(4) || env_number("SIM_COLD") == Some(1)).then_some(1);
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
         let (fillers, eviction_probability) =
             (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));
@@ -134,7 +136,10 @@ impl MemoryPressure {
                 name = neighbour(&name).to_owned();
                 cluster.request_line(node, UNANSWERED, &format!("set {name} 0 0 1\r\nx"));
             }
-            (0..cluster.size()).filter(|_| self.random.random_bool(0.5)).for_each(|node| evict(cluster, node, &name));
+            let drops_values = cluster.cold_replicas.is_some() && self.random.random_bool(0.6);
+            for node in (0..cluster.size()).filter(|node| self.random.random_bool(0.5) && cluster.is_up(*node)) {
+                if drops_values { cluster.drop_value(node, &name) } else { cluster.evict(node, &name) }
+            }
         }
         true
     }
@@ -164,7 +169,7 @@ pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: 
 }
 
 /// Checks that in a stable cluster a quorum read, through any node, finds every item whose newest version a majority of
-/// its replicas holds. Returns the avoidable misses, and how many reads had to hit.
+/// its replicas holds, if one of them has the value. Returns the avoidable misses, and how many reads had to hit.
 pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
     let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
     let (mut misses, mut reads) = (Vec::new(), 0);
@@ -172,8 +177,8 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
         let replicas = cluster.replicas_of(members[0], name);
         evict(cluster, replicas[index % replicas.len()], name);
         let held = copies(cluster, members[0], name);
-        let newest = held.iter().max().filter(|(_, is_item)| *is_item);
-        if held.iter().filter(|copy| Some(*copy) == newest).count() < majority(replicas.len()) {
+        let newest = held.iter().max().filter(|(_, is_item)| *is_item).map(|(version, _)| version);
+        if held.iter().filter(|(version, _)| Some(version) == newest).count() < majority(replicas.len()) {
             continue;
         }
         let node = members[index / replicas.len() % members.len()];

@@ -141,7 +141,7 @@ impl Cluster {
         self.shared(node).is_some_and(|shared| shared.is_synced())
     }
 
-    /// Returns the version of a key that a running node holds, and whether it is an item and not a tombstone.
+    /// Returns the version of a key that a running node holds, and whether it is an item with its value.
     pub fn held(&self, node: usize, key: &str) -> Option<(Version, bool)> {
         self.shared(node)?.held(self.cluster_time(node), &key_of(key))
     }
@@ -150,6 +150,11 @@ impl Cluster {
     pub fn holds(&self, node: usize, key: &str) -> bool {
         assert!(self.is_running(node), "node {node} does not run");
         self.held(node, key).is_some_and(|(_, is_item)| is_item)
+    }
+
+    /// Replaces a running node's item by a witness record.
+    pub fn drop_value(&self, node: usize, key: &str) {
+        self.shared(node).expect("it runs").drop_value(self.cluster_time(node), &key_of(key));
     }
 
     /// Evicts a key on a running node.

@@ -131,6 +131,7 @@ impl ReplicaReport<'_> {
         let version = report.copy.version().map(|version| format!("{:x}-{:x}", version.ballot.0, version.stamp.0));
         match report.copy {
             KeyCopy::Absent | KeyCopy::Dead(_) => ReplicaRow { holds: "nothing", ..row },
+            KeyCopy::Witness(_) => ReplicaRow { holds: "witness", version, ..row },
             KeyCopy::Tombstone(_) => ReplicaRow { holds: "tombstone", version, ..row },
             KeyCopy::Item { bytes, expires_ms, is_on_disk, .. } => ReplicaRow {
                 holds: "item",

@@ -59,11 +59,19 @@ impl Evidence<'_> {
         let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
         let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
         let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
+        let is_witness = |report: &KeyReport| Some(report.copy) == newest.map(KeyCopy::Witness);
+        let witnesses = self.reports().filter(|(_, report)| is_witness(report)).count();
+        if holders == 0 && witnesses > 0 {
+            let summary = "The item was cold, and its last copies were evicted or are on nodes that are away.";
+            return Some((Some("probably_evicted"), summary.to_owned()));
+        }
         let unsupporting = self.unsupporting_replicas();
         let caveat = if !unsupporting.is_empty() {
             format!("; {}", cannot_answer(&unsupporting))
-        } else if holders < self.needed {
+        } else if holders + witnesses < self.needed {
             ", so a read may miss it".to_owned()
+        } else if witnesses > 0 {
+            format!("; it is cold, and {witnesses} more kept only the version")
         } else {
             String::new()
         };

@@ -137,6 +137,7 @@ fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "peer_port", settings.peer.port());
     put(lines, "admin_port", settings.admin_port);
     put(lines, "replicas", topology.layout().map_or(settings.replicas, |layout| layout.config.replicas));
+    put(lines, "cold_replicas", settings.cold_replicas.map_or_else(|| "all".to_owned(), |count| count.to_string()));
     let levels = shared.levels_view(&topology);
     put(lines, "read_level", levels.read);
     put(lines, "write_level", levels.write);

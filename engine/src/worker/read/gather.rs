@@ -124,7 +124,7 @@ impl KeyReader<'_> {
             // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.state = KeyReadState::Querying(self.read_op(replicas, next, needed, writer));
+        read.state = KeyReadState::Querying(self.read_op(&read.key, replicas, next, needed, writer));
         self.advance(read_id, read)
     }
 
@@ -141,7 +141,7 @@ impl KeyReader<'_> {
             let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
             match op.next_step() {
                 None => {
-                    if op.has_missed() {
+                    if op.has_missed() && !op.lacks_holder() {
                         // The item may not exist at all, so a client waits less for it than for a value.
                         read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
                     }
@@ -198,7 +198,7 @@ impl KeyReader<'_> {
     ) -> NextStep {
         read.hedge_at = NEVER;
         let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
-        if op.has_missed() {
+        if op.has_missed() && !op.lacks_holder() {
             op.stop_waiting();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
             if !hedging.spend() {
@@ -213,22 +213,39 @@ impl KeyReader<'_> {
     }
 
     /// Plans the read of a key from `needed` of its replicas. `writer`, the replica that takes the writes, comes right
-    /// after this node if its copy may be ahead. While the partition moves to the replicas `next`, those that stay come
+    /// after this node if its copy may be ahead, and else the keeper, which has the value of a cold item. While the partition moves to the replicas `next`, those that stay come
     /// first. If its only replica is leaving the ring, the read may fall back to the nodes that take over.
-    fn read_op(&self, replicas: &[Slot], next: Option<&[Slot]>, needed: usize, writer: Option<LastWriter>) -> ReadOp {
+    fn read_op(
+        &self,
+        key: &Key,
+        replicas: &[Slot],
+        next: Option<&[Slot]>,
+        needed: usize,
+        writer: Option<LastWriter>,
+    ) -> ReadOp {
         let mut candidates = self.candidates(replicas);
+        if self.shared.has_spares()
+            && let Some(keeper) = self.shared.first_other_keeper(self.topology, key)
+        {
+            self.move_forward(&mut candidates, keeper);
+        }
         if let Some(writer) = writer.filter(|writer| self.shared.prefers_writer(self.topology, *writer, self.now.mono))
         {
-            let first = usize::from(candidates.first().copied() == self.topology.me());
-            if let Some(offset) = candidates.iter().skip(first).position(|slot| *slot == writer.slot) {
-                candidates[first..=first + offset].rotate_right(1);
-            }
+            self.move_forward(&mut candidates, writer.slot);
         }
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
         candidates.sort_by_key(|slot| (!self.shared.is_usable(self.topology, *slot), !next.contains(slot)));
         let op = ReadOp::new(candidates, needed).during_move(next);
         let is_leave = self.topology.layout().is_some_and(|layout| layout.is_leave());
         if is_leave { op.with_successors(next) } else { op }
+    }
+
+    /// Makes a replica the first candidate after this node.
+    fn move_forward(&self, candidates: &mut Slots, slot: Slot) {
+        let first = usize::from(candidates.first().copied() == self.topology.me());
+        if let Some(offset) = candidates.iter().skip(first).position(|candidate| *candidate == slot) {
+            candidates[first..=first + offset].rotate_right(1);
+        }
     }
 
     /// Returns a key's replicas, best first: this node, then healthy ones with slow ones last, then those that may

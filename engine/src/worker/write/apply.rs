@@ -59,14 +59,15 @@ impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
-        let version = store.version(ctx.cluster_time(), key, false);
-        let own = self.own_copy(ctx, key, version, store.eviction_mark(key.partition()));
+        let held = store.version_and_is_witness(ctx.cluster_time(), key, false);
+        let own = self.own_copy(ctx, key, held, store.eviction_mark(key.partition()));
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(&self, ctx: &Context<'_>, key: &Key, version: Option<Version>, mark: EvictionMark) -> LeaderCopy {
+    fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<(Version, bool)>, mark: EvictionMark) -> LeaderCopy {
         let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
-        LeaderCopy { version, eviction_mark: mark, was_idle }
+        let (version, is_witness) = held.unzip();
+        LeaderCopy { version, is_witness: is_witness == Some(true), eviction_mark: mark, was_idle }
     }
 }
 
@@ -77,7 +78,7 @@ enum Certainty {
     Newest,
     /// No replica holds the key.
     NoCopy,
-    /// All replicas have answered, and a newer version than theirs may have been evicted.
+    /// All replicas have answered, and a newer version than their values has or may have been evicted.
     Unprovable,
     /// A replica has not answered, or a write was in flight: a later lookup may prove a version.
     Incomplete,
@@ -93,12 +94,11 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         if held.promised() != term.ballot {
             return (Keep, ApplyResult::Deposed);
         }
-        let (certainty, found) = if ignores_old || knows_newest(ctx, request, held, term) {
-            (Certainty::Newest, None)
+        let (certainty, found, newest_elsewhere) = if ignores_old || knows_newest(ctx, request, held, term) {
+            (Certainty::Newest, None, None)
         } else if let Some(lookup) = write.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
-            // Compare versions, because a local entry that has expired may still be newer than the one found.
-            let found = lookup.look.newest().filter(|entry| held.version() < Some(entry.version));
-            (assess_lookup(ctx, request, lookup, held), found)
+            let found = lookup.look.newest().filter(|entry| adds_to(held, entry));
+            (assess_lookup(ctx, request, lookup, held), found, lookup.look.newest_version())
         } else {
             return (Keep, ApplyResult::NeedsLookup);
         };
@@ -120,7 +120,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         let (change, drops_unproven) =
             if must_stay_absent && change == KeyChange::Keep { (KeyChange::Delete, true) } else { (change, false) };
         // The new stamp must be above every version that was found, even an unproven one.
-        let floor = held.version().max(found.map(|entry| entry.version)).unwrap_or_default().stamp;
+        let floor = held.version().max(newest_elsewhere).unwrap_or_default().stamp;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             shared.roles.begin_change(partition);
         }
@@ -156,6 +156,12 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
     ApplyResult::Unchanged(outcome, None)
 }
 
+/// Whether another replica's entry is newer than the local one, or has the value that a local witness record lacks.
+/// Versions decide, because a local entry that has expired may still be the newer one.
+fn adds_to(held: &CurrentEntry<'_>, entry: &Entry) -> bool {
+    held.version() < Some(entry.version) || (held.is_witness() && held.version() == Some(entry.version))
+}
+
 /// Returns the store's change for a write without a new stamp. `Amend` updates in place, and `Bump` records a read.
 fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_read: bool) -> store::EntryChange<'a> {
     match entry {
@@ -168,12 +174,12 @@ fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_r
     }
 }
 
-/// Whether the leader knows the newest version of a key without a lookup. Every write of its term has passed through
+/// Whether the leader knows the newest entry of a key without a lookup. Every write of its term has passed through
 /// its store, and `digests_match` means that it had missed no earlier write when it took over. For a key that it lacks,
 /// it must also have evicted nothing that another replica could still hold.
 fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
     match held.version() {
-        Some(version) => term.digests_match || version.ballot == term.ballot,
+        Some(version) => (term.digests_match || version.ballot == term.ballot) && !held.is_witness(),
         None => term.digests_match && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
     }
 }
@@ -185,12 +191,13 @@ fn assess_lookup(
     lookup: &LeaderLookup,
     held: &CurrentEntry<'_>,
 ) -> Certainty {
-    let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, held.version(), held.eviction_mark()));
+    let version = held.version().map(|version| (version, held.is_witness()));
+    let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, version, held.eviction_mark()));
     // If the ring has changed or is changing, a new replica may have copied the key, and was not queried.
     let is_stable = ctx.topology.epoch() == lookup.epoch
         && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
     let has_seen_all = look.is_complete() && is_stable && own.was_idle;
-    if has_seen_all && own.version.is_none() && look.newest().is_none() {
+    if has_seen_all && own.version.is_none() && look.newest_version().is_none() {
         Certainty::NoCopy
     } else if look.proves_newest(own) {
         Certainty::Newest
@@ -221,7 +228,11 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
     let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
+        let (outcome, change) = match mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request)) {
+            // A delete needs no value, and must also reach a keeper that is away.
+            (MutationOutcome::NotFound, _) if held.is_witness() => (MutationOutcome::Deleted, KeyChange::Delete),
+            result => result,
+        };
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
         // A delete that finds nothing still needs a tombstone if a new replica may have copied the key before it was
         // evicted here.

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{
     Message, ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, WriteReply, WriteRequest,
@@ -323,13 +324,14 @@ impl Leader {
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
-            Some(ReadResult::Found(entry, _))
-                if ctx.shared.store.is_flushed(now, &write.request.key, entry.version.stamp) =>
+            Some(ReadResult::Found(Entry { version, .. }, _) | ReadResult::Witness(version))
+                if ctx.shared.store.is_flushed(now, &write.request.key, version.stamp) =>
             {
                 // That replica does not know of a flush yet.
                 look.on_absent(from, EvictionMark::NONE);
             }
             Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
+            Some(ReadResult::Witness(version)) => look.on_witness(from, version),
             Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
                 // This term is over, so the leader of the later term must order the write.
                 ctx.shared.store.raise_promised(partition, later);

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
 use crate::state::Shared;
-use crate::store::ItemLookup;
+use crate::store::StoredEntry;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};
@@ -180,11 +180,13 @@ impl Replays {
             return self.end(ctx, &missed, ReplayEnd::Retry);
         }
         let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, false) {
-            ItemLookup::Found((entry, _)) => Some(entry),
-            ItemLookup::Absent => None,
-            ItemLookup::Declined if from_disk.is_some() => from_disk.cloned(),
+            StoredEntry::Found(entry, _) => Some(entry),
+            StoredEntry::Absent => None,
+            // The leader finds the value on another replica, or else removes the key from all of them.
+            StoredEntry::Witness(_) => return self.confirm(missed),
+            StoredEntry::OnDisk if from_disk.is_some() => from_disk.cloned(),
             // The value is on disk and could not be loaded in time, so a later round retries.
-            ItemLookup::Declined => return self.end(ctx, &missed, ReplayEnd::Retry),
+            StoredEntry::OnDisk => return self.end(ctx, &missed, ReplayEnd::Retry),
         };
         // Charge the bytes even if a confirmation follows instead, because that sends the value too.
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
@@ -249,8 +251,10 @@ impl Replays {
     /// Handles the end of a confirmation. If this node still holds the old version, the confirmation has missed the
     /// entry, and the replay is retried.
     pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
-        let held = ctx.shared.store.version(ctx.cluster_time(), &missed.key, false);
-        self.end(ctx, missed, if is_done && held != Some(missed.version) { ReplayEnd::Done } else { ReplayEnd::Retry });
+        let held = ctx.shared.store.version_and_is_witness(ctx.cluster_time(), &missed.key, false);
+        // A witness record is confirmed in any term, so its version may well stay.
+        let is_missed = held == Some((missed.version, false));
+        self.end(ctx, missed, if is_done && !is_missed { ReplayEnd::Done } else { ReplayEnd::Retry });
     }
 
     /// Handles the reply to a replayed entry. If it was lost (`None`), the entry is sent again. The next hints leave

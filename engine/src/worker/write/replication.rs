@@ -237,7 +237,15 @@ impl Leader {
         let partition = write.request.key.partition();
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         match ack {
-            Acknowledgement::Held { synced } => replication.quorum.yes(from, synced),
+            Acknowledgement::Held { synced } => {
+                replication.quorum.yes(from, synced);
+                if ctx.shared.has_spares()
+                    && let Some(version) = replication.version()
+                {
+                    let has_stored = |slot| replication.quorum.is_held_by(slot);
+                    ctx.shared.release_if_kept(ctx.topology, &write.request.key, version, has_stored);
+                }
+            }
             Acknowledgement::Refused(Refusal::Epoch(_))
                 if !replication.answered || replication.resends < RESENDS_MAX =>
             {

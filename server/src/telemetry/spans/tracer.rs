@@ -270,6 +270,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) => "fetch",
         Request::Touch(_) => "touch",
         Request::Popular(_) => "popular",
+        Request::Values(_) => "values",
         Request::Explain(_) => "explain",
         Request::AntiEntropy(_) => "survey",
         Request::Control(_) | Request::Prefixes(_) => "control",

@@ -1,0 +1,91 @@
+//! Hands the values that a stopping node keeps to the replicas that become their keepers (`--cold-replicas`).
+//!
+//! The most read items go first. A receiver evicts its least useful items for them, so the cluster loses what a smaller
+//! cache would not hold, and not one node's share of the cold items. A lost message costs only hits, and is not repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use memring_protocol::key::Key;
+use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
+use memring_protocol::message::{HandedValue, Request};
+use memring_protocol::version::Slot;
+
+use super::calls::{CallKind, ControlCalls};
+use crate::effect::Effect;
+use crate::now::Now;
+use crate::state::{Layout, Shared, Topology};
+use crate::store::{Handover, HandoverItem};
+
+/// The most messages without a reply. Two keep a link busy, and little waits in memory.
+const CALLS_MAX: usize = 2;
+
+/// The most segments of the store that one step reads: at most some milliseconds of the control thread.
+const SEGMENTS_PER_STEP: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct ValueHandover {
+    cursor: Handover,
+    is_read: bool,
+}
+
+impl ValueHandover {
+    /// Sends the next values to the members that are `staying`. Returns true when all have arrived.
+    pub(super) fn advance(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        (topology, layout): (&Topology, &Layout),
+        staying: &BTreeSet<Slot>,
+        calls: &mut ControlCalls,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        if !shared.has_spares() || staying.is_empty() {
+            return true;
+        }
+        let open = |calls: &ControlCalls| calls.count(|kind| matches!(kind, CallKind::Handover));
+        if !self.is_read && open(calls) < CALLS_MAX {
+            let successor = |exported: &HandoverItem<'_>| {
+                let remains = |slot: &&Slot| staying.contains(slot) || Some(**slot) == topology.me();
+                let replicas = layout.replicas(exported.partition).iter().filter(remains);
+                let count = shared.keeper_count(exported.key);
+                let is_keeper = replicas.clone().take(count).any(|slot| Some(*slot) == topology.me());
+                replicas.copied().nth(count).filter(|_| is_keeper)
+            };
+            for (slot, values) in self.read(now, shared, successor) {
+                let Some(peer) = topology.peer(slot) else { continue };
+                for values in values.chunks(HANDED_VALUES_MAX) {
+                    calls.send(now, peer.address, CallKind::Handover, Request::Values(values.to_vec()), effects);
+                }
+            }
+        }
+        self.is_read && open(calls) == 0
+    }
+
+    /// Reads about a message's worth of values, and groups them by their receivers.
+    fn read(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        successor: impl Fn(&HandoverItem<'_>) -> Option<Slot>,
+    ) -> BTreeMap<Slot, Vec<HandedValue>> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for _ in 0..SEGMENTS_PER_STEP {
+            let collect = |exported: &HandoverItem<'_>| {
+                let Some(slot) = successor(exported) else { return };
+                bytes += exported.key.len() + exported.item.value_len();
+                found.push((slot, exported.key.to_vec(), exported.version, exported.item.to_item().value));
+            };
+            self.is_read = !shared.store.hand_over(now.cluster, &mut self.cursor, collect);
+            if self.is_read || bytes >= FETCH_REPLY_BYTES {
+                break;
+            }
+        }
+        // Keys are hashed here, outside the shard's lock.
+        let mut by_receiver = BTreeMap::<Slot, Vec<HandedValue>>::new();
+        for (slot, key, version, value) in found {
+            let key = Key::new(key.into()).expect("the store holds keys only");
+            by_receiver.entry(slot).or_default().push(HandedValue { key, version, value });
+        }
+        by_receiver
+    }
+}

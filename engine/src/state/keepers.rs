@@ -1,0 +1,73 @@
+//! Which replicas keep the last copies of a cold item (`--cold-replicas`).
+//!
+//! These *keepers* are the first replicas in the ring's order that are not away. Every node computes that for itself. If
+//! two nodes disagree for a moment, an item has a copy more or is a miss, but no answer is wrong.
+
+use memring_protocol::key::Key;
+use memring_protocol::version::{Slot, Version};
+
+use super::{Settings, Shared, Topology};
+
+/// Stands for all replicas, however many there are.
+const ALL: u8 = u8::MAX;
+
+/// How many replicas are keepers, by namespace number. Empty if all are in every namespace.
+#[derive(Debug)]
+pub(crate) struct KeeperCounts(Box<[u8]>);
+
+impl KeeperCounts {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let own = settings.cold_replicas.unwrap_or(ALL);
+        let of_namespaces = settings.namespaces.iter().map(|namespace| namespace.cold_replicas.unwrap_or(own));
+        let counts: Box<[u8]> = std::iter::once(own).chain(of_namespaces).collect();
+        Self(if counts.iter().all(|count| *count == ALL) { Box::default() } else { counts })
+    }
+
+    pub(crate) fn by_namespace(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Whether a replica that moves up from the rank `from` to `to` becomes a keeper in any namespace.
+    pub(crate) fn is_gained(&self, from: usize, to: usize) -> bool {
+        self.0.iter().any(|count| (to + 1..=from).contains(&usize::from(*count)))
+    }
+}
+
+impl Shared {
+    /// Whether some copies may be spare: whether any namespace has a number of cold replicas.
+    #[inline]
+    pub(crate) fn has_spares(&self) -> bool {
+        !self.keepers.0.is_empty()
+    }
+
+    /// Returns how many replicas keep this key when it is cold. Call it only if [`Shared::has_spares`].
+    pub(crate) fn keeper_count(&self, key: &[u8]) -> usize {
+        self.keepers.0[self.store.namespace_of(key)].into()
+    }
+
+    /// Returns the other replica that most likely has a key's value, or `None` if all replicas keep it.
+    pub(crate) fn first_other_keeper(&self, topology: &Topology, key: &Key) -> Option<Slot> {
+        let replicas = topology.layout()?.replicas(key.partition());
+        let mut others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me());
+        others
+            .find(|slot| self.is_usable(topology, *slot))
+            .filter(|_| self.keeper_count(key.as_bytes()) < replicas.len())
+    }
+
+    /// Lets the store drop this node's spare copy of a write that it has made, if all keepers have stored that write.
+    pub(crate) fn release_if_kept(
+        &self,
+        topology: &Topology,
+        key: &Key,
+        version: Version,
+        has_stored: impl Fn(Slot) -> bool,
+    ) {
+        let Some(layout) = topology.layout() else { return };
+        let ahead = layout.replicas(key.partition()).iter().copied().take_while(|slot| Some(*slot) != topology.me());
+        let count = self.keeper_count(key.as_bytes());
+        let keepers = ahead.filter(|slot| self.is_usable(topology, *slot)).take(count);
+        if keepers.filter(|slot| has_stored(*slot)).count() == count {
+            self.store.mark_held_elsewhere(&key.into(), version);
+        }
+    }
+}

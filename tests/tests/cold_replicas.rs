@@ -1,0 +1,258 @@
+//! `--cold-replicas`: a full cache keeps the values of cold items on their keepers only, and witness records elsewhere.
+
+use memring_protocol::text::Response;
+use memring_tests::sim::steps::{ALL, millis, seconds};
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const VALUE_BYTES: usize = 8000;
+
+/// So many items fill two thirds of three nodes with one copy, and twice the memory with three.
+const ITEMS: usize = 750;
+
+fn options() -> ClusterOptions {
+    ClusterOptions { adjust: |settings| settings.cold_replicas = Some(1), ..ClusterOptions::default() }
+}
+
+fn ring(options: ClusterOptions) -> Cluster {
+    let mut cluster = Cluster::started(options, 1);
+    // The nodes learn from pings that the others' copies are complete.
+    cluster.run_for(seconds(3));
+    cluster
+}
+
+fn name(number: usize) -> String {
+    format!("item-{number}")
+}
+
+fn value(number: usize) -> String {
+    format!("{number:x>VALUE_BYTES$}")
+}
+
+fn fill(cluster: &mut Cluster, items: usize) {
+    (0..items).for_each(|number| cluster.set(0, &name(number), &value(number)));
+    cluster.run_for(millis(200));
+}
+
+fn filled(options: ClusterOptions) -> Cluster {
+    let mut cluster = ring(options);
+    fill(&mut cluster, ITEMS);
+    cluster
+}
+
+/// Counts the items that a read finds, without making them popular.
+fn hits(cluster: &mut Cluster, node: usize, items: usize, level: &str) -> usize {
+    let mut is_hit = |number: &usize| {
+        let found = cluster.meta(node, &format!("mg {} v u L{level}", name(*number))).expect("an answer").value;
+        found.inspect(|found| assert_eq!(found[..], *value(*number).as_bytes())).is_some()
+    };
+    (0..items).filter(|number| is_hit(number)).count()
+}
+
+fn holders(cluster: &Cluster, key: &str) -> Vec<usize> {
+    (0..cluster.size()).filter(|node| cluster.is_running(*node) && cluster.holds(*node, key)).collect()
+}
+
+/// Stores an item, and leaves its value on these ranks of its replicas only. Returns the replicas.
+fn set_cold(cluster: &mut Cluster, key: &str, value: &str, ranks: &[usize]) -> Vec<usize> {
+    cluster.set(0, key, value);
+    cluster.run_for(millis(20));
+    let replicas = cluster.replicas_of(0, key);
+    (0..3).filter(|rank| !ranks.contains(rank)).for_each(|rank| cluster.drop_value(replicas[rank], key));
+    replicas
+}
+
+#[test]
+fn all_copies_stay_while_memory_is_free_and_then_only_the_keepers() {
+    let mut cluster = ring(options());
+    fill(&mut cluster, 200);
+    assert!((0..200).all(|number| holders(&cluster, &name(number)) == ALL));
+    fill(&mut cluster, ITEMS);
+    for number in 0..300 {
+        assert_eq!(holders(&cluster, &name(number)), cluster.replicas_of(0, &name(number))[..1], "{number}");
+    }
+    assert_eq!(cluster.sum(&ALL, "evictions"), 0);
+    assert_eq!(cluster.sum(&ALL, "curr_items") + cluster.sum(&ALL, "witness_records"), 3 * ITEMS as u64);
+    assert_eq!(cluster.differing(&ALL), 0, "witness records count in digests");
+    for (node, level) in ALL.into_iter().zip(["one", "quorum", "all"]) {
+        assert_eq!(hits(&mut cluster, node, ITEMS, level), ITEMS, "at {level}");
+    }
+}
+
+#[test]
+fn a_namespace_has_its_own_number_of_cold_replicas() {
+    let mut cluster =
+        ring(ClusterOptions { adjust: |settings| settings.namespaces[0].cold_replicas = Some(2), ..options() });
+    (0..50).for_each(|number| cluster.set(0, &name(number), &value(number)));
+    (0..430).for_each(|number| cluster.set(0, &format!("fast:{number}"), &value(number)));
+    assert!((0..50).all(|number| holders(&cluster, &name(number)) == ALL));
+    assert!((0..20).all(|number| holders(&cluster, &format!("fast:{number}")).len() == 2));
+}
+
+#[test]
+fn a_read_of_a_cold_item_takes_one_message_through_any_replica() {
+    let mut cluster = ring(options());
+    set_cold(&mut cluster, "key", &value(0), &[0]);
+    for node in ALL {
+        let before = cluster.read_messages();
+        assert!(cluster.meta(node, "mg key v u").expect("an answer").value.is_some());
+        assert_eq!(cluster.read_messages() - before, 1, "through node {node}");
+    }
+    assert_eq!(cluster.sum(&ALL, "read_repairs"), 0);
+}
+
+#[test]
+fn an_item_that_becomes_hot_gets_its_copies_back_and_survives_its_keeper() {
+    let mut cluster = filled(options());
+    let key = name(0);
+    let [keeper] = holders(&cluster, &key)[..] else { panic!("the item is cold") };
+    for node in ALL.into_iter().cycle().take(60) {
+        assert!(cluster.finds(node, &key));
+        cluster.run_for(millis(20));
+    }
+    assert_eq!(holders(&cluster, &key), ALL);
+    cluster.crash(keeper);
+    cluster.run_for(seconds(5));
+    let other = cluster.others(keeper)[0];
+    assert_eq!(cluster.get(other, &key), Some(value(0)));
+    assert!((ITEMS * 2 / 3..ITEMS).contains(&hits(&mut cluster, other, ITEMS, "quorum")), "its cold items are misses");
+}
+
+#[test]
+fn writes_that_need_the_old_value_find_it_on_any_replica() {
+    let mut cluster = ring(options());
+    for (rank, node) in (0..3).flat_map(|rank| ALL.map(|node| (rank, node))) {
+        let key = format!("key-{rank}-{node}");
+        set_cold(&mut cluster, &key, "1", &[rank]);
+        assert_eq!(cluster.call(node, &format!("add {key} 0 0 1\r\n2")), Some(Response::NotStored), "{key}");
+        assert_eq!(cluster.call(node, &format!("append {key} 0 0 1\r\n2")), Some(Response::Stored), "{key}");
+        assert_eq!(cluster.get(node, &key).as_deref(), Some("12"), "{key}");
+    }
+}
+
+#[test]
+fn an_item_whose_keeper_is_away_is_a_miss_until_it_returns_unless_it_was_deleted() {
+    let mut cluster = ring(options());
+    for (key, delete) in [("read", None), ("deleted", Some("Lquorum")), ("deleted-at-one", Some("Lone"))] {
+        let replicas = set_cold(&mut cluster, key, "value", &[0]);
+        cluster.isolate(replicas[0]);
+        cluster.run_for(seconds(5));
+        assert_eq!(cluster.get(replicas[1], key), None);
+        delete.map(|level| cluster.meta(replicas[1], &format!("md {key} {level}")).expect("an answer"));
+        cluster.network.heal();
+        cluster.await_healthy(&ALL, seconds(60));
+        cluster.run_for(seconds(3));
+        assert_eq!(ALL.map(|node| cluster.finds(node, key)), [delete.is_none(); 3], "{key}");
+    }
+}
+
+#[test]
+fn an_outdated_value_is_not_used_when_the_newest_has_only_witness_records_left() {
+    for (outdated, evicts_witnesses) in [(0, false), (1, false), (2, false), (1, true), (2, true)] {
+        let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });
+        let replicas = set_cold(&mut cluster, "key", "old", &[0, 1, 2]);
+        let others = cluster.isolate(replicas[outdated]);
+        cluster.run_for(seconds(3));
+        cluster.set(others[0], "key", "new");
+        for node in &others {
+            cluster.drop_value(*node, "key");
+            if evicts_witnesses {
+                cluster.evict(*node, "key");
+            }
+        }
+        cluster.network.heal();
+        for node in ALL.into_iter().cycle().take(30) {
+            assert!(!cluster.finds(node, "key"), "through node {node}, outdated rank {outdated}");
+            cluster.run_for(millis(100));
+        }
+        assert_eq!(cluster.call(others[0], "append key 0 0 1\r\n!"), Some(Response::NotStored));
+    }
+}
+
+#[test]
+fn a_replica_that_restarts_empty_proves_cold_items_again() {
+    let mut cluster = filled(options());
+    let kept_by_others = (0..ITEMS).filter(|number| holders(&cluster, &name(*number)) != [2]).count();
+    cluster.restart_after(2, seconds(1));
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(cluster.differing(&ALL), 0);
+    assert_eq!(hits(&mut cluster, 2, ITEMS, "quorum"), kept_by_others);
+}
+
+#[test]
+fn a_rolling_restart_keeps_the_cold_items() {
+    // They must fit on two nodes.
+    let items = 600;
+    for has_data_dir in [false, true] {
+        let mut cluster = ring(ClusterOptions { has_data_dir, ..options() });
+        fill(&mut cluster, items);
+        assert!(cluster.sum(&ALL, "witness_records") > 400);
+        for node in ALL {
+            cluster.terminate(node, seconds(60));
+            cluster.await_exit(&[node], seconds(5));
+            assert_eq!(hits(&mut cluster, (node + 1) % 3, items, "quorum"), items, "without node {node}");
+            cluster.start(node);
+            cluster.await_healthy(&ALL, seconds(60));
+            cluster.run_for(seconds(3));
+        }
+        assert_eq!(hits(&mut cluster, 0, items, "quorum"), items);
+    }
+}
+
+#[test]
+fn a_cluster_that_stops_as_a_whole_returns_with_its_cold_items() {
+    let mut cluster = filled(ClusterOptions { has_data_dir: true, ..options() });
+    ALL.into_iter().for_each(|node| cluster.terminate(node, seconds(60)));
+    cluster.await_exit(&ALL, seconds(10));
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(hits(&mut cluster, 0, ITEMS, "quorum"), ITEMS);
+}
+
+#[test]
+fn a_drain_gives_the_cold_items_to_their_next_keepers() {
+    let mut cluster = filled(ClusterOptions { nodes: 4, expect: Some(4), ..options() });
+    assert!(cluster.sum(&ALL, "witness_records") > 300);
+    cluster.drain(3);
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(hits(&mut cluster, 0, ITEMS, "quorum"), ITEMS);
+}
+
+#[test]
+fn a_replica_that_leads_as_a_spare_drops_its_copies_once_the_keeper_has_them() {
+    let mut cluster = ring(options());
+    // Others take over the partitions of the node that is away, and go on leading them.
+    cluster.crash(0);
+    cluster.run_for(seconds(5));
+    (0..ITEMS).for_each(|number| cluster.set(1, &name(number), "small"));
+    cluster.start(0);
+    cluster.await_healthy(&ALL, seconds(60));
+    cluster.run_for(seconds(3));
+    (0..ITEMS).for_each(|number| assert!(cluster.call(1, &format!("delete {}", name(number))).is_some()));
+    fill(&mut cluster, ITEMS);
+    assert!((0..300).all(|number| holders(&cluster, &name(number)) == cluster.replicas_of(0, &name(number))[..1]));
+}
+
+#[test]
+fn disks_hold_each_cold_item_once_and_keep_it_over_a_crash() {
+    let items = 3 * ITEMS;
+    let mut cluster = ring(ClusterOptions { value_segments: Some(2048), ..options() });
+    fill(&mut cluster, items);
+    assert!(cluster.sum(&ALL, "extstore_objects_written") < items as u64);
+    assert_eq!(hits(&mut cluster, 0, items, "quorum"), items);
+    cluster.move_to_disk(2);
+    cluster.run_for(seconds(5));
+    cluster.restart_after(2, seconds(1));
+    cluster.await_healthy(&ALL, seconds(120));
+    assert!(hits(&mut cluster, 0, items, "quorum") > items * 95 / 100);
+}
+
+#[test]
+fn no_copy_is_dropped_early_while_a_member_runs_an_earlier_release() {
+    let mut cluster = Cluster::new(options(), 1);
+    cluster.is_old_release[2] = true;
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(60));
+    cluster.run_for(seconds(3));
+    fill(&mut cluster, ITEMS);
+    assert_eq!(cluster.sum(&ALL[..2], "spares_dropped"), 0);
+}
