@@ -1,22 +1,22 @@
-//! The control thread's work for `--cold-replicas`: tells the store which of its copies are spare, and fetches the values
+//! The control thread's work for `--cold-replicas`: publishes to the store which of its copies are spare, and fetches the values
 //! that it wants back because their items have become hot, or because this node has become their keeper.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::{ReadMode, ReadRequest, ReadResult, Request};
-use memring_protocol::ring::RingMember;
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
 use crate::cluster::membership::Membership;
 use crate::effect::Effect;
-use crate::now::Now;
+use crate::now::{Mono, Now};
 use crate::state::{Layout, Shared, Topology};
-use crate::store::KeeperRanks;
+use crate::store::{KeeperRanks, Rank};
 
 /// The bytes of values after which a tick requests no more: 20 MB a second. Hot items are wanted again soon.
 const WANTED_BYTES_PER_TICK: usize = 1 << 20;
@@ -24,10 +24,31 @@ const WANTED_BYTES_PER_TICK: usize = 1 << 20;
 /// While this many reads of wanted values have no reply, no more are sent.
 const WANTED_CALLS_MAX: usize = 16;
 
+/// Bytes of the store that a tick searches for spare copies: a few milliseconds of this thread.
+const SEARCH_BYTES_PER_TICK: usize = 8 << 20;
+
+/// The pause before the next search, if spare copies were left that the keepers may not have yet.
+const SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Default)]
 pub(super) struct Keepers {
-    /// The placement and the available members for which the store has its ranks.
-    published: Option<(Arc<Layout>, Vec<Slot>)>,
+    /// The placement and the members for which the store has its ranks.
+    published: Option<(Arc<Layout>, OtherMembers)>,
+    /// The processes, by their generations, that have reported complete copies and have been up ever since. A change of
+    /// the ring gives them new copies to fetch, but leaves them what they keep.
+    were_complete: BTreeMap<Slot, u64>,
+    /// Whether the search under way has left a spare copy in an ordinary queue.
+    has_left_spares: bool,
+    search_at: Option<Mono>,
+}
+
+/// The other members that this node can leave values to, sorted.
+#[derive(PartialEq, Eq, Debug, Default)]
+struct OtherMembers {
+    /// Those that are up and not stopping.
+    up: Vec<Slot>,
+    /// Those of them that answer, and have complete copies.
+    complete: Vec<Slot>,
 }
 
 impl Keepers {
@@ -44,44 +65,76 @@ impl Keepers {
         }
         let topology = Arc::clone(&shared.topology());
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
-        let available = available_members(shared, &topology, layout, membership);
-        if !self.published.as_ref().is_some_and(|(old, members)| Arc::ptr_eq(old, layout) && *members == available) {
+        let others = self.other_members(shared, &topology, layout, membership);
+        if !self.published.as_ref().is_some_and(|(old, members)| Arc::ptr_eq(old, layout) && *members == others) {
+            let rank = |partition| Rank {
+                among_up: rank_among(layout, partition, me, &others.up),
+                among_complete: rank_among(layout, partition, me, &others.complete),
+            };
             shared.store.set_keeper_ranks(KeeperRanks {
-                ranks: Partition::all().map(|partition| rank(layout, partition, me, &available)).collect(),
+                ranks: Partition::all().map(rank).collect(),
                 keepers: shared.keepers.by_namespace().into(),
-                available: available.as_slice().into(),
+                complete: others.complete.as_slice().into(),
                 replicas: layout.replica_count(),
             });
-            self.published = Some((Arc::clone(layout), available));
+            (self.published, self.search_at) = (Some((Arc::clone(layout), others)), Some(now.mono));
         }
+        self.gather_spares(now, shared);
         request_wanted(now, shared, &topology, calls, effects);
     }
-}
 
-/// Returns the other members that this node can leave values to, sorted. There are none while a member runs an earlier
-/// release: it would take a witness record for a missing key, and does not prove versions as a leader.
-fn available_members(shared: &Shared, topology: &Topology, layout: &Layout, membership: &Membership) -> Vec<Slot> {
-    if shared.cluster.prefix_support.of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
-        return Vec::new();
+    fn gather_spares(&mut self, now: Now, shared: &Shared) {
+        if self.search_at.take_if(|at| *at <= now.mono).is_some() {
+            shared.store.search_for_spares();
+        }
+        match shared.store.gather_spares(now.cluster, SEARCH_BYTES_PER_TICK) {
+            Some(left) => self.has_left_spares |= left > 0,
+            None if std::mem::take(&mut self.has_left_spares) => {
+                self.search_at = Some(now.mono.after(SEARCH_AGAIN_AFTER));
+            }
+            None => {}
+        }
     }
-    let stopping: Vec<_> =
-        membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
-    let is_available = |member: &&RingMember| {
-        Some(member.slot) != topology.me()
-            && shared.is_usable(topology, member.slot)
-            && shared.has_synced(member, layout)
-            && !stopping.contains(&member.name)
-    };
-    let mut slots: Vec<Slot> = layout.config.members.iter().filter(is_available).map(|member| member.slot).collect();
-    slots.sort_unstable();
-    slots
+
+    /// Returns none while a member runs an earlier release: it would take a witness record for a missing key, and does
+    /// not prove versions as a leader.
+    fn other_members(
+        &mut self,
+        shared: &Shared,
+        topology: &Topology,
+        layout: &Layout,
+        membership: &Membership,
+    ) -> OtherMembers {
+        let (mut others, were_complete) = (OtherMembers::default(), std::mem::take(&mut self.were_complete));
+        if shared.cluster.prefix_support.of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
+            return others;
+        }
+        let stopping: Vec<_> =
+            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
+            if topology.is_up(member.slot) && !stopping.contains(&member.name) {
+                others.up.push(member.slot);
+                let generation = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.generation);
+                if let Some(generation) = generation
+                    && (shared.has_synced(member, layout) || were_complete.get(&member.slot) == Some(&generation))
+                {
+                    self.were_complete.insert(member.slot, generation);
+                    others.complete.extend(shared.is_usable(topology, member.slot).then_some(member.slot));
+                }
+            }
+        }
+        others.up.sort_unstable();
+        others.complete.sort_unstable();
+        others
+    }
 }
 
-/// Counts the available replicas before this node. During a move it keeps what it must keep before or after the move.
-fn rank(layout: &Layout, partition: Partition, me: Slot, available: &[Slot]) -> u8 {
+/// Counts the replicas among `members` that come before this node. During a move the lower rank counts, so that the node
+/// keeps what it must keep before the move or after it.
+fn rank_among(layout: &Layout, partition: Partition, me: Slot, members: &[Slot]) -> u8 {
     let rank_in = |replicas: &[Slot]| {
         let ahead = &replicas[..replicas.iter().position(|slot| *slot == me)?];
-        Some(ahead.iter().filter(|slot| available.binary_search(slot).is_ok()).count() as u8)
+        Some(ahead.iter().filter(|slot| members.binary_search(slot).is_ok()).count() as u8)
     };
     let sets = [Some(layout.replicas(partition)), layout.next_replicas(partition)];
     sets.into_iter().flatten().filter_map(rank_in).min().unwrap_or(0)

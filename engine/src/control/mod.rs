@@ -380,10 +380,11 @@ impl Control {
         let is_pinging = self.peers.ping(now, &self.time, clock_sources, &mut self.calls, effects);
         self.peers.evaluate_health(now, since >= PAUSE_MIN);
         self.peers.publish_flush_sync();
+        // Recovery must know of which keys it needs the values.
+        self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
         let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
-        self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
             self.advance_departure(now, effects);

@@ -290,6 +290,11 @@ impl Shard {
         self.table.segments().free() * size + unmapped + heads_and_tails
     }
 
+    /// Returns whether the shard's share has `len` bytes free beyond the slack.
+    pub(super) fn has_free_memory_for(&self, len: usize) -> bool {
+        self.slack(len) + self.budget.share().saturating_sub(self.budget.bytes()) > SLACK_SEGMENTS * self.unit()
+    }
+
     /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
     pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
         let fits = |shard: &Self| shard.table.can_move_to(queue, len);

@@ -109,7 +109,7 @@ use self::shard::Shard;
 pub use self::shard::TOMBSTONE_TTL_MS;
 pub use self::shares::MemoryShare;
 use self::shares::NamespaceShares;
-pub(crate) use self::spares::KeeperRanks;
+pub(crate) use self::spares::{KeeperRanks, Rank};
 pub use self::stats::StoreStats;
 use self::sweep::SweepState;
 use self::sync::{Mutex, MutexGuard};

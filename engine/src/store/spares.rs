@@ -10,11 +10,13 @@
 
 use std::sync::Arc;
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::version::{Slot, Version};
 
 use super::Store;
 use super::accounting::allocation;
+use super::context::AccessContext;
 use super::queue::Queue;
 use super::record::{FIXED_BYTES, set_held_elsewhere};
 use super::shard::Shard;
@@ -31,15 +33,24 @@ const MAIN_DIVISOR: usize = 12;
 /// The most values that a shard asks for between two ticks of the control thread.
 pub(super) const WANTED_MAX: usize = 128;
 
+/// How many of a partition's replicas come before this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Rank {
+    /// Those that are up, and so receive writes.
+    pub(crate) among_up: u8,
+    /// Those that also have complete copies, and so hold what was written while they were away.
+    pub(crate) among_complete: u8,
+}
+
 /// Where this node stands among the replicas of each partition, and so which of its copies are spare.
 #[derive(Debug, Default)]
 pub(crate) struct KeeperRanks {
-    /// By partition: how many available replicas come before this node.
-    pub(crate) ranks: Box<[u8]>,
+    /// By partition.
+    pub(crate) ranks: Box<[Rank]>,
     /// By namespace: how many replicas are keepers.
     pub(crate) keepers: Box<[u8]>,
     /// The other members that are up and have complete copies, sorted.
-    pub(crate) available: Box<[Slot]>,
+    pub(crate) complete: Box<[Slot]>,
     /// The number of replicas of a partition.
     pub(crate) replicas: usize,
 }
@@ -52,6 +63,8 @@ pub(super) struct Spares {
     pub(super) wanted: Vec<Token>,
     /// Counts the reads of witness records, of which some make the value wanted.
     pub(super) witness_reads: u32,
+    /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
+    search_from: Option<u32>,
 }
 
 /// What happens to the oldest record of a queue.
@@ -63,13 +76,40 @@ pub(super) enum CopyFate {
 }
 
 impl Store {
-    /// Sets which copies are spare. Those that are stored already change their queues when eviction reaches them.
+    /// Sets which copies are spare. [`Store::gather_spares`] applies that to the stored ones.
     pub(crate) fn set_keeper_ranks(&self, ranks: KeeperRanks) {
-        let bytes_each = allocation(ranks.ranks.len()) / self.shards.len();
+        let bytes_each = allocation(size_of_val(&*ranks.ranks)) / self.shards.len();
         let ranks = Arc::new(ranks);
         for shard in &self.shards {
             shard.lock().set_keeper_ranks(Arc::clone(&ranks), bytes_each);
         }
+    }
+
+    /// Starts a search for spare copies in the ordinary queues: those that this node has kept for an absent replica, or
+    /// has loaded at its start. They would otherwise outlast older items of which this node has the last copy.
+    pub(crate) fn search_for_spares(&self) {
+        for shard in &self.shards {
+            shard.lock().spares.iter_mut().for_each(|spares| spares.search_from = Some(0));
+        }
+    }
+
+    /// Continues that search in about `bytes_max` bytes. Returns `None` if it is over, and else how many spare copies
+    /// had to stay where they are.
+    pub(crate) fn gather_spares(&self, now: UnixMillis, bytes_max: usize) -> Option<usize> {
+        let (ctx, mut left) = (self.context(now), None);
+        for shard in &self.shards {
+            let mut bytes = 0;
+            while bytes < bytes_max / self.shards.len() {
+                let mut shard = shard.lock();
+                let Some(staying) = shard.gather_spares(ctx) else { break };
+                left = Some(left.unwrap_or(0) + staying);
+                bytes += shard.table.segments().size();
+                let freed = shard.take_freed();
+                drop(shard);
+                drop(freed);
+            }
+        }
+        left
     }
 
     /// Records that the keepers have stored a version that this node has written.
@@ -88,15 +128,56 @@ impl Shard {
         self.table.grow_pools(1);
         self.fixed_bytes += self.table.logs().bytes() + ranks_bytes;
         self.fixed_bytes += allocation(size_of::<Spares>()) + allocation(WANTED_MAX * size_of::<Token>());
-        self.spares = Some(Box::new(Spares { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0 }));
+        let wanted = Vec::with_capacity(WANTED_MAX);
+        self.spares = Some(Box::new(Spares { ranks, wanted, witness_reads: 0, search_from: None }));
+    }
+
+    /// Searches the next segment: see [`Store::gather_spares`]. A copy for which its own queue has no space is dropped.
+    fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
+        let (segments, search_from) = (self.table.segments(), &mut self.spares.as_mut()?.search_from);
+        let number = search_from.take().filter(|number| *number < segments.end())?;
+        *search_from = Some(number + 1);
+        if !segments.is_mapped(number) || segments.get(number).queue.pool().is_none() {
+            return Some(0);
+        }
+        let mut staying = 0;
+        for addr in self.table.addrs_in(number) {
+            let record = self.record(addr);
+            let (token, len, frequency) = (record.token(), record.len(), record.frequency());
+            if record.is_removed()
+                || !record.has_value()
+                || !self.is_spare(record.partition(), record.key(), self.table.value_len(record))
+            {
+                continue;
+            }
+            if !self.may_drop(addr) {
+                staying += 1;
+            } else if self.has_free_memory_for(len) && self.has_space_in(Queue::SPARE_SMALL, len) {
+                if self.table.queue(addr).is_main() {
+                    self.ghost.remember(self.table.index().hash(token), frequency > 0);
+                }
+                self.counters.count_remove(&self.table, addr);
+                let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
+                self.counters.count_insert(&self.table, moved);
+            } else if frequency < 2 && self.config.evict {
+                self.drop_spare(ctx, addr);
+            }
+        }
+        self.unmap_excess();
+        Some(staying)
     }
 
     /// Whether this node's copy of an item is spare. It never is if the value is shorter than a witness record, because
     /// dropping it would save less than half.
     pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
-        let Some(spares) = self.spares.as_ref().filter(|_| value_len >= FIXED_BYTES + key.len()) else { return false };
+        let rank = self.rank_and_keepers(partition, key).filter(|_| value_len >= FIXED_BYTES + key.len());
+        rank.is_some_and(|(rank, keepers)| rank.among_up >= keepers)
+    }
+
+    fn rank_and_keepers(&self, partition: Partition, key: &[u8]) -> Option<(Rank, u8)> {
+        let ranks = &self.spares.as_ref()?.ranks;
         let namespace = self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |all| all.shares().namespace_of(key));
-        spares.ranks.ranks[partition.index()] >= spares.ranks.keepers[namespace]
+        Some((ranks.ranks[partition.index()], ranks.keepers[namespace]))
     }
 
     pub(super) fn mark_held_elsewhere(&mut self, key: &KeyRef<'_>, version: Version) {
@@ -165,13 +246,17 @@ impl Shard {
     /// Whether an item is a spare copy whose value another replica keeps.
     ///
     /// The replica that has made a version keeps the value until the keepers have acknowledged it. So the others may
-    /// rely on that replica while it is available, and need no message about each write.
+    /// rely on that replica while it is up, and need no message about each write.
     fn may_drop(&self, addr: u32) -> bool {
         let record = self.record(addr);
-        let is_author_available =
-            || self.spares.as_ref().is_some_and(|spares| spares.ranks.available.contains(&record.stamp().slot()));
-        self.is_spare(record.partition(), record.key(), self.table.value_len(record))
-            && (record.is_held_elsewhere() || self.watermarks.is_settled(record) || is_author_available())
+        let (partition, key) = (record.partition(), record.key());
+        let are_keepers_complete =
+            self.rank_and_keepers(partition, key).is_some_and(|(rank, keepers)| rank.among_complete >= keepers);
+        let is_author_complete =
+            || self.spares.as_ref().is_some_and(|spares| spares.ranks.complete.contains(&record.stamp().slot()));
+        self.is_spare(partition, key, self.table.value_len(record))
+            && (record.is_held_elsewhere()
+                || (are_keepers_complete && (self.watermarks.is_settled(record) || is_author_complete())))
     }
 }
 
