@@ -121,8 +121,8 @@ bench: ## memring's speed beside memcached's, written into docs/performance.md (
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)
 	scripts/side-by-side.sh memory
 
-bench-hits: ## memring's hit rates beside memcached's, on five traces (QUICK=1: smaller figures) or on recorded TRACES
-	scripts/side-by-side.sh hits
+bench-hits: ## memring's hit rates beside memcached's, of one node and of clusters (QUICK=1: smaller figures; TRACES: recorded ones; OPTIONS choose rows)
+	scripts/side-by-side.sh hits $(OPTIONS)
 
 bench-disk: ## values on disk beside memcached's: hits, processor time, writes; one file, one memory
 	$(CARGO) build --profile dist --locked --package memring

@@ -2,7 +2,8 @@
 # `make bench`, `make bench-memory` and `make bench-hits`: scripts/side-by-side.sh speed|memory|hits [--quick] compares memring
 # with memcached 1.6.45, and with Debian's where that can be had, through the protocol; `memory` with Valkey, too, and `speed` with
 # Redis. Tables go to standard output.
-# `speed` takes more options; without a binary, the program it runs lists them all.
+# `speed` and `hits` take more options; without a binary, the program it runs lists them all. One row of the clusters' table:
+#   scripts/side-by-side.sh hits --parts clusters --traces zipf --nodes 3 --setups memcached,cold
 # TRACES="FILE:KEY_BYTES:VALUE_BYTES …" has `hits` replay recorded traces: files of big-endian integers, as they are or as .xz.
 # MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out.
 set -euo pipefail

@@ -11,12 +11,13 @@ use crate::policies::{Belady, Lru, Policy, S3Fifo};
 use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
 use crate::report::{Table, percent, points};
+use crate::selection::Selection;
 use crate::servers::{Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
 use crate::wire::{Client, Stored};
 
 /// Keys per get, before the sets of those that missed: so few that a key rarely misses twice in one step.
-const STEP_KEYS: usize = 32;
+pub(crate) const STEP_KEYS: usize = 32;
 
 /// A replay that takes longer for a million requests is given up. Values of 8 KB take a quarter of it on a busy machine.
 const MILLION_TIME_MAX: Duration = Duration::from_secs(60);
@@ -138,14 +139,15 @@ impl Plan {
 }
 
 /// The first contestant is memring and the second the memcached that it is held against.
-pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
-    let traces = GENERATORS.into_iter().zip(ABOVE_MEMCACHED);
-    compare(contestants, plan.cap_mib, traces.map(|(generate, above)| Ok((generate(plan.scale), above))))
+pub(crate) fn run(contestants: &[Contestant], plan: Plan, selection: &Selection) -> Result<()> {
+    let traces = GENERATORS.into_iter().map(|generate| generate(plan.scale)).zip(ABOVE_MEMCACHED);
+    compare(contestants, plan.cap_mib, traces.filter(|(trace, _)| selection.has_trace(&trace.name)).map(Ok))
 }
 
 /// The same for traces from files.
-pub(crate) fn run_recorded(contestants: &[Contestant], recordings: &[Recording]) -> Result<()> {
-    compare(contestants, RECORDED_CAP_MIB, recordings.iter().map(|recording| Ok((recording.trace()?, 0.0))))
+pub(crate) fn run_recorded(contestants: &[Contestant], recordings: &[Recording], selection: &Selection) -> Result<()> {
+    let chosen = recordings.iter().filter(|recording| selection.has_trace(&recording.name()));
+    compare(contestants, RECORDED_CAP_MIB, chosen.map(|recording| Ok((recording.trace()?, 0.0))))
 }
 
 /// Takes traces with the points that memring must be above memcached.

@@ -32,6 +32,14 @@ impl Sizes {
         }
     }
 
+    /// The same distribution with values that are `factor` times as long.
+    pub(crate) fn times(self, factor: usize) -> Self {
+        match self {
+            Self::Fixed(bytes) => Self::Fixed(bytes * factor),
+            Self::LogUniform { least, most } => Self::LogUniform { least: least * factor, most: most * factor },
+        }
+    }
+
     /// The longest, in bytes.
     pub(crate) fn most(self) -> usize {
         match self {

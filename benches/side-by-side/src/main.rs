@@ -8,12 +8,15 @@
 //! traces, zipf,   sequences of requests      policies   LRU, S3-FIFO, Belady's, without a server
 //! recorded                                   report     tables
 //! items, random   keys, sizes, seeds         clock      a stopwatch
+//! clusters        `hits` of several nodes    ring       nodes that form a cluster
+//! selection       the rows of `hits` to run
 //! ```
 //!
 //! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
 //! each server what a client and the kernel see.
 
 mod clock;
+mod clusters;
 mod hits;
 mod items;
 mod memory;
@@ -23,6 +26,8 @@ mod protocols;
 mod random;
 mod recorded;
 mod report;
+mod ring;
+mod selection;
 mod servers;
 mod speed;
 mod traces;
@@ -35,13 +40,19 @@ use std::process::ExitCode;
 
 use clock::Stopwatch;
 use recorded::Recording;
+use selection::{Part, Selection};
 use servers::{Contestant, ServerKind};
 
 const USAGE: &str =
     "memring-side-by-side memory|hits|speed [--quick] --memring BINARY --memcached BINARY [--older BINARY]
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
-                       replays this recorded one, at -m 64, and none that is invented; may come several times
+                       a recorded trace; may come several times. One node replays it at -m 64, and no generated one
+  --parts LIST         only these tables: one-node,clusters,restart
+  --traces LIST        only these rows of one-node and clusters: zipf,scans,mixed,one-hit,shifting,young, or a FILE's
+                       name up to its first dot
+  --nodes LIST         sizes of the clusters, from 3 to 6 [3,6]
+  --setups LIST        only these kinds of cluster: memcached,all-copies,cold
   memory and speed also take
   --redis BINARY       a column of Redis, or Valkey, beside the servers
   speed also takes
@@ -58,6 +69,7 @@ struct Arguments {
     what: String,
     is_quick: bool,
     recordings: Vec<Recording>,
+    selection: Selection,
     memring: String,
     memcached: String,
     /// Another memcached, for a column of its own.
@@ -105,10 +117,25 @@ fn run(args: &Arguments) -> Result<()> {
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
         ("speed", _) => speed::run(&contestants, &request(args)),
-        _ if !args.recordings.is_empty() => hits::run_recorded(&contestants, &args.recordings),
-        (_, false) => hits::run(&contestants, hits::Plan::FULL),
-        (_, true) => hits::run(&contestants, hits::Plan::QUICK),
+        _ => run_hits(&contestants, args),
     }
+}
+
+fn run_hits(contestants: &[Contestant], args: &Arguments) -> Result<()> {
+    let Arguments { selection, recordings, is_quick, .. } = args;
+    if selection.has_part(Part::OneNode) {
+        if recordings.is_empty() {
+            hits::run(contestants, if *is_quick { hits::Plan::QUICK } else { hits::Plan::FULL }, selection)?;
+        } else {
+            hits::run_recorded(contestants, recordings, selection)?;
+        }
+    }
+    let plan = if *is_quick { clusters::Plan::QUICK } else { clusters::Plan::FULL };
+    let comparison = clusters::Comparison { memring: &contestants[0], memcached: &contestants[1], plan, selection };
+    // A failure in one table does not cost the other.
+    let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(&comparison, recordings) } else { Ok(()) };
+    let restart = if selection.has_part(Part::Restart) { clusters::restart::run(&comparison) } else { Ok(()) };
+    crash.and(restart)
 }
 
 fn request(args: &Arguments) -> speed::Request {
@@ -152,6 +179,7 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--rounds" => args.rounds = Some(words.next()?.parse().ok().filter(|rounds| *rounds > 0)?),
             "--only" => args.only = words.next()?,
             "--trace" => args.recordings.push(words.next()?.parse().ok()?),
+            "--parts" | "--traces" | "--nodes" | "--setups" => args.selection.set(&word, &words.next()?)?,
             "--syscalls" => args.syscalls_alone = true,
             "--redis" => args.redis = words.next()?,
             "--counter" => args.counter = words.next()?,

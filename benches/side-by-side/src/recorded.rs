@@ -38,15 +38,19 @@ impl FromStr for Recording {
 }
 
 impl Recording {
-    pub(crate) fn trace(&self) -> Result<Trace> {
+    /// The file's name up to its first dot.
+    pub(crate) fn name(&self) -> String {
         let name = Path::new(&self.file).file_name().unwrap_or_default().to_string_lossy();
-        let name = name.split('.').next().unwrap_or_default().to_owned();
+        name.split('.').next().unwrap_or_default().to_owned()
+    }
+
+    pub(crate) fn trace(&self) -> Result<Trace> {
         let (requests, keys) = numbered(&self.bytes()?, self.key_bytes);
         if requests.is_empty() {
             return Err(Error::other(format!("{} has no keys", self.file)));
         }
         let recipe = format!("recorded, {} requests for {keys} keys of {} B", requests.len(), self.value_bytes);
-        Ok(Trace { name, recipe, seed: 0, keys, sizes: Sizes::Fixed(self.value_bytes), requests })
+        Ok(Trace { name: self.name(), recipe, seed: 0, keys, sizes: Sizes::Fixed(self.value_bytes), requests })
     }
 
     fn bytes(&self) -> Result<Vec<u8>> {

@@ -162,6 +162,10 @@ impl Server {
         self.process.0.id()
     }
 
+    pub(crate) fn has_exited(&mut self) -> bool {
+        self.process.has_exited()
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
@@ -173,6 +177,16 @@ impl Server {
     /// Returns its resident memory (VmRSS) in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
         self.process.resident_bytes()
+    }
+
+    /// Returns the bytes that a memcached has allocated for items.
+    pub(crate) fn slab_bytes(&self) -> Result<u64> {
+        let mut stream = self.connect()?;
+        stream.set_read_timeout(Some(READY_TIME_MAX))?;
+        stream.write_all(b"stats slabs\r\nquit\r\n")?;
+        let stats = std::io::read_to_string(stream)?;
+        let bytes = stats.lines().find_map(|line| line.strip_prefix("STAT total_malloced ")?.parse().ok());
+        bytes.ok_or_else(|| Error::other("`stats slabs` has no total_malloced"))
     }
 
     /// Whether a set is done: a node that has no ring yet answers otherwise.

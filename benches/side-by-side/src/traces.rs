@@ -41,7 +41,7 @@ pub(crate) type Generator = fn(Scale) -> Trace;
 /// In the order of the bars.
 pub(crate) const GENERATORS: [Generator; 5] = [zipf, scans, mixed, one_hit, shifting];
 
-fn zipf(scale: Scale) -> Trace {
+pub(crate) fn zipf(scale: Scale) -> Trace {
     let keys = 1_000_000 / scale.divisor;
     let (seed, ranks) = (1, Zipf::new(keys, EXPONENT));
     let mut rng = seeded(seed);

@@ -2,21 +2,18 @@
 //! and stopped on drop.
 
 use std::io::{Error, Result};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process;
 use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, pause};
-use memring_launcher::http_get;
 
-use crate::servers::{Contestant, STARTS_MAX, Server, ServerKind, ServerSettings, free_ports, free_ports_of, launch};
+use crate::ring::Ring;
+use crate::servers::{Contestant, Server, ServerKind, ServerSettings, free_ports, launch};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
 use crate::speed::workloads::{Command, Items, Workload};
-
-/// Nodes that do not hold all of their share after this time are given up.
-const TOGETHER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A write is answered before its last copy is made: so long a node may lack what was set.
 const COPY_TIME_MAX: Duration = Duration::from_secs(20);
@@ -57,17 +54,9 @@ impl Target {
         nodes: usize,
         more: &str,
     ) -> Result<Self> {
-        let mut last = Error::other("never started");
-        for _ in 0..STARTS_MAX {
-            match together(contestant, settings, nodes, more) {
-                Ok(servers) => {
-                    let addresses = servers.iter().map(Server::address).collect();
-                    return Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsRequested));
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        let servers = Ring::start(contestant, settings, nodes, &|_| more.to_owned())?.into_servers();
+        let addresses = servers.iter().map(Server::address).collect();
+        Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsRequested))
     }
 
     /// A nutcracker in front of three servers, each of which keeps a third of the items.
@@ -134,35 +123,6 @@ fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()
     generator.run_batches(u64::from(items.count) / workload.batch.keys() as u64)
 }
 
-/// Nodes that see each other. Fails when one ends, or when it takes too long.
-fn together(contestant: &Contestant, settings: &ServerSettings, nodes: usize, more: &str) -> Result<Vec<Server>> {
-    let ports = free_ports_of(nodes)?;
-    let joined: Vec<String> = ports.iter().map(|[_, peers, _]| format!("127.0.0.1:{peers}")).collect();
-    let more = format!("--advertise 127.0.0.1 --join {} --expect {nodes} {more}", joined.join(","));
-    let start = |ports: &[u16; 3]| contestant.launch(settings, *ports, &more);
-    let servers: Vec<Server> = ports.iter().map(start).collect::<Result<_>>()?;
-    let deadline = Deadline::after(TOGETHER_TIME_MAX);
-    while !ports.iter().all(|[_, _, administrators]| is_together(*administrators, nodes)) {
-        if deadline.has_passed() || servers.iter().any(|server| server.resident_bytes().is_err()) {
-            return Err(Error::other(format!("{nodes} nodes did not come together: {more}")));
-        }
-        pause(LOOK_TIME);
-    }
-    Ok(servers)
-}
-
-/// Whether a node sees as many nodes as there are, each with all of its share.
-fn is_together(administrators: u16, nodes: usize) -> bool {
-    let get = |path| http_get((Ipv4Addr::LOCALHOST, administrators).into(), path, Duration::from_secs(1));
-    get("/readyz").is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
-        && get("/api/cluster").is_ok_and(|answer| all_hold_their_share(&answer, nodes))
-}
-
-fn all_hold_their_share(answer: &str, nodes: usize) -> bool {
-    let count = |what: &str| answer.matches(what).count();
-    count("\"state\":\"alive\"") == nodes && count("\"synced\":1.0") == nodes && count("\"state\":") == nodes
-}
-
 fn proxy_file(port: u16, servers: &[SocketAddr]) -> String {
     let servers: String = servers.iter().map(|server| format!("   - {server}:1\n")).collect();
     format!(
@@ -181,17 +141,7 @@ fn proxy_version(proxy: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{all_hold_their_share, proxy_file};
-
-    #[test]
-    fn nodes_are_together_when_all_are_alive_and_hold_their_share() {
-        let member = |state: &str, synced: &str| format!(r#"{{"name":"n","state":"{state}","synced":{synced}}}"#);
-        let both = |second: String| format!("[{},{second}]", member("alive", "1.0"));
-        assert!(all_hold_their_share(&both(member("alive", "1.0")), 2));
-        assert!(!all_hold_their_share(&both(member("alive", "1.0")), 3));
-        assert!(!all_hold_their_share(&both(member("alive", "0.5")), 2));
-        assert!(!all_hold_their_share(&both(member("failed", "1.0")), 2));
-    }
+    use super::proxy_file;
 
     #[test]
     fn a_proxys_file_names_its_servers() {

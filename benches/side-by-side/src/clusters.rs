@@ -1,0 +1,113 @@
+//! The part of `hits` that compares clusters of equal total memory.
+//!
+//! ```text
+//! workloads   traces, cut into phases      crash     calm, and after one node is killed
+//! clients     spread requests over nodes   restart   during a rolling restart
+//! ```
+
+mod clients;
+pub(crate) mod crash;
+pub(crate) mod restart;
+mod workloads;
+
+use std::io::Result;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::str::FromStr;
+
+use crate::ring::Ring;
+use crate::selection::Selection;
+use crate::servers::{Contestant, ServerSettings};
+
+/// The memory of all nodes of a cluster together.
+const TOTAL_MIB: u64 = 96;
+
+/// Three copies need three nodes. A node of less than 16 MiB spends too much of it on tables of a fixed size.
+pub(crate) const NODES_RANGE: RangeInclusive<usize> = 3..=6;
+
+/// What a cluster consists of.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Setup {
+    Memcached,
+    /// memring with its defaults: three copies of every item.
+    AllCopies,
+    /// memring with one copy of a cold item.
+    Cold,
+}
+
+impl Setup {
+    const ALL: [Self; 3] = [Self::Memcached, Self::AllCopies, Self::Cold];
+
+    fn title(self) -> &'static str {
+        match self {
+            Self::Memcached => "memcached",
+            Self::AllCopies => "all copies",
+            Self::Cold => "--cold-replicas 1",
+        }
+    }
+}
+
+impl FromStr for Setup {
+    type Err = ();
+
+    fn from_str(word: &str) -> std::result::Result<Self, ()> {
+        match word {
+            "memcached" => Ok(Self::Memcached),
+            "all-copies" => Ok(Self::AllCopies),
+            "cold" => Ok(Self::Cold),
+            _ => Err(()),
+        }
+    }
+}
+
+/// The lengths of a comparison.
+#[derive(Clone, Copy)]
+pub(crate) struct Plan {
+    /// The generated traces have this many times fewer keys than on one node, and larger values to make up for it.
+    divisor: u32,
+    /// Requests before counting begins, at least.
+    warm_up: usize,
+    /// Requests that are counted while all nodes run.
+    calm: usize,
+    /// Requests that are counted after a kill: few, because each miss refills the cache.
+    after_kill: usize,
+}
+
+impl Plan {
+    pub(crate) const FULL: Self = Self { divisor: 8, warm_up: 100_000, calm: 60_000, after_kill: 5_000 };
+    /// For trying it out: the bars are for the full one.
+    pub(crate) const QUICK: Self = Self { divisor: 16, warm_up: 50_000, calm: 10_000, after_kill: 2_500 };
+}
+
+/// What is compared, and how.
+pub(crate) struct Comparison<'a> {
+    pub(crate) memring: &'a Contestant,
+    pub(crate) memcached: &'a Contestant,
+    pub(crate) plan: Plan,
+    pub(crate) selection: &'a Selection,
+}
+
+impl Comparison<'_> {
+    /// Starts memring nodes. With `data`, each has a data directory in that directory.
+    fn start_ring(&self, setup: Setup, size: ClusterSize, data: Option<&Path>) -> Result<Ring> {
+        let cold = if setup == Setup::Cold { "--cold-replicas 1" } else { "" };
+        let options = |node| match data {
+            Some(data) => format!("{cold} --data-dir {}/{node}", data.display()),
+            None => cold.to_owned(),
+        };
+        Ring::start(self.memring, &size.node_settings(), size.nodes, &options)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct ClusterSize {
+    nodes: usize,
+    total_mib: u64,
+}
+
+impl ClusterSize {
+    /// One thread is enough for the one client.
+    fn node_settings(self) -> ServerSettings {
+        ServerSettings { threads: 1, ..ServerSettings::of_cap(self.total_mib / self.nodes as u64) }
+    }
+}
