@@ -12,7 +12,14 @@ from charts import RELEASE, run
 
 RELEASES = ("c1ad7e1", "b9dcb62")
 # Each may be the first value of a section that a released chart lacks.
-NEW_SETTINGS = ("memory=2Gi", "disk.size=10Gi", "disk.hostPath=/mnt", "tls.enabled=true", "autoscaling.enabled=true")
+NEW_SETTINGS = (
+    "memory=2Gi",
+    "disk.size=10Gi",
+    "disk.hostPath=/mnt",
+    "tls.enabled=true",
+    "autoscaling.enabled=true",
+    "coldCopies=1",
+)
 SIZES = (
     "replicas=1",
     "replicas=2",

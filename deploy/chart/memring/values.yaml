@@ -40,6 +40,9 @@ image:
 replicas: 3
 # -- Copies of each item. A cluster with fewer nodes keeps one copy per node. A change takes effect when all pods are replaced
 copies: 3
+# -- [Copies that a rarely read item keeps](#copies-of-cold-items) when memory is full, from 1 to `copies`
+# @default -- as `copies`
+coldCopies: null
 # -- Memory for items per node, in MiB or with `Mi` or `Gi`
 memory: 1Gi
 # -- Largest key and value together, at most half of `memory`
@@ -54,7 +57,7 @@ readLevel: ""
 # -- Copies that a write waits for
 # @default -- as `readLevel`
 writeLevel: ""
-# -- Levels and shares of `memory` by key prefix. Each entry has `prefix`, and some of `read`, `write`, `memoryMin` and `memoryMax`
+# -- Levels, copies and shares of `memory` by key prefix. Each entry has `prefix`, and some of `read`, `write`, `coldCopies`, `memoryMin` and `memoryMax`
 namespaces: []
 # -- Memory per node for hints: writes that an absent node missed
 hintMemory: 64Mi

@@ -37,8 +37,14 @@
 {{- fail (printf "memring: %s %s is more than copies %d" $name $level $copies) -}}
 {{- end -}}
 {{- end -}}
+{{- if gt (int64 .Values.coldCopies) $copies -}}
+{{- fail (printf "memring: coldCopies %d is more than copies %d" (int64 .Values.coldCopies) $copies) -}}
+{{- end -}}
 {{- $shares := 0 | int64 -}}
 {{- range .Values.namespaces -}}
+{{- if gt (int64 .coldCopies) $copies -}}
+{{- fail (printf "memring: namespaces %s: coldCopies %d is more than copies %d" .prefix (int64 .coldCopies) $copies) -}}
+{{- end -}}
 {{- $min := include "memring.shareKiB" (dict "share" (.memoryMin | default 0) "memory" $.Values.memory) | int64 -}}
 {{- if and .memoryMax (gt $min (include "memring.shareKiB" (dict "share" .memoryMax "memory" $.Values.memory) | int64)) -}}
 {{- fail (printf "memring: namespaces %s: memoryMin %v is more than memoryMax %v" .prefix .memoryMin .memoryMax) -}}

@@ -21,6 +21,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
 {{- range $flag, $value := dict "read" .Values.readLevel "write" .Values.writeLevel "zone" .Values.zone.name -}}
 {{- if ne (toString $value) "" -}}{{- $_ := set $flags $flag $value -}}{{- end -}}
 {{- end -}}
+{{- with .Values.coldCopies -}}{{- $_ := set $flags "cold-replicas" . -}}{{- end -}}
 {{- if .Values.persistence.enabled -}}
 {{- $_ := set $flags "data-dir" "/data" -}}
 {{- $_ := set $flags "hint-disk" (printf "%sm" (include "memring.hintDiskMiB" .)) -}}
@@ -142,7 +143,7 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
 {{- end }}
 {{- end -}}
 
-{{- /* Configuration file with the levels and shares by key prefix. JSON strings are valid TOML strings. */ -}}
+{{- /* Configuration file with the levels, copies and shares by key prefix. JSON strings are valid TOML strings. */ -}}
 {{- define "memring.toml" -}}
 {{- range .Values.namespaces }}
 [[namespace]]
@@ -152,6 +153,9 @@ read = {{ toString . | toJson }}
 {{- end }}
 {{- with .write }}
 write = {{ toString . | toJson }}
+{{- end }}
+{{- with .coldCopies }}
+cold_replicas = {{ int64 . }}
 {{- end }}
 {{- with .memoryMin }}
 memory_min = {{ toString . | toJson }}

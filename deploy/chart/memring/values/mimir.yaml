@@ -2,8 +2,14 @@
 # Mimir deletes and locks metadata, so all nodes must agree on it: three copies and a quorum.
 copies: 3
 maxItemSize: 5m
-# Parts of blocks never change, and are most of the traffic.
+# Blocks never change, so their rarely read parts keep one copy when memory is full. Metadata, locks and results keep all three.
 namespaces:
+  # Parts of chunks: most of the traffic.
   - prefix: "subrange:"
     read: one
     write: one
+    coldCopies: 1
+  # The index: postings, expanded postings, series (S: and SP2:).
+  - {prefix: "P2:", coldCopies: 1}
+  - {prefix: "E2:", coldCopies: 1}
+  - {prefix: "S", coldCopies: 1}

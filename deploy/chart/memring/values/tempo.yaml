@@ -2,6 +2,8 @@
 # docs/query-tiers.md has Tempo's settings.
 # Cached data never changes, so two copies at level `one`, the default for two copies, are enough.
 copies: 2
+# When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.
+coldCopies: 1
 maxItemSize: 5m
 # The keys of these roles do not tell the role, so each kind has a port and a Service.
 clientPorts:
