@@ -6,7 +6,8 @@
 //!
 //! Three things are not in the paper. An item that was read once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
-//! reads right after a write do not raise an item's *frequency*, its count of up to three reads.
+//! reads right after a write do not raise an item's *frequency*, its count of up to three reads. Sizes are
+//! weighed in `light`, which gives tiny items a second small queue.
 //!
 //! The queues are logs of equal blocks of memory (*segments*), so memory is freed only at their tails. Until the tail
 //! passes a removed record, its bytes are *garbage*. While there is too much garbage, a queue is *compacted*: live
@@ -142,7 +143,7 @@ impl Shard {
         let quota = if self.config.evict { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
         let mut work = EvictionWork { quota, write_len: need.len, for_tombstone, ..EvictionWork::default() };
         let outside_log = need.extra + need.large;
-        let items = self.table.keys() + 1;
+        let items = self.ghost_items() + 1;
         let extra = outside_log + self.ghost.growth_bytes(items);
         self.grow_budget_for(need, extra);
         // Do not evict everything for a write that can never fit.
@@ -179,7 +180,8 @@ impl Shard {
                 && self.table.map()
             {}
             let mut is_over_budget = self.used() + extra > self.budget.bytes();
-            while is_over_budget && self.table.unmap() {
+            // Keep the reserve: without it, a large write could move no record, and would evict hot ones instead.
+            while is_over_budget && self.table.segments().free() > segments_needed && self.table.unmap() {
                 is_over_budget = self.used() + extra > self.budget.bytes();
             }
             if self.table.segments().free() >= segments_needed && !is_over_budget {
@@ -205,7 +207,7 @@ impl Shard {
             if self.used() <= budget {
                 break;
             }
-            self.ghost.fit(self.table.keys());
+            self.ghost.fit(self.ghost_items());
             if self.table.segments().free() > RESERVE_SEGMENTS {
                 self.table.unmap();
                 continue;
@@ -283,7 +285,7 @@ impl Shard {
     /// Returns the bytes that are free, or will be once a tail or head reaches the end of its segment, less `extra`.
     fn slack(&self, extra: usize) -> usize {
         let size = self.table.segments().size();
-        let heads_and_tails = self.table.logs().sum_of_items(|log| log.slack(self.table.segments()));
+        let heads_and_tails = self.table.logs().sum_except_light(|log| log.slack(self.table.segments()));
         // With many queues, the unused parts are rarely in the queue that needs them.
         let heads_and_tails = if self.table.has_one_pool() { heads_and_tails } else { heads_and_tails.min(2 * size) };
         let unmapped = self.budget.bytes().saturating_sub(self.used() + extra) / size * size;
@@ -357,6 +359,9 @@ impl Shard {
 
     #[inline(always)] // With one pool, the usual case, the queues are constants.
     fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+        if self.has_excess_light(pool) && !work.is_exhausted() {
+            return self.step_tail(ctx, work, Queue::light(pool), TailGoal::Evict);
+        }
         // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
         let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
@@ -367,16 +372,16 @@ impl Shard {
                 step => return step,
             }
         }
-        TailStep::Empty
+        self.step_tail(ctx, work, Queue::light(pool), TailGoal::Evict)
     }
 
     /// Does one step of compaction in the queue with the larger fraction of garbage, or else in the other. Returns
     /// false if neither helps.
     fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if !self.table.has_one_pool() {
+        let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
+        if !self.table.has_one_pool() || self.log(Queue::light(0)).garbage() > small.garbage().max(main.garbage()) {
             return self.compact_pools(ctx, work);
         }
-        let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
         // Compare garbage / (live + garbage) of the two logs by cross-multiplying. The 1 avoids a zero denominator.
         let garbage_ratio = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
         let is_main_first = garbage_ratio(main, small) > garbage_ratio(small, main);
@@ -384,7 +389,7 @@ impl Shard {
         queues.into_iter().any(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
-    /// Does [`Shard::compact_step`] with several pools, where only the queue with the most garbage is worth it.
+    /// Does [`Shard::compact_step`] among more than two queues, where only the queue with the most garbage is worth it.
     #[cold]
     fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let wasteful = self.table.item_queues().max_by_key(|queue| self.log(*queue).garbage());
@@ -569,11 +574,11 @@ impl Shard {
         pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
     }
 
-    fn pool(&self, pool: usize) -> [&Log; 2] {
-        [self.log(Queue::small(pool)), self.log(Queue::main(pool))]
+    fn pool(&self, pool: usize) -> [&Log; 3] {
+        [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
     }
 
-    fn pool_weight(&self, pool: usize) -> usize {
+    pub(super) fn pool_weight(&self, pool: usize) -> usize {
         self.pool(pool).iter().map(|log| log.weight()).sum()
     }
 

@@ -47,6 +47,7 @@ mod index;
 mod inspect;
 mod large;
 mod layout;
+mod light;
 mod log;
 mod memory;
 mod metadata;

@@ -232,7 +232,8 @@ impl Shard {
         }
         if !self.may_drop(addr) {
             let pool = self.pool_of(record.key());
-            let to = if queue.is_main() { Queue::main(pool) } else { Queue::small(pool) };
+            let size = record.head_len() + self.table.value_len(record);
+            let to = if queue.is_main() { Queue::main(pool) } else { self.probation_queue(pool, size) };
             return CopyFate::Ordinary(if queue.is_spare() { Some((to, frequency)) } else { ordinary });
         }
         // A copy needs two reads to enter the main queue of spare copies, and one to stay there.

@@ -26,6 +26,7 @@ use super::disk::{Disks, Extent};
 use super::index::Index;
 use super::large::LargeValues;
 use super::layout::{HeadFields, RecordLayout, ValueStorage};
+use super::light::SizeMix;
 use super::log::{Log, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
@@ -133,6 +134,11 @@ impl RecordTable {
     #[inline]
     pub(super) fn has_one_pool(&self) -> bool {
         self.logs.has_one_pool()
+    }
+
+    #[inline(always)]
+    pub(super) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
+        self.logs.size_mix_mut(pool)
     }
 
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {

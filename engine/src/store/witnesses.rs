@@ -120,11 +120,14 @@ impl Shard {
     pub(super) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
         let (record, from) = (self.record(addr), self.table.queue(addr));
         let (pool, frequency) = (self.pool_of(record.key()), record.frequency());
+        let probation = self.probation_queue(pool, record.head_len() + self.table.value_len(record));
         let (queue, frequency) = if from == Queue::SPARE_MAIN {
             // It was hot here, so the keeper's slower queue has counted as many reads as it can.
-            (Queue::main(pool), FREQUENCY_MAX)
-        } else if from.is_main() {
+            (if probation.is_light() { probation } else { Queue::main(pool) }, FREQUENCY_MAX)
+        } else if from.is_main() || from.is_light() {
             (from, frequency)
+        } else if probation.is_light() {
+            (probation, frequency)
         } else {
             match self.ghost.take(self.table.index().hash(record.token())) {
                 Some(was_promoted) => (Queue::main(pool), frequency.max(was_promoted.into())),
@@ -157,7 +160,11 @@ impl Shard {
         let layout = RecordLayout::of(key, entry, term, false).as_witness();
         let history = AccessHistory::of_witness(state.value_len, state.frequency);
         let draft = Draft { key, entry, term, layout, is_large: false, amends: false, disk: None, history };
-        let queue = if state.is_promoted { Queue::main(pool) } else { Queue::small(pool) };
+        let queue = if state.is_promoted {
+            Queue::main(pool)
+        } else {
+            self.probation_queue(pool, layout.head_len + state.value_len)
+        };
         if self.append_to(ctx, queue, current, draft) {
             return ApplyOutcome::Stored;
         }
@@ -195,7 +202,7 @@ impl Shard {
         } else if witness.is_promoted {
             (Queue::main(pool), witness.frequency)
         } else {
-            (Queue::small(pool), witness.frequency)
+            (self.probation_queue(pool, self.record(addr).head_len() + value.len()), witness.frequency)
         };
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
         let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };

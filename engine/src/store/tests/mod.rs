@@ -12,6 +12,7 @@ mod prefixes;
 #[cfg(shuttle)]
 mod schedules;
 mod shares;
+mod sizes;
 mod threads;
 mod watermarks;
 
