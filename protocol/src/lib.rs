@@ -17,6 +17,8 @@ pub mod binary;
 #[cfg(feature = "peer")]
 pub mod codec;
 pub mod entry;
+#[cfg(feature = "peer")]
+pub mod estimate;
 mod expiry;
 pub mod flush;
 #[cfg(feature = "peer")]

@@ -5,6 +5,9 @@
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::estimate::{
+    Access, Estimate, EstimateMessage, HitRate, ReadCounts, Sample, SampleBatch, SampleRate,
+};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{
     AckBatch, ExpiryFormat, Preamble, SendCredit, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
@@ -641,6 +644,25 @@ fn witness_records_and_what_an_earlier_release_gets_instead() {
     {
         assert_eq!(Message::Reply(ID, new).without_eviction_fields(), Some(Message::Reply(ID, old)));
     }
+}
+
+#[test]
+fn samples_and_estimates() {
+    let rate = SampleRate { base: 5, size_bits: 14 };
+    let sample = Sample { token: Token(7), access: Access::Write, namespace: 1, key_len: 2, value_len: 3, expiry_s: 4 };
+    let reads = vec![(Token(6), ReadCounts { hits: 8, misses: 9 })];
+    let batch = SampleBatch { rate, has_overflowed: true, is_reset: false, reads, samples: vec![sample] };
+    check_request(
+        Request::Estimate(Box::new(EstimateMessage::Samples(batch))),
+        "3a000000011e0000 00050000000e01000100060000000000000008000000000000000900000000000000\
+         010000000700000000000000020100020300000004000000",
+    );
+    let curve = [1, 2, 3, 4, 5, 10_000].map(|hundredths| HitRate::new(hundredths).expect("at most 100 %"));
+    let estimate = Estimate { rate, capacity_bytes: 9, is_settled: true, curve: Some(curve), ..Estimate::default() };
+    check_request(
+        Request::Estimate(Box::new(EstimateMessage::Estimate(estimate))),
+        "1f000000011e0000 01050000000e09000000000000000101010002000300040005001027000000",
+    );
 }
 
 #[test]

@@ -168,6 +168,7 @@ async function checkCharts(page) {
   const colours = await chartColours(page);
   check('the curves fill the charts', colours.length === CHARTS.length && colours.every(({ curve }) => curve > 0.5), JSON.stringify(colours));
   check('each chart marks the outage', colours.every(({ red }) => red > 0), JSON.stringify(colours));
+  await shows('the estimate has a point for each size', page, '#estimate svg', /¼\s×12\sMiB.*now48\sMiB.*8\s×384\sMiB/);
   await shows('the cache is full and evicts', page, '#evictions dd', /[1-9]/);
   await page.hover('#operations .u-over');
   await shows('the pointer picks a time in all charts', page, '#memory figcaption', /at \d\d:\d\d:\d\d/);

@@ -7,6 +7,7 @@ mod clocks;
 mod cold_replicas;
 mod comparing;
 mod detection;
+mod estimate;
 mod events;
 mod evictions;
 mod faults;

@@ -19,8 +19,9 @@ pub(crate) fn command() -> Command {
         .after_help(
             "SYNCED is how much of its share of the data a node holds. HIT RATE is the share of gets that found a value.\n\
              OPERATIONS is the number of client requests since the node started. DISK is the use of its --disk files.\n\
-             EVICTION AGE is how long the last evicted item had not been read. The exit code is 1 if a member is down, a quorum\n\
-             is lost, or the cluster is split or has no ring yet.\n\n\
+             EVICTION AGE is how long the last evicted item had not been read. ESTIMATE is the hit rate that recent reads would\n\
+             have had with less or more memory and disk. The exit code is 1 if a member is down, a quorum is lost, or the\n\
+             cluster is split or has no ring yet.\n\n\
              Examples:\n  memring status\n  memring status --server memring-0:11211,memring-1:11211 --json\n  \
              memring status --server /run/memring/memring.sock",
         )

@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use memring_server::doctor::OtherRing;
+use memring_server::doctor::{EstimateView, OtherRing};
 use serde::Deserialize;
 
 use crate::remote::cluster_health::ClusterHealth;
@@ -23,6 +23,7 @@ pub(crate) struct ClusterState {
     pub(crate) other_rings: Vec<OtherRing>,
     pub(crate) members: Vec<MemberReport>,
     pub(crate) namespaces: Vec<NamespaceReport>,
+    pub(crate) estimate: Option<EstimateView>,
 }
 
 /// The line about another ring that the node's `--join` leads to.
@@ -208,8 +209,31 @@ impl ClusterState {
             text.push('\n');
             text.push_str(&table(&rows));
         }
+        if let Some(estimate) = &self.estimate {
+            text.push('\n');
+            text.push_str(&estimate_table(estimate));
+        }
         text
     }
+}
+
+/// Formats the hit rates at other sizes of the cache: a column for each size, and a row for each namespace.
+fn estimate_table(estimate: &EstimateView) -> String {
+    let percent = |rate: &f64| format!("{:.1} %", 100.0 * rate);
+    let row = |name: &str, cells: Vec<String>| std::iter::once(name.to_owned()).chain(cells).collect::<Vec<_>>();
+    let title = |size: &f64| if *size == 1.0 { "NOW".to_owned() } else { format!("{size}x") };
+    let capacity = |size: &f64| megabytes((size * estimate.capacity_bytes as f64) as u64);
+    let mut rows = vec![
+        row("ESTIMATE", estimate.sizes.iter().map(title).collect()),
+        row("size", estimate.sizes.iter().map(capacity).collect()),
+        row("hit rate", estimate.hit_rates.iter().map(percent).collect()),
+    ];
+    rows.extend(estimate.namespaces.iter().map(|namespace| {
+        let name = if namespace.prefix.is_empty() { "(others)" } else { &namespace.prefix };
+        row(&format!("  {name}"), namespace.hit_rates.iter().map(percent).collect())
+    }));
+    let cold = estimate.with_one_cold_replica.map(|rate| format!("with --cold-replicas 1: {}\n", percent(&rate)));
+    table(&rows) + &cold.unwrap_or_default()
 }
 
 /// Formats rows as left-aligned columns.

@@ -6,6 +6,7 @@
 mod machines;
 mod members;
 mod options;
+mod sizes;
 
 use std::process::Command;
 
@@ -65,6 +66,12 @@ remedies! {
     Remedy::RaiseConnLimit => { options::the_limit_of_connections_is_raised }
     Remedy::RaiseItemSize => { options::the_limit_for_values_is_raised }
     Remedy::RaiseMemory => { options::evictions_are_allowed }
+    Remedy::GrowCache => { sizes::a_cache_that_is_too_small_gets_memory }
+    Remedy::ShrinkCache => { sizes::a_cache_that_is_too_large_gives_memory_up }
+    Remedy::KeepOneColdReplica => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        sizes::cold_items_keep_one_copy
+    }
     Remedy::AlignOption(_) => { options::options_that_differ_are_made_equal }
     Remedy::SetClocks => { machines::a_wrong_clock_is_set }
     Remedy::FreeDiskSpace => { machines::a_full_file_system_gets_space }

@@ -49,6 +49,8 @@ pub(super) enum CallKind {
     Wanted(Vec<Key>),
     /// Values that a stopping node hands over.
     Handover,
+    /// Samples or an estimate of the hit rate.
+    Estimate(Slot),
     /// A request whose reply is ignored.
     Notification,
 }

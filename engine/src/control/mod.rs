@@ -19,6 +19,7 @@ mod clocks;
 mod copies;
 mod copy_log;
 mod departure;
+mod estimate;
 mod fetcher;
 mod handover;
 mod keepers;
@@ -50,6 +51,7 @@ use self::calls::{CallKind, ControlCalls};
 use self::clocks::TimeSync;
 use self::copies::LocalCopies;
 use self::departure::Departure;
+use self::estimate::Estimator;
 use self::keepers::Keepers;
 pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
@@ -97,6 +99,7 @@ pub struct Control {
     prefix_sync: PrefixSync,
     departure: Departure,
     availability: AvailabilityTracker,
+    estimator: Estimator,
     /// `None` before the first timer.
     last_tick: Option<Mono>,
     /// Whether the last tick found no work, so that the next is due after [`RESTING_TICK`].
@@ -140,6 +143,7 @@ impl Control {
             prefix_sync: PrefixSync::default(),
             departure: Departure::default(),
             availability: AvailabilityTracker::default(),
+            estimator: Estimator::new(Arc::clone(&shared)),
             last_tick: None,
             is_resting: false,
             members_changed: true,
@@ -213,6 +217,7 @@ impl Control {
             Request::Control(ControlRequest::Stats) => {
                 Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
             }
+            Request::Estimate(message) => self.estimator.on_message(now, *message),
             Request::Fetch(fetch) => {
                 self.copies.send_page(now, (link, id), &fetch, KnownEntries::default(), effects);
                 return self.finish_input(now, effects);
@@ -294,6 +299,10 @@ impl Control {
                 keepers::on_values(now, &self.shared, &keys, &results)
             }
             (CallKind::Handover, _) => self.advance_departure(now, effects),
+            (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
+                self.estimator.on_refused(slot)
+            }
+            (CallKind::Estimate(_), _) => {}
             (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted(_) | CallKind::Notification, _) => {}
         }
         self.finish_input(now, effects);
@@ -324,6 +333,7 @@ impl Control {
                 | CallKind::LastStop(_)
                 | CallKind::Wanted(_)
                 | CallKind::Handover
+                | CallKind::Estimate(_)
                 | CallKind::Notification => {}
             }
         }
@@ -385,6 +395,7 @@ impl Control {
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
         let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
+        let is_sampling = self.estimator.on_tick(now, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
             self.advance_departure(now, effects);
@@ -399,7 +410,7 @@ impl Control {
         let is_reclaiming = self.prefix_sync.on_tick(now, &self.shared);
         let repairs = self.shared.repair.pending.load(Ordering::Relaxed);
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
-        self.is_resting = !(has_work || is_pinging || has_reported_reads || is_reclaiming);
+        self.is_resting = !(has_work || is_pinging || has_reported_reads || is_sampling || is_reclaiming);
     }
 
     fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {

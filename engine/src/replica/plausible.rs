@@ -106,6 +106,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         | Request::Compare(_)
         | Request::Popular(_)
         | Request::Values(_)
+        | Request::Estimate(_)
         | Request::Explain(_)
         | Request::Refetch(_)
         | Request::Recovery(_)

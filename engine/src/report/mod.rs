@@ -4,12 +4,14 @@
 
 pub(crate) mod discovery;
 mod dump;
+mod estimate;
 mod explain;
 mod node_stats;
 pub(crate) mod stats;
 mod view;
 
 pub use self::dump::{DumpCursor, dump};
+pub use self::estimate::{EstimateView, NamespaceCurve, estimate_view};
 pub use self::explain::{Explanation, MemberAnswer, ReplicaRow, explain};
 pub use self::node_stats::{HintStats, NodeStats, PeerStats, hot_keys, node_stats, reads_and_store_stats};
 pub use self::stats::{NamespaceRow, VERSION, stat_lines};

@@ -9,6 +9,7 @@ use memring_protocol::key::PARTITIONS;
 use memring_protocol::ring::{MemberState, MemberStatus};
 use serde::Serialize;
 
+use super::estimate::{EstimateView, estimate_view};
 use super::stats::NamespaceRow;
 use crate::cluster::availability::Availability;
 use crate::cluster::membership::OtherRing;
@@ -60,6 +61,9 @@ pub struct ClusterView {
     pub other_rings: Vec<OtherRing>,
     /// The ring's members, by name.
     pub members: Vec<MemberRow>,
+    /// The hit rate at other sizes of the cache, once enough reads are sampled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub estimate: Option<EstimateView>,
 }
 
 /// One member.
@@ -163,6 +167,7 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         waiting: shared.waiting().map(|waiting| waiting.to_string()),
         other_rings: shared.cluster.other_rings.lock().clone(),
         members: Vec::new(),
+        estimate: estimate_view(shared),
     };
     if let Some(layout) = topology.layout() {
         view.cluster = layout.config.cluster.clone();

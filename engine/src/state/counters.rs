@@ -418,6 +418,12 @@ impl CounterSets {
         self.registry.lock().workers.values().map(writes).sum()
     }
 
+    /// Counts the hits and misses of gets since the start.
+    pub(crate) fn reads(&self) -> (u64, u64) {
+        let add = |(hits, misses), set: &Arc<Counters>| (hits + set.get_hits.value(), misses + set.get_misses.value());
+        self.registry.lock().workers.values().fold((0, 0), add)
+    }
+
     pub(crate) fn reset(&self) {
         let mut registry = self.registry.lock();
         registry.at_reset = self.totals(&registry);

@@ -28,6 +28,7 @@ mod prefixes;
 mod process;
 mod repair;
 pub(crate) mod roles;
+mod sampler;
 pub mod saved;
 mod saved_copies;
 mod settings;
@@ -72,6 +73,7 @@ pub use self::process::ProcessStats;
 pub(crate) use self::repair::REPAIR_QUEUE_BYTES_MAX;
 use self::repair::RepairState;
 use self::roles::PartitionRoles;
+use self::sampler::Sampler;
 use self::saved_copies::SavedCopies;
 pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
 use self::topology::TopologyCache;
@@ -107,6 +109,7 @@ pub struct Shared {
     pub(crate) roles: PartitionRoles,
     pub(crate) flush_sync: FlushSync,
     pub(crate) demand: PartitionDemand,
+    pub(crate) sampler: Sampler,
     topology: Arc<ArcSwap<Topology>>,
     /// The version of the current topology, which [`Shared::is_current`] compares with a thread's cached one.
     topology_version: AtomicU64,
@@ -182,6 +185,7 @@ impl Shared {
             roles: PartitionRoles::new(),
             flush_sync: FlushSync::new(),
             demand: PartitionDemand::new(),
+            sampler: Sampler::default(),
             repair: RepairState::new(&settings),
             cluster: ClusterState::default(),
             lifecycle: Lifecycle::default(),

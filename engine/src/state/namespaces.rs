@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::Shared;
 use super::counters::Counter;
 use super::portion::MemoryPortion;
 use super::settings::Namespace;
+use super::{Shared, Telemetry};
 use crate::store::{MemoryShare, NamespaceStats};
 
 /// The configured minimum and maximum memory of a namespace.
@@ -108,7 +108,13 @@ impl Shared {
         self.store.set_shares(&self.shares());
     }
 
-    fn shares(&self) -> Vec<MemoryShare> {
+    /// Returns the hits and misses of the namespace with this number, which `stats reset` does not clear.
+    pub(crate) fn reads_since_start(&self, number: usize) -> (u64, u64) {
+        let Telemetry { counters, namespace_reads, .. } = &self.telemetry;
+        if self.settings().namespaces.is_empty() { counters.reads() } else { namespace_reads.sums(number) }
+    }
+
+    pub(crate) fn shares(&self) -> Vec<MemoryShare> {
         let limit = self.store.limit_bytes();
         let share = |(min, max): &ShareConfig| MemoryShare {
             min: min.map_or(MemoryShare::NONE.min, |min| min.of(limit)),

@@ -132,6 +132,8 @@ pub struct Settings {
     pub drain_enabled: bool,
     /// Whether keys may be listed (not `-X`).
     pub dump_enabled: bool,
+    /// Whether keys are sampled for the estimate of the hit rate. Counts of instructions measure that separately.
+    pub estimates_hit_rate: bool,
     /// Whether watch is allowed (not `-W`).
     pub watch_enabled: bool,
     /// Whether shutdown is allowed (`-A`).
@@ -221,6 +223,7 @@ impl Default for Settings {
             flush_enabled: true,
             drain_enabled: true,
             dump_enabled: true,
+            estimates_hit_rate: true,
             watch_enabled: true,
             shutdown_enabled: false,
             traces_keys: false,

@@ -58,6 +58,7 @@ mod prefixes;
 mod queue;
 mod record;
 mod removals;
+mod reserved;
 mod segments;
 mod shard;
 mod shares;
@@ -479,6 +480,11 @@ impl Store {
     /// which proceed partition by partition, the later one continues, and the floor rises to the other one's stamp.
     pub fn merge_flush(&self, other: FlushState) {
         self.flush.merge(other);
+    }
+
+    /// The stamp up to which all keys are flushed.
+    pub(crate) fn flushed_upto(&self, now: UnixMillis) -> Stamp {
+        self.flush.floors(now).everywhere
     }
 
     /// The flushed prefixes.

@@ -64,6 +64,7 @@ pub(super) enum FrameKind {
     ExplainRequest = 0x19,
     /// A control request for another number of replicas. It has its own kind for the same reason as a cancel vote.
     WantsReplicasRequest = 0x1c,
+    EstimateRequest = 0x1e,
     WriteRequestMs = 0x42,
     ReplicateMs = 0x43,
     ReadReply = 0x81,
@@ -82,7 +83,7 @@ pub(super) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 31] = [
+    const ALL: [Self; 32] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -108,6 +109,7 @@ impl FrameKind {
         Self::TouchRequest,
         Self::PopularRequest,
         Self::ValuesRequest,
+        Self::EstimateRequest,
         Self::WantsReplicasRequest,
         Self::ExplainRequest,
         Self::ExplainReply,
@@ -155,6 +157,7 @@ impl FrameKind {
             Request::Touch(_) => Self::TouchRequest,
             Request::Popular(_) => Self::PopularRequest,
             Request::Values(_) => Self::ValuesRequest,
+            Request::Estimate(_) => Self::EstimateRequest,
             Request::Explain(_) => Self::ExplainRequest,
             Request::Prefixes(_) => Self::PrefixRequest,
             Request::AntiEntropy(_) => Self::AntiEntropyRequest,

@@ -23,7 +23,8 @@
 //!   commit b9dcb62 close the link instead.
 //! - Some requests are sent to any peer, and older peers refuse them. After a refused anti-entropy query, the peer's
 //!   copies are not compared. After a refused recovery request, refetch or touch, the peer gets a fetch or the complete
-//!   entry. A peer that refuses a key report is listed as unable to answer.
+//!   entry. A peer that refuses a key report is listed as unable to answer, and one that refuses samples or an
+//!   estimate gets no more of them.
 //! - Votes on cancelling a member's departure have their own kind, so that an older node refuses only them.
 //! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
 //! - A new field in a hot-path body needs a new kind, announced by a feature bit in the [`Preamble`].
@@ -49,6 +50,7 @@ mod borrowed;
 mod compare;
 mod context;
 mod control;
+mod estimate;
 mod explain;
 mod fetch;
 mod fields;
@@ -294,6 +296,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
             Request::Touch(request) => valueless::put_touch(request, writer),
             Request::Popular(items) => popularity::put_items(items, writer),
             Request::Values(values) => values::put_request(values, writer),
+            Request::Estimate(message) => estimate::put(message, writer),
             Request::Explain(key) => explain::put_request(key, writer),
             Request::Prefixes(request) => prefixes::put_request(request, writer),
             Request::AntiEntropy(request) => anti_entropy::put_request(request, writer),
@@ -335,6 +338,7 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
         FrameKind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
         FrameKind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
         FrameKind::ValuesRequest => request(Request::Values(values::take_request(reader)?)),
+        FrameKind::EstimateRequest => request(Request::Estimate(estimate::take(reader)?)),
         FrameKind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
         FrameKind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
         FrameKind::ControlRequest | FrameKind::CancelVoteRequest | FrameKind::WantsReplicasRequest => {

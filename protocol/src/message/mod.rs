@@ -41,6 +41,7 @@ pub use self::witness::{HandedValue, WitnessedValue};
 pub use crate::entry::StoreMode;
 
 use crate::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
+use crate::estimate::EstimateMessage;
 use crate::flush::FlushState;
 use crate::key::{Key, KeyRef, Partition};
 use crate::key_report::KeyReport;
@@ -89,6 +90,8 @@ pub enum Request {
     /// Values that only the sender holds, which is about to stop. The receiver takes those for which it has a witness
     /// record of the same version. At most [`crate::limits::HANDED_VALUES_MAX`]. Answered by [`ControlReply::Done`].
     Values(Vec<HandedValue>),
+    /// Samples for the estimate of the hit rate, or that estimate. Answered by [`ControlReply::Done`].
+    Estimate(Box<EstimateMessage>),
     /// Requests a report on a key, and changes nothing.
     Explain(Key),
     /// Merges the sender's prefix flushes, and requests the receiver's.

@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::estimate::{
+    Access, Estimate, EstimateMessage, HitRate, ReadCounts, Sample, SampleBatch, SampleRate,
+};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::{ExpiryFormat, HEADER_BYTES, encode_unfragmented};
 use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
@@ -76,6 +79,7 @@ fn request() -> BoxedStrategy<Request> {
         )),
         anti_entropy_request().prop_map(Request::AntiEntropy),
         popular_items().prop_map(Request::Popular),
+        estimate_message().prop_map(|message| Request::Estimate(Box::new(message))),
         key().prop_map(Request::Explain),
         (prefix_table(), any::<u64>())
             .prop_map(|(table, digest)| Request::Prefixes(Box::new(PrefixRequest { table, digest }))),
@@ -277,6 +281,45 @@ fn prefix_table() -> BoxedStrategy<PrefixTable> {
     (stamp(), vec((key(), stamp()), 0..LIST_MAX))
         .prop_map(move |(ended, rows)| rows.iter().fold(PrefixTable::ended_at(ended), merge))
         .boxed()
+}
+
+fn estimate_message() -> BoxedStrategy<EstimateMessage> {
+    let rate = || (any::<u32>(), 0..32u8).prop_map(|(base, size_bits)| SampleRate { base, size_bits });
+    let accesses = [Access::Hit, Access::Miss, Access::Write, Access::Touch, Access::Delete];
+    let sample = (any::<(u64, u16, u8, u32, u32)>(), 0..accesses.len()).prop_map(
+        move |((token, namespace, key_len, value_len, expiry_s), access)| Sample {
+            token: Token(token),
+            access: accesses[access],
+            namespace,
+            key_len,
+            value_len,
+            expiry_s,
+        },
+    );
+    let reads = any::<[u64; 3]>().prop_map(|[token, hits, misses]| (Token(token), ReadCounts { hits, misses }));
+    let batch = (rate(), any::<[bool; 2]>(), vec(reads, 0..LIST_MAX), vec(sample, 0..LIST_MAX)).prop_map(
+        |(rate, [has_overflowed, is_reset], reads, samples)| SampleBatch {
+            rate,
+            has_overflowed,
+            is_reset,
+            reads,
+            samples,
+        },
+    );
+    let hit_rate = || (0.0..=1.0).prop_map(HitRate::from_ratio);
+    let curve = || proptest::array::uniform(hit_rate());
+    let namespaces = vec((any::<u64>().prop_map(Token), curve()), 0..LIST_MAX);
+    let estimate = (rate(), any::<(u64, bool)>(), option::of(curve()), option::of(hit_rate()), namespaces).prop_map(
+        |(rate, (capacity_bytes, is_settled), curve, with_one_cold_replica, namespaces)| Estimate {
+            rate,
+            capacity_bytes,
+            is_settled,
+            curve,
+            with_one_cold_replica,
+            namespaces,
+        },
+    );
+    prop_oneof![batch.prop_map(EstimateMessage::Samples), estimate.prop_map(EstimateMessage::Estimate)].boxed()
 }
 
 fn popular_items() -> BoxedStrategy<PopularItems> {

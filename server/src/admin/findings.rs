@@ -62,6 +62,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         other_rings: cluster.other_rings.clone(),
         members: cluster.members.iter().map(member).collect(),
         recent: Some(context.recent.growth(&stats)),
+        estimate: cluster.estimate.clone(),
     };
     let [stats, settings] =
         [(stats, &STATS[..]), (stat_lines(shared, now, "settings"), &SETTINGS[..])].map(|(lines, names)| {

@@ -14,13 +14,14 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// The path, type and content of each file that the page loads.
-const FILES: [(&str, &str, &str); 13] = [
+const FILES: [(&str, &str, &str); 14] = [
     ("/page.css", STYLE, include_str!("page/page.css")),
     ("/page.svg", "image/svg+xml", include_str!("page/page.svg")),
     ("/page.js", SCRIPT, include_str!("page/page.js")),
     ("/charts.js", SCRIPT, include_str!("page/charts.js")),
     ("/cluster.js", SCRIPT, include_str!("page/cluster.js")),
     ("/dom.js", SCRIPT, include_str!("page/dom.js")),
+    ("/estimate.js", SCRIPT, include_str!("page/estimate.js")),
     ("/events.js", SCRIPT, include_str!("page/events.js")),
     ("/format.js", SCRIPT, include_str!("page/format.js")),
     ("/history.js", SCRIPT, include_str!("page/history.js")),

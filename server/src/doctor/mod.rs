@@ -6,8 +6,10 @@ pub(crate) mod recent;
 mod remedy;
 mod report;
 mod rules;
+mod sizing;
 
 pub use memring_engine::cluster::membership::OtherRing;
+pub use memring_engine::report::EstimateView;
 use serde::Serialize;
 
 pub use self::remedy::{Remedy, join_names};

@@ -35,6 +35,12 @@ pub enum Remedy {
     RaiseItemSize,
     /// For values that found no memory.
     RaiseMemory,
+    /// For a cache that would gain many hits from more memory.
+    GrowCache,
+    /// For a cache that does not need its memory.
+    ShrinkCache,
+    /// For a cache that would gain hits from fewer copies of cold items.
+    KeepOneColdReplica,
     /// For a full file system.
     FreeDiskSpace,
     /// For a disk that fails reads or writes.
@@ -80,6 +86,11 @@ impl fmt::Display for Remedy {
             Self::RaiseConnLimit => "Raise --conn-limit, and the limit of open files (ulimit -n) if the log names it.",
             Self::RaiseItemSize => "Raise --max-item-size (-I) on all nodes, or lower the clients' limit.",
             Self::RaiseMemory => "Raise --memory-limit (-m), or allow evictions (without -M).",
+            Self::GrowCache => {
+                "Add nodes, raise --memory-limit (-m), or add a --disk. `memring status` shows the gain."
+            }
+            Self::ShrinkCache => "Lower --memory-limit (-m) or the size of --disk, or remove nodes.",
+            Self::KeepOneColdReplica => "Set --cold-replicas 1 on all nodes, if a crash may lose rarely read items.",
             Self::FreeDiskSpace => {
                 "Free some space, or give --disk a smaller size, and restart the node. Its log names the file."
             }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use memring_engine::cluster::membership::OtherRing;
+use memring_engine::report::EstimateView;
 use serde::{Deserialize, Serialize};
 
 /// The statistics of `stats` that the rules read, apart from the counters of `recent`.
@@ -59,6 +60,8 @@ pub struct RingStatus {
     pub members: Vec<ReportedMember>,
     /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.
     pub recent: Option<BTreeMap<String, u64>>,
+    /// The hit rate at other sizes of the cache, if the cluster has an estimate.
+    pub estimate: Option<EstimateView>,
 }
 
 /// A member of a ring, as one node sees it.

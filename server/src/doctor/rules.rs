@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use memring_engine::cluster::membership::OtherRing;
 use memring_protocol::level::majority;
 
-use super::DoctorFinding;
 use super::recent::WINDOW_MINUTES;
 use super::remedy::{Remedy, join_names};
 use super::report::{NodeReport, NodeResult, ReportedMember};
+use super::{DoctorFinding, sizing};
 
 /// A smaller clock skew is harmless.
 const CLOCK_SKEW_MAX_S: u64 = 2;
@@ -43,6 +43,9 @@ pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
     found.extend(releases(&nodes));
     found.extend(options(&nodes));
     found.extend(loopback(&nodes));
+    // All nodes have the same estimate, but may have received it at different moments.
+    let estimate = nodes.iter().find_map(|(_, report)| report.status.estimate.as_ref());
+    found.extend(estimate.into_iter().flat_map(sizing::findings).map(|(text, remedy)| finding(CLUSTER, text, remedy)));
     found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
     found.dedup();
     found
@@ -277,6 +280,7 @@ mod tests {
                     other_rings: Vec::new(),
                     members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
                     recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
+                    estimate: None,
                 },
                 stats: map(&[
                     ("pid", "1"),

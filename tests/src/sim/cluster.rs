@@ -974,7 +974,8 @@ impl Cluster {
             panic!("a request that does not decode")
         };
         if self.is_old_release[to]
-            && (matches!(request, Request::Prefixes(_)) || super::removals::is_refused_by_earlier_releases(&request))
+            && (matches!(request, Request::Prefixes(_) | Request::Estimate(_))
+                || super::removals::is_refused_by_earlier_releases(&request))
         {
             // The server of an earlier release refuses a kind of request that it does not know.
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));

@@ -42,6 +42,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
         Some(b"settings") => Response::Stats(settings::lines(shared)),
         Some(b"items") => Response::Stats(classes::items(shared, now)),
         Some(b"namespaces") => Response::Stats(namespaces::lines(shared)),
+        Some(b"estimate") => Response::Stats(super::estimate::lines(shared)),
         Some(b"slabs") => Response::Stats(classes::slabs(shared, now)),
         Some(b"sizes") => Response::Stats(vec![(Cow::Borrowed("sizes_status"), "disabled".to_owned())]),
         // Disks appear in plain `stats`. This is memcached's answer if it was built for extstore and runs without it.
@@ -86,6 +87,7 @@ pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 fn reset(shared: &Shared) {
     shared.telemetry.counters.reset();
     shared.store.reset_stats();
+    shared.sampler.reset();
     shared.telemetry.details.clear();
     shared.crawler.crawls.store(0, std::sync::atomic::Ordering::Relaxed);
     shared.telemetry.process_at_reset.store(shared.telemetry.process.load_full());

@@ -241,6 +241,7 @@ impl Commands {
                     ctx.counters.cmd_touch.increment();
                 } else {
                     ctx.tally.count_in_namespace(key.as_bytes(), true);
+                    ctx.shared.sample_read(key.digest().token(), key.as_bytes(), Some(fetched.item.value.len()));
                 }
                 ctx.tally.count_reads(is_touch, 1, 0); // one hit, no miss
                 ctx.tally.count_hit(is_touch, key.len(), fetched.item.value.len());
@@ -249,6 +250,7 @@ impl Commands {
             (_, None) => {
                 ctx.tally.count_reads(false, 0, 1); // a miss counts as a get, even with `T`
                 ctx.tally.count_in_namespace(key.as_bytes(), false);
+                ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
                 if call.quiet {
                     Response::Hidden
                 } else {

@@ -127,6 +127,9 @@ impl Commands {
         {
             ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
         }
+        if let WriteResult::Done(outcome) = &end {
+            ctx.shared.sample_write(write.key.digest().token(), write.key.as_bytes(), &write.mutation, outcome);
+        }
         emit_write(ctx, &write, &end);
         let WriteOp { key, mutation, parent, .. } = write;
         match parent.requester {

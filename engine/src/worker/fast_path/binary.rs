@@ -35,11 +35,13 @@ impl FastPath<'_> {
         let status = match self.shared.store.lookup(self.now, key, true, put) {
             ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
+                self.shared.sample_read(key.digest().token(), key.as_bytes(), Some(value_len));
                 self.tally.count_hit(false, key.len(), value_len);
                 AnswerStatus::Hit
             }
             ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {
                 self.tally.count_reads(false, 0, 1);
+                self.shared.sample_read(key.digest().token(), key.as_bytes(), None);
                 get.put_miss(out);
                 AnswerStatus::Miss
             }

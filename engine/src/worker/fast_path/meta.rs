@@ -66,12 +66,14 @@ impl FastPath<'_> {
             ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,
             ItemLookup::Found(value_len) => {
                 self.tally.count_reads(false, 1, 0);
+                self.shared.sample_read(key.digest().token(), key.as_bytes(), Some(value_len));
                 self.tally.count_hit(false, key.len(), value_len);
                 self.tally.count_in_namespace(key.as_bytes(), true);
                 Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
             }
             ItemLookup::Absent => {
                 self.tally.count_reads(false, 0, 1);
+                self.shared.sample_read(key.digest().token(), key.as_bytes(), None);
                 self.tally.count_in_namespace(key.as_bytes(), false);
                 if !request.is_quiet() {
                     let fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };

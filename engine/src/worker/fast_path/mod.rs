@@ -166,7 +166,9 @@ impl FastPath<'_> {
         let mut get =
             PartialGet { with_cas, start, level: has_one_level.then_some(level), hits, misses, namespace_hits };
         if let Some(key) = sole {
-            if let Some(value_len) = self.put_value(&mut get, key, out)? {
+            let found = self.put_value(&mut get, key, out)?;
+            self.shared.sample_read(key.digest().token(), key.as_bytes(), found);
+            if let Some(value_len) = found {
                 self.tally.count_hit(false, key.len(), value_len);
             }
         } else if !self.put_values(&mut get, keys, out) {
@@ -189,6 +191,8 @@ impl FastPath<'_> {
     #[inline(never)]
     fn put_values(&self, get: &mut PartialGet, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
         let (mut rest, mut found) = (keys.iter(), HitSizes::new());
+        // Like the counts, samples wait for the end: the general path would take them again.
+        let mut sampled = SmallVec::<[_; 16]>::new();
         loop {
             let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
                 KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
@@ -197,11 +201,15 @@ impl FastPath<'_> {
             }
             self.shared.store.prefetch(&batch);
             for key in batch {
-                match self.put_value(get, key, out) {
-                    Some(value_len) => found.extend(value_len.map(|value_len| (key.len(), value_len))),
-                    None => return false,
+                let Some(value_len) = self.put_value(get, key, out) else { return false };
+                found.extend(value_len.map(|value_len| (key.len(), value_len)));
+                if self.shared.sampler.selects(key.digest().token(), value_len.unwrap_or(0)) {
+                    sampled.push((key, value_len));
                 }
             }
+        }
+        for (key, value_len) in sampled {
+            self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         }
         found.iter().for_each(|(key_len, value_len)| self.tally.count_hit(false, *key_len, *value_len));
         true
@@ -279,7 +287,10 @@ impl FastPath<'_> {
         }
         self.tally.count_store(key.len(), new.value.len());
         match updated {
-            UpdateOutcome::Put | UpdateOutcome::Kept => Ok(token),
+            UpdateOutcome::Put | UpdateOutcome::Kept => {
+                self.shared.sample_store(key.digest().token(), key.as_bytes(), new.value.len(), new.expiry);
+                Ok(token)
+            }
             UpdateOutcome::TooLarge => Err(SetError::Refused(ErrorReply::ObjectTooLarge)),
             UpdateOutcome::OutOfMemory => {
                 self.tally.counters.store_no_memory.increment();

@@ -7,7 +7,7 @@
 //! back to reading each key separately, which resolves differences.
 
 use bytes::{Bytes, BytesMut};
-use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
 use memring_protocol::message::{CompareRequest, KeyVersion, KeyVersions, Reply, Request};
 use memring_protocol::text::{Keys, Response, WatchKinds};
@@ -45,6 +45,7 @@ pub(crate) struct ComparedGet {
 
 #[derive(Clone, Copy, Debug)]
 struct ComparedKey {
+    token: Token,
     key_len: u8,
     /// `None` for a miss.
     value_len: Option<u32>,
@@ -116,7 +117,9 @@ impl<M> Reads<M> {
         let (mut hits, mut at) = (0, 0);
         for row in &get.rows {
             let end = at + usize::from(row.key_len);
-            ctx.tally.count_in_namespace(&get.keys[at..end], row.value_len.is_some());
+            let key = &get.keys[at..end];
+            ctx.tally.count_in_namespace(key, row.value_len.is_some());
+            ctx.shared.sample_read(row.token, key, row.value_len.map(|len| len as usize));
             at = end;
             if let Some(value_len) = row.value_len {
                 hits += 1;
@@ -199,7 +202,7 @@ impl LocalReader<'_, '_> {
             return false;
         }
         self.at += key.len();
-        self.rows.push(ComparedKey { key_len: key.len() as u8, value_len });
+        self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, value_len });
         true
     }
 

@@ -16,6 +16,8 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
         let found = if let KeyReadState::Done(found) = state { found } else { None };
         if !touching {
             ctx.tally.count_in_namespace(key.as_bytes(), found.is_some());
+            let value_len = found.as_ref().map(|(item, _)| item.value.len());
+            ctx.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         }
         if let Some((item, _)) = found {
             ctx.tally.count_hit(touching, key.len(), item.value.len());

@@ -11,10 +11,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use memring_engine::report::{self, NodeStats, PeerStats};
+use memring_engine::report::{self, EstimateView, NodeStats, PeerStats};
 use memring_engine::state::{DrainState, NamespaceReport, OWN_STATS, StatInputs, StatSource};
 use memring_engine::store::{DiskStats, MemoryShare};
 use memring_protocol::entry::UnixMillis;
+use memring_protocol::estimate::{SIZE_FACTORS, SIZES};
 
 use self::SeriesShape::{Any, By, One};
 use super::families::MetricValue::{Float, Integer};
@@ -31,6 +32,7 @@ struct Scrape<'a> {
     node: NodeStats,
     /// All 0 without disks.
     disks: DiskStats,
+    estimate: Option<EstimateView>,
     latencies: Vec<LatencySum>,
     /// The bytes that wait to be sent to each peer.
     queued: BTreeMap<SocketAddr, usize>,
@@ -121,6 +123,16 @@ const ALWAYS: &[Metric] = &[
             let bounds = [("min", it.share.min, MemoryShare::NONE.min), ("max", it.share.max, MemoryShare::NONE.max)];
             let given = bounds.into_iter().filter(|(_, bytes, none)| bytes != none);
             split(&prefix(it), given.map(|(bound, bytes, _)| (bound, bytes as u64)))
+        }).collect())),
+
+    // The estimate is the cluster's, and the same on all nodes.
+    Metric("memring_estimated_hit_ratio", "Hit rate of the cluster's recent reads at a multiple of its size.",
+        Any(&["size"], |s| s.estimate.iter().flat_map(|it| per_size(None, it.hit_rates)).collect())),
+    Metric("memring_namespace_estimated_hit_ratio",
+        "Hit rate of the cluster's recent reads at a multiple of its size, by configured key prefix.",
+        Any(&["prefix", "size"], |s| s.estimate.iter().flat_map(|it| &it.namespaces).flat_map(|it| {
+            let prefix = if it.prefix.is_empty() { "default".to_owned() } else { format!("{}*", it.prefix) };
+            per_size(Some(prefix), it.hit_rates)
         }).collect())),
 
     // Replication.
@@ -268,7 +280,7 @@ pub(super) fn collect(context: &ServerContext, latencies: Vec<LatencySum>, now: 
     }
     let tables = [(ALWAYS, true), (WITH_DISKS, node.disks.is_some()), (WITH_TLS, context.security.is_enabled())];
     let (disks, queued) = (node.disks.unwrap_or_default(), context.resources.link_budget.queued());
-    let scrape = Scrape { context, node, disks, latencies, queued };
+    let scrape = Scrape { context, node, disks, estimate: report::estimate_view(&context.shared), latencies, queued };
     for Metric(name, help, shape) in tables.into_iter().filter(|(_, is_on)| *is_on).flat_map(|(table, _)| table) {
         families.add((name, kind_of(name), help), shape.read(&scrape));
     }
@@ -309,6 +321,11 @@ fn per_peer(scrape: &Scrape<'_>, read: impl Fn(&PeerStats) -> MetricValue) -> Se
 
 fn per_namespace(scrape: &Scrape<'_>, read: fn(&NamespaceReport) -> u64) -> SeriesList {
     scrape.node.namespaces.iter().map(|namespace| (vec![prefix(namespace)], Integer(read(namespace)))).collect()
+}
+
+fn per_size(prefix: Option<String>, hit_rates: [f64; SIZES]) -> SeriesList {
+    let labels = |size: f64| prefix.iter().cloned().chain([size.to_string()]).collect();
+    SIZE_FACTORS.into_iter().zip(hit_rates).map(|(size, rate)| (labels(size), Float(rate))).collect()
 }
 
 /// Returns the label value of a namespace: its prefix and a star, or `default` for all other keys.

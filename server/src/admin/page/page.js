@@ -3,6 +3,7 @@
 import { drawCharts } from './charts.js';
 import { drawCluster, drawFindings, drawHealth } from './cluster.js';
 import { byId, note, update } from './dom.js';
+import { drawEstimate } from './estimate.js';
 import { drawEvents } from './events.js';
 import { clock } from './format.js';
 import { History } from './history.js';
@@ -52,6 +53,7 @@ function poll(task, intervalMs) {
 function draw() {
   if (!live) return;
   drawCharts(live, history);
+  drawEstimate(live);
   drawKeys(live);
   drawEvents(live);
 }

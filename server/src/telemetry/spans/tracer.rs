@@ -269,6 +269,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Replicate(_) => REPLICATE,
         Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) => "fetch",
         Request::Touch(_) => "touch",
+        Request::Estimate(_) => "estimate",
         Request::Popular(_) => "popular",
         Request::Values(_) => "values",
         Request::Explain(_) => "explain",

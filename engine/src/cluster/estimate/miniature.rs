@@ -1,0 +1,257 @@
+//! One miniature cache: the store's eviction (`store/evict.rs`) on keys and costs alone.
+//!
+//! New items pass through the *fresh* part of the small queue, in which reads do not count. Items that are read in the
+//! rest of it are promoted to the main queue. The *ghost* queue remembers evicted keys. Items that are much smaller than
+//! the others have a small queue of their own, the *light* one. A *pool* is the set of queues of one namespace that has a share of the memory.
+
+use memring_protocol::estimate::SIZE_FACTORS;
+
+use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
+use super::light::RecentSizes;
+use super::model::CacheModel;
+
+/// The small queue gets the memory divided by this, as in the store.
+const SMALL_QUEUE_DIVISOR: u64 = 20;
+
+/// The fresh part gets the memory divided by this: eight of the store's 1,024 segments.
+const FRESH_DIVISOR: u64 = 128;
+
+const FREQUENCY_MAX: u8 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Queue {
+    Fresh,
+    Small,
+    Main,
+    Light,
+    Ghost,
+    None,
+}
+
+/// The state of a key in one miniature.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Place {
+    queue: Queue,
+    /// Its recent reads. In the ghost queue, the frequency with which it would return.
+    frequency: u8,
+    older: KeyId,
+    newer: KeyId,
+}
+
+impl Place {
+    pub(super) const ABSENT: Self = Self { queue: Queue::None, frequency: 0, older: NONE, newer: NONE };
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.queue != Queue::None
+    }
+
+    pub(super) fn is_resident(&self) -> bool {
+        matches!(self.queue, Queue::Fresh | Queue::Small | Queue::Main | Queue::Light)
+    }
+
+    /// Records a read, and returns whether it is a hit.
+    pub(super) fn bump(&mut self) -> bool {
+        if matches!(self.queue, Queue::Small | Queue::Main | Queue::Light) && self.frequency < FREQUENCY_MAX {
+            self.frequency += 1;
+        }
+        self.is_resident()
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct List {
+    oldest: KeyId,
+    newest: KeyId,
+    /// The costs of its keys; in the ghost queue, their copies.
+    weight: u64,
+}
+
+impl List {
+    const EMPTY: Self = Self { oldest: NONE, newest: NONE, weight: 0 };
+}
+
+#[derive(Clone, Debug)]
+struct Pool {
+    /// The fresh, small, main and light queue.
+    lists: [List; 4],
+    sizes: RecentSizes,
+    min_bytes: u64,
+    max_bytes: u64,
+}
+
+impl Pool {
+    fn bytes(&self) -> u64 {
+        self.lists.iter().map(|list| list.weight).sum()
+    }
+
+    /// The pool with the highest rank is evicted from first.
+    fn rank(&self) -> (u64, i128) {
+        (self.bytes().saturating_sub(self.max_bytes), i128::from(self.bytes()) - i128::from(self.min_bytes))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Miniature {
+    /// The index of its size, and of its place in each key.
+    size: usize,
+    capacity_bytes: u64,
+    bytes: u64,
+    /// The copies of the items that are not light. The ghost queue remembers as many.
+    copies: u64,
+    pools: Vec<Pool>,
+    /// Whether a pool may have come to exceed its maximum.
+    has_excess: bool,
+    ghost: List,
+}
+
+impl Miniature {
+    pub(super) fn new(size: usize, pools: usize) -> Self {
+        let pool = Pool { lists: [List::EMPTY; 4], sizes: RecentSizes::default(), min_bytes: 0, max_bytes: u64::MAX };
+        let pools = vec![pool; pools];
+        Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, ghost: List::EMPTY }
+    }
+
+    pub(super) fn capacity_bytes(&self) -> u64 {
+        self.capacity_bytes
+    }
+
+    /// Scales the model to this size, the recent items and the sampled share. Call [`Miniature::evict`] afterwards.
+    pub(super) fn resize(&mut self, model: &CacheModel, sampled_share: f64) {
+        let sums = self.pools.iter().map(|pool| pool.sizes.sums());
+        let (bytes, squares) = sums.fold((1.0, 0.0), |sum, pool| (sum.0 + pool.0, sum.1 + pool.1));
+        let capacity = model.usable_bytes(SIZE_FACTORS[self.size], squares / bytes) * sampled_share;
+        self.capacity_bytes = capacity as u64;
+        for (pool, namespace) in self.pools.iter_mut().zip(&model.namespaces) {
+            pool.min_bytes = (capacity * namespace.share_min) as u64;
+            pool.max_bytes = namespace.share_max.map_or(u64::MAX, |share| (capacity * share) as u64);
+        }
+        self.has_excess = true;
+    }
+
+    /// Accounts for a key whose cost or copies have changed from these.
+    pub(super) fn on_cost_changed(&mut self, key: &TrackedKey, (cost, copies): (u64, u32)) {
+        let (queue, pool) = (key.places[self.size].queue, self.pool_of(key));
+        if queue != Queue::None {
+            self.account(pool, queue, -(cost as i64), -i64::from(copies));
+            self.account(pool, queue, key.cost() as i64, key.copies.into());
+            self.has_excess = true;
+        }
+    }
+
+    /// Stores a key that is not resident.
+    pub(super) fn insert(&mut self, keys: &mut KeyTable, id: KeyId) {
+        let (place, pool) = (keys[id].places[self.size], self.pool_of(&keys[id]));
+        if self.pools[pool].sizes.admits(&keys[id], self.capacity_bytes) {
+            self.requeue(keys, id, Queue::Light, 0);
+        } else if place.queue == Queue::Ghost {
+            self.requeue(keys, id, Queue::Main, place.frequency);
+        } else {
+            self.push(keys, id, Queue::Fresh, 0);
+            let fresh_max = self.capacity_bytes / FRESH_DIVISOR;
+            while let List { oldest, weight, .. } = self.pools[pool].lists[Queue::Fresh as usize]
+                && weight > fresh_max
+            {
+                self.requeue(keys, oldest, Queue::Small, 0);
+            }
+        }
+        self.has_excess = true;
+    }
+
+    /// Takes a key out of its queue, if it is in one.
+    #[inline(always)]
+    pub(super) fn remove(&mut self, keys: &mut KeyTable, id: KeyId) {
+        let Place { queue, older, newer, .. } = std::mem::replace(&mut keys[id].places[self.size], Place::ABSENT);
+        if queue == Queue::None {
+            return;
+        }
+        let (size, pool) = (self.size, self.pool_of(&keys[id]));
+        self.account(pool, queue, -(keys[id].cost() as i64), -i64::from(keys[id].copies));
+        let list = self.list(pool, queue);
+        *(if older == NONE { &mut list.oldest } else { &mut keys[older].places[size].newer }) = newer;
+        *(if newer == NONE { &mut list.newest } else { &mut keys[newer].places[size].older }) = older;
+    }
+
+    /// Evicts until the items fit.
+    #[inline]
+    pub(super) fn evict(&mut self, keys: &mut KeyTable) {
+        if self.pools.len() > 1 {
+            return self.evict_from_pools(keys);
+        }
+        while self.bytes > self.capacity_bytes {
+            self.step(keys, 0);
+        }
+    }
+
+    fn evict_from_pools(&mut self, keys: &mut KeyTable) {
+        while self.bytes > self.capacity_bytes || self.has_excess {
+            let filled = (0..self.pools.len()).filter(|pool| self.pools[*pool].bytes() > 0);
+            let victim = filled.max_by_key(|pool| self.pools[*pool].rank());
+            self.has_excess = victim.is_some_and(|pool| self.pools[pool].bytes() > self.pools[pool].max_bytes);
+            match victim {
+                Some(pool) if self.bytes > self.capacity_bytes || self.has_excess => self.step(keys, pool),
+                _ => return,
+            }
+        }
+    }
+
+    /// Reinserts, promotes or evicts the oldest key of one of a pool's queues.
+    fn step(&mut self, keys: &mut KeyTable, pool: usize) {
+        let (Pool { lists, sizes, .. }, bytes) = (&self.pools[pool], self.pools[pool].bytes());
+        let [fresh, small, main, light] = *lists;
+        let total = if self.pools.len() == 1 { self.capacity_bytes } else { bytes };
+        let (id, queue) = if light.weight == bytes || sizes.is_above_share(light.weight, bytes) {
+            (light.oldest, Queue::Light)
+        } else if fresh.weight + small.weight > total / SMALL_QUEUE_DIVISOR || main.oldest == NONE {
+            (if small.oldest == NONE { fresh.oldest } else { small.oldest }, Queue::Small)
+        } else {
+            (main.oldest, Queue::Main)
+        };
+        match (queue, keys[id].places[self.size].frequency) {
+            (_, 0) => self.requeue(keys, id, Queue::Ghost, u8::from(queue == Queue::Main)),
+            (Queue::Main, frequency) => self.requeue(keys, id, Queue::Main, frequency - 1),
+            (_, 1) => self.requeue(keys, id, queue, 0),
+            _ => self.requeue(keys, id, Queue::Main, 0),
+        }
+        while self.ghost.weight > self.copies {
+            let forgotten = self.ghost.oldest;
+            self.remove(keys, forgotten);
+            keys.release_if_unused(forgotten);
+        }
+    }
+
+    #[inline(always)]
+    fn requeue(&mut self, keys: &mut KeyTable, id: KeyId, queue: Queue, frequency: u8) {
+        self.remove(keys, id);
+        self.push(keys, id, queue, frequency);
+    }
+
+    #[inline(always)]
+    fn push(&mut self, keys: &mut KeyTable, id: KeyId, queue: Queue, frequency: u8) {
+        let (size, pool) = (self.size, self.pool_of(&keys[id]));
+        self.account(pool, queue, keys[id].cost() as i64, keys[id].copies.into());
+        let list = self.list(pool, queue);
+        let older = std::mem::replace(&mut list.newest, id);
+        *(if older == NONE { &mut list.oldest } else { &mut keys[older].places[size].newer }) = id;
+        keys[id].places[size] = Place { queue, frequency, older, newer: NONE };
+    }
+
+    /// Adds a key's cost and copies to the sums of a queue, or subtracts them.
+    #[inline(always)]
+    fn account(&mut self, pool: usize, queue: Queue, cost: i64, copies: i64) {
+        let list = self.list(pool, queue);
+        list.weight = list.weight.wrapping_add_signed(if queue == Queue::Ghost { copies } else { cost });
+        if queue != Queue::Ghost {
+            self.bytes = self.bytes.wrapping_add_signed(cost);
+            self.copies = self.copies.wrapping_add_signed(if queue == Queue::Light { 0 } else { copies });
+        }
+    }
+
+    #[inline(always)]
+    fn list(&mut self, pool: usize, queue: Queue) -> &mut List {
+        if queue == Queue::Ghost { &mut self.ghost } else { &mut self.pools[pool].lists[queue as usize] }
+    }
+
+    fn pool_of(&self, key: &TrackedKey) -> usize {
+        Some(usize::from(key.namespace)).filter(|pool| *pool < self.pools.len()).unwrap_or(0)
+    }
+}

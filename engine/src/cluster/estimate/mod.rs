@@ -1,0 +1,303 @@
+//! Estimates the hit rate that the cache would have with less or more memory.
+//!
+//! A *miniature* is a cache without values that is as much smaller than the real one as the sample of keys is than all
+//! keys. It then misses the same share of its reads (Waldspurger et al.: "Efficient MRC construction with SHARDS",
+//! FAST'15, and "Cache modeling and optimization using miniature simulations", ATC'17). A [`Simulation`] runs one for
+//! each size.
+//!
+//! ```text
+//! samples ── Simulation ─┬─ KeyTable    the sampled keys that some miniature holds or remembers
+//!                        ├─ Miniature   the queues of one size, linked through that table
+//!                        ├─ Window      recent misses, simulated and real, and the curve that follows from them
+//!                        └─ RateControl how many keys can be sampled within the limits of memory and processor time
+//! ```
+//!
+//! Large values are sampled more often than others, and cost that much less in a miniature. Their misses have no size
+//! and are not seen, so the keys beyond the *base* sample take memory, but their reads are not counted.
+//!
+//! The clients are assumed to store a value after a miss: a real hit that a miniature misses puts the key into it.
+
+mod keys;
+mod light;
+mod miniature;
+mod model;
+mod rate;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use memring_protocol::estimate::{Access, HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, Sample, SampleRate};
+
+use self::keys::{KeyId, KeyTable, NEVER, ONE_COPY, TrackedKey};
+use self::miniature::Miniature;
+pub use self::model::{CacheModel, NamespaceModel};
+pub use self::rate::INITIAL_RATE;
+use self::rate::RateControl;
+use self::window::Window;
+
+/// How often older reads lose weight, and the sample rate may rise.
+const STEP_S: u32 = 30;
+
+/// A cache that has not filled in this time has seen a daily cycle, and is not likely to need its memory.
+const SETTLED_AFTER_S: u32 = 24 * 60 * 60;
+
+/// A cache has also shown what it needs when this many times its size has passed through it.
+const SETTLED_AFTER_FILLS: f64 = 2.0;
+
+/// The keys that each write examines for their expiry. The store also reclaims expired items before they are read.
+const SWEPT_PER_WRITE: usize = 4;
+
+/// How often the miniatures adapt their capacity to the sizes of the items.
+const WRITES_PER_RESIZE: u64 = 128;
+
+/// The miniatures of one cache. Times are in Unix seconds.
+#[derive(Debug)]
+pub struct Simulation {
+    model: CacheModel,
+    keys: KeyTable,
+    miniatures: [Miniature; SIZES],
+    window: Window,
+    rate: RateControl,
+    /// The costs of recently written items: as configured, and with one cold replica.
+    written_costs: (f64, f64),
+    /// The bytes written since the start, in multiples of the cache's size.
+    fills: f64,
+    writes: u64,
+    started_s: u32,
+    stepped_s: u32,
+}
+
+impl Simulation {
+    /// Creates empty miniatures that take at most `bytes_max` of memory.
+    pub fn new(now_s: u32, model: CacheModel, bytes_max: usize) -> Self {
+        let mut simulation = Self {
+            keys: KeyTable::new(bytes_max),
+            miniatures: std::array::from_fn(|size| Miniature::new(size, model.pools())),
+            window: Window::new(model.namespaces.len()),
+            rate: RateControl::default(),
+            written_costs: (0.0, 0.0),
+            fills: 0.0,
+            writes: 0,
+            started_s: now_s,
+            stepped_s: now_s,
+            model,
+        };
+        simulation.apply_rate(|_| true);
+        simulation
+    }
+
+    /// The memory that it has allocated. This never changes.
+    pub fn bytes(&self) -> usize {
+        self.keys.bytes()
+    }
+
+    /// The cache that is simulated.
+    pub fn model(&self) -> &CacheModel {
+        &self.model
+    }
+
+    /// Continues with another cache that has the same namespaces. The reads so far say nothing about it.
+    pub fn set_model(&mut self, model: CacheModel) {
+        if model.pools() != self.model.pools() {
+            self.flush();
+            self.miniatures = std::array::from_fn(|size| Miniature::new(size, model.pools()));
+        }
+        self.model = model;
+        self.apply_rate(|_| true);
+        self.forget_reads();
+    }
+
+    /// The rate at which keys are to be sampled. Samples of other keys are ignored.
+    pub fn rate(&self) -> SampleRate {
+        self.rate.rate()
+    }
+
+    /// Counts the real reads of a namespace, sampled or not.
+    pub fn count_reads(&mut self, namespace: usize, reads: ReadCounts) {
+        self.window.count_real(namespace, reads);
+    }
+
+    /// Lowers the rate because a node had more samples than it could buffer.
+    pub fn on_overflow(&mut self) {
+        self.rate.lower();
+        self.apply_rate(|_| true);
+    }
+
+    /// Simulates one access. Its namespace must be one of the model's.
+    pub fn on_sample(&mut self, now_s: u32, sample: &Sample) {
+        let has_value = matches!(sample.access, Access::Hit | Access::Write);
+        if has_value && self.is_in_base(sample) && self.rate.on_value(sample.value_len, &self.model) {
+            self.apply_rate(|_| true);
+        }
+        while self.keys.is_full() {
+            self.rate.lower();
+            self.apply_rate(|key| !key.is_expired(SIZES - 1, now_s));
+        }
+        if !self.rate().selects(sample.token, sample.value_len) {
+            return;
+        }
+        match (sample.access, self.keys.find(sample.token)) {
+            (Access::Hit | Access::Miss, Some(id)) => self.read(now_s, id, sample),
+            (Access::Miss, None) => self.window.count_sampled(sample.namespace, [true; SIZES], self.rate()),
+            // The item is older than the simulation, or its write is still on the way. Nothing is known about its
+            // place in other caches, so the read counts for none.
+            (Access::Hit, None) => self.write(now_s, None, &Sample { expiry_s: NEVER, ..*sample }),
+            // The miss before this write was not sampled.
+            (Access::Write, Some(id)) if !self.is_in_base(sample) && !self.keys[id].places[OWN_SIZE].is_resident() => {
+                self.read(now_s, id, &Sample { access: Access::Miss, ..*sample });
+                self.write(now_s, self.keys.find(sample.token), sample);
+            }
+            (Access::Write, id) => self.write(now_s, id, sample),
+            (Access::Touch, Some(id)) => self.keys[id].touch(sample.expiry_s),
+            (Access::Delete, Some(id)) => self.remove(id),
+            (Access::Touch | Access::Delete, None) => {}
+        }
+    }
+
+    /// Ages the reads, and raises the rate if there is room. Call it with each batch of samples.
+    pub fn advance(&mut self, now_s: u32) {
+        let steps = now_s.saturating_sub(self.stepped_s) / STEP_S;
+        if steps == 0 {
+            return;
+        }
+        self.stepped_s += steps * STEP_S;
+        self.window.age(steps);
+        self.written_costs = (self.written_costs.0 / 2.0, self.written_costs.1 / 2.0);
+        if self.rate.step(self.keys.is_half_empty()) {
+            self.apply_rate(|_| true);
+        }
+    }
+
+    /// Empties all miniatures.
+    pub fn flush(&mut self) {
+        self.apply_rate(|_| false);
+    }
+
+    /// Bases the curves on later reads only. The miniatures keep their keys.
+    pub fn forget_reads(&mut self) {
+        self.window = Window::new(self.model.namespaces.len());
+    }
+
+    /// The curve of all recent reads; `None` if too few were sampled.
+    pub fn curve(&self) -> Option<HitCurve> {
+        self.window.total().curve()
+    }
+
+    /// Like [`Simulation::curve`], for the reads of one namespace.
+    pub fn curve_of(&self, namespace: usize) -> Option<HitCurve> {
+        self.window.of(namespace).curve()
+    }
+
+    /// The hit rate if a full cache kept one copy of cold items; `None` if that would not let it hold more items.
+    pub fn with_one_cold_replica(&self) -> Option<HitRate> {
+        let (as_configured, with_one) = self.written_costs;
+        let factor = self.model.gain_of_one_cold_replica(as_configured / with_one)?;
+        Some(window::interpolate(&self.curve()?, factor))
+    }
+
+    /// Whether a flat curve means that the cache is too large, and not that it is still filling.
+    pub fn is_settled(&self, now_s: u32) -> bool {
+        self.fills >= SETTLED_AFTER_FILLS || now_s.saturating_sub(self.started_s) >= SETTLED_AFTER_S
+    }
+
+    fn is_in_base(&self, sample: &Sample) -> bool {
+        self.rate().selects(sample.token, 0)
+    }
+
+    fn read(&mut self, now_s: u32, id: KeyId, sample: &Sample) {
+        let is_hit = sample.access == Access::Hit;
+        if is_hit && self.keys[id].value_len != sample.value_len {
+            self.update_cost(id, sample.value_len);
+        }
+        let key = &mut self.keys[id];
+        if is_hit && key.is_expired(OWN_SIZE, now_s) {
+            // The real cache knows better: the item's expiry has changed in a way that is not sampled.
+            key.set_expiry(NEVER);
+        }
+        let misses: [bool; SIZES] = std::array::from_fn(|size| key.is_expired(size, now_s) || !key.places[size].bump());
+        key.on_read(is_hit, misses);
+        if self.is_in_base(sample) {
+            self.window.count_sampled(sample.namespace, misses, self.rate());
+        }
+        if misses == [false; SIZES] {
+            return;
+        }
+        for size in (0..SIZES).filter(|size| misses[*size]) {
+            if self.keys[id].places[size].is_resident() {
+                self.miniatures[size].remove(&mut self.keys, id);
+            }
+            if is_hit {
+                self.miniatures[size].insert(&mut self.keys, id);
+            }
+        }
+        self.keys.release_if_unused(id);
+        self.evict();
+    }
+
+    fn write(&mut self, now_s: u32, id: Option<KeyId>, sample: &Sample) {
+        let id = id.unwrap_or_else(|| self.keys.insert(sample));
+        self.keys[id].on_write(sample);
+        self.update_cost(id, sample.value_len);
+        let key = &self.keys[id];
+        if !key.places[OWN_SIZE].is_resident() {
+            self.fills += key.cost() as f64 / self.miniatures[OWN_SIZE].capacity_bytes().max(1) as f64;
+        }
+        self.written_costs.0 += key.cost() as f64;
+        self.written_costs.1 += key.cost() as f64 * self.model.cost_with(1, key) / self.model.cost(key);
+        for (size, miniature) in self.miniatures.iter_mut().enumerate() {
+            if !self.keys[id].places[size].is_resident() {
+                miniature.insert(&mut self.keys, id);
+            }
+        }
+        for _ in 0..SWEPT_PER_WRITE {
+            if let Some(id) = self.keys.next_in_turn().filter(|id| self.keys[*id].is_expired_everywhere(now_s)) {
+                self.remove(id);
+            }
+        }
+        self.writes += 1;
+        if self.writes.is_multiple_of(WRITES_PER_RESIZE) { self.resize() } else { self.evict() }
+    }
+
+    /// Sets the length of a key's value, and the copies that it stands for at the current rate.
+    fn update_cost(&mut self, id: KeyId, value_len: u32) {
+        let (rate, key) = (self.rate.rate(), &mut self.keys[id]);
+        let old = (key.cost(), key.copies);
+        key.value_len = value_len;
+        let copies = self.model.cost(key) / key.size() as f64 * rate.share(0) / rate.share(value_len);
+        key.copies = ((copies * f64::from(ONE_COPY)) as u32).max(1);
+        if (key.cost(), key.copies) != old {
+            self.miniatures.iter_mut().for_each(|miniature| miniature.on_cost_changed(key, old));
+        }
+    }
+
+    fn remove(&mut self, id: KeyId) {
+        self.miniatures.iter_mut().for_each(|miniature| miniature.remove(&mut self.keys, id));
+        self.keys.release_if_unused(id);
+    }
+
+    fn evict(&mut self) {
+        self.miniatures.iter_mut().for_each(|miniature| miniature.evict(&mut self.keys));
+    }
+
+    /// Removes the keys that the rate no longer selects or that `keep` rejects, and scales the miniatures to the rate.
+    #[cold]
+    fn apply_rate(&mut self, keep: impl Fn(&TrackedKey) -> bool) {
+        for id in self.keys.ids() {
+            let key = &self.keys[id];
+            match key.is_used() {
+                true if self.rate().selects(key.token, key.value_len) && keep(key) => {
+                    self.update_cost(id, key.value_len)
+                }
+                true => self.remove(id),
+                false => {}
+            }
+        }
+        self.resize();
+    }
+
+    fn resize(&mut self) {
+        let share = self.rate().share(0);
+        self.miniatures.iter_mut().for_each(|miniature| miniature.resize(&self.model, share));
+        self.evict();
+    }
+}

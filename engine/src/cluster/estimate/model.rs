@@ -1,0 +1,81 @@
+//! The cluster as one cache: its size, and what an item with all its copies costs.
+
+use super::keys::TrackedKey;
+
+/// The share of the memory that holds items. The rest is fixed tables, free segments and garbage.
+const USABLE_SHARE: f64 = 0.98;
+
+/// A miniature is one queue, but each shard evicts by itself, and in bursts when a large value arrives. That costs as
+/// many hits as if each shard held about this many typical items less, up to a share of its memory.
+const ITEMS_LOST_PER_SHARD: f64 = 2.5;
+const LOST_SHARE_MAX: f64 = 0.2;
+
+/// A store with less memory has fewer shards, not smaller ones.
+const SHARD_BYTES_MIN: f64 = (16 << 20) as f64;
+
+/// What a replica keeps besides the key when it drops its spare copy.
+const DROPPED_COPY_BYTES: u64 = 40;
+
+/// The share of the memory that holds the spare copies of hot items while cold items have fewer copies.
+const HOT_COPIES_SHARE: f64 = 0.1;
+
+/// The configuration that decides which items a cluster holds.
+#[derive(Clone, PartialEq, Debug)]
+pub struct CacheModel {
+    /// The memory and disks of all members, in bytes.
+    pub capacity_bytes: u64,
+    /// The bytes of one shard of a member's store, with its part of the disks.
+    pub shard_bytes: u64,
+    /// The number of replicas of each key.
+    pub replicas: u8,
+    /// By namespace number. Number 0 stands for the keys without a namespace, and always exists.
+    pub namespaces: Vec<NamespaceModel>,
+}
+
+/// The configuration of one namespace.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct NamespaceModel {
+    /// The copies that a full cache keeps of a rarely read item.
+    pub cold_replicas: u8,
+    /// The share of the capacity below which other items are evicted first.
+    pub share_min: f64,
+    /// The share of the capacity that it may use.
+    pub share_max: Option<f64>,
+}
+
+impl CacheModel {
+    /// The bytes that are available for [`CacheModel::cost`] at `factor` times the size, if the average byte belongs to
+    /// an item of `typical_bytes`.
+    pub(super) fn usable_bytes(&self, factor: f64, typical_bytes: f64) -> f64 {
+        let shard_bytes = (self.shard_bytes as f64 * factor).max(SHARD_BYTES_MIN);
+        let lost = (ITEMS_LOST_PER_SHARD * typical_bytes / shard_bytes).min(LOST_SHARE_MAX);
+        self.capacity_bytes as f64 * factor * (USABLE_SHARE - lost) * self.cold_share()
+    }
+
+    /// The bytes that an item takes in the whole cluster when the cache is full.
+    pub(super) fn cost(&self, key: &TrackedKey) -> f64 {
+        self.cost_with(self.namespaces[usize::from(key.namespace)].cold_replicas, key)
+    }
+
+    pub(super) fn cost_with(&self, cold_replicas: u8, key: &TrackedKey) -> f64 {
+        let (key_len, copies) = (u64::from(key.key_len), cold_replicas.min(self.replicas).max(1));
+        let kept = u64::from(copies) * key.size();
+        (kept + u64::from(self.replicas.saturating_sub(copies)) * (key_len + DROPPED_COPY_BYTES)) as f64
+    }
+
+    /// How many times as many items would fit with one cold replica, if an item costs `cost_ratio` times as much now.
+    pub(super) fn gain_of_one_cold_replica(&self, cost_ratio: f64) -> Option<f64> {
+        Some(cost_ratio * (1.0 - HOT_COPIES_SHARE) / self.cold_share()).filter(|factor| *factor > 1.0)
+    }
+
+    /// As in the store, the namespaces up to the last one with a share have their own queues.
+    pub(super) fn pools(&self) -> usize {
+        let has_share = |namespace: &NamespaceModel| namespace.share_min > 0.0 || namespace.share_max.is_some();
+        self.namespaces.iter().rposition(has_share).map_or(1, |last| last + 1)
+    }
+
+    fn cold_share(&self) -> f64 {
+        let drops_copies = self.namespaces.iter().any(|namespace| namespace.cold_replicas < self.replicas);
+        if drops_copies { 1.0 - HOT_COPIES_SHARE } else { 1.0 }
+    }
+}

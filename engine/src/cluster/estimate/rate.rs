@@ -1,0 +1,108 @@
+//! Chooses the sample rate: as high as the table of keys, the nodes' buffers and the processor time allow.
+//!
+//! A sample costs some hundred instructions. So the rate is low, unless a cache holds few items: these are large, and
+//! dearer to serve.
+
+use memring_protocol::estimate::SampleRate;
+
+use super::model::CacheModel;
+
+/// The rate until the size of the values is known.
+pub const INITIAL_RATE: SampleRate = SampleRate { base: BASE_MAX, size_bits: 12 };
+
+/// The highest base rate for a cache of few items, and for any other.
+const BASE_MAX: u32 = u32::MAX / 4;
+const BASE_OF_MANY_ITEMS: u32 = u32::MAX / 64;
+
+/// Between these, the base rate aims at this many sampled items in the cache. With half as many, errors exceed 3 points.
+const SAMPLED_ITEMS: f64 = 750.0;
+
+/// It stays below the mean size of the values divided by this.
+const VALUE_BYTES_PER_SAMPLE: f64 = 65_536.0;
+
+/// The rate is checked after each run of this many values.
+const VALUES_PER_CHECK: u32 = 1024;
+
+/// The weight that the sizes so far keep at each check.
+const KEPT_PER_CHECK: f64 = 0.75;
+
+/// Sizes have a heavy tail if the average byte belongs to a value of this many times the mean size.
+const HEAVY_TAIL_FACTOR: f64 = 8.0;
+
+/// Few keys then decide what fits, so the rate may be this many times higher, and rise this many times faster with size.
+const HEAVY_TAIL_BOOST: f64 = 4.0;
+
+#[derive(Debug)]
+pub(super) struct RateControl {
+    rate: SampleRate,
+    /// The highest base rate that the latest mean size of the values allows.
+    affordable: u32,
+    until_check: u32,
+    /// The number of recent values, the sum of their sizes, and that of the squares.
+    sums: [f64; 3],
+    /// Whether the rate has fallen since the last step.
+    has_fallen: bool,
+}
+
+impl Default for RateControl {
+    fn default() -> Self {
+        Self {
+            rate: INITIAL_RATE,
+            affordable: INITIAL_RATE.base,
+            until_check: VALUES_PER_CHECK,
+            sums: [0.0; 3],
+            has_fallen: false,
+        }
+    }
+}
+
+impl RateControl {
+    pub(super) fn rate(&self) -> SampleRate {
+        self.rate
+    }
+
+    /// Records the size of a value that the base rate has selected, and returns whether the rate has changed.
+    pub(super) fn on_value(&mut self, value_len: u32, model: &CacheModel) -> bool {
+        let (size, [values, bytes, squares]) = (f64::from(value_len), self.sums);
+        self.sums = [values + 1.0, bytes + size, squares + size * size];
+        self.until_check -= 1;
+        self.until_check == 0 && self.check(model.capacity_bytes as f64 / f64::from(model.replicas))
+    }
+
+    /// Adapts the rate to the recent sizes, in a cache that has `copy_bytes` for one copy of its items.
+    #[cold]
+    fn check(&mut self, copy_bytes: f64) -> bool {
+        let (before, [values, bytes, squares]) = (self.rate, self.sums);
+        (self.until_check, self.sums) = (VALUES_PER_CHECK, self.sums.map(|sum| sum * KEPT_PER_CHECK));
+        let mean = bytes / values;
+        let boost = if squares > HEAVY_TAIL_FACTOR * mean * bytes { HEAVY_TAIL_BOOST } else { 1.0 };
+        let share = (boost * SAMPLED_ITEMS * mean / copy_bytes).min(mean / VALUE_BYTES_PER_SAMPLE);
+        self.affordable = ((share * f64::from(u32::MAX)) as u32).clamp(BASE_OF_MANY_ITEMS, BASE_MAX);
+        // The mean of mixed sizes varies, and the rate must not follow each swing.
+        if self.rate.base / 2 > self.affordable {
+            self.rate.base = self.affordable;
+        }
+        // With a unit above the mean, large values at most double the number of samples.
+        let size_bits = (((mean / boost) as u32).max(1).ilog2() + 1).min(u32::BITS - 1) as u8;
+        if size_bits > self.rate.size_bits || size_bits + 1 < self.rate.size_bits {
+            self.rate.size_bits = size_bits;
+        }
+        self.rate != before
+    }
+
+    /// Lowers the rate by an eighth.
+    pub(super) fn lower(&mut self) {
+        self.rate.base -= self.rate.base.div_ceil(8);
+        self.has_fallen = true;
+    }
+
+    /// Raises the rate if there is room, and returns whether it did. The step is small, because the added keys are
+    /// unknown and distort the curve.
+    pub(super) fn step(&mut self, has_space: bool) -> bool {
+        let rises = !std::mem::take(&mut self.has_fallen) && has_space && self.rate.base < self.affordable;
+        if rises {
+            self.rate.base = (self.rate.base + self.rate.base / 8 + 1).min(self.affordable);
+        }
+        rises
+    }
+}

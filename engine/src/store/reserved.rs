@@ -1,0 +1,31 @@
+//! Lets memory that lies outside the store count against its limit.
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::Partition;
+
+use super::Store;
+
+impl Store {
+    /// The number of shards, which divide the memory and evict independently.
+    pub(crate) fn shard_count(&self) -> usize {
+        self.shards.len()
+    }
+
+    /// Changes the memory that the caller uses within the limit from `old_bytes` to `new_bytes`, and evicts to make
+    /// room. Each shard pays an equal part.
+    pub(crate) fn reserve(&self, now: UnixMillis, old_bytes: usize, new_bytes: usize) {
+        let shards = self.shard_count();
+        // The first partitions lie in one shard each.
+        for partition in Partition::all().take(shards) {
+            self.with_shard(now, partition, |shard, ctx| {
+                shard.fixed_bytes = shard.fixed_bytes + new_bytes.div_ceil(shards) - old_bytes.div_ceil(shards);
+                let needed = shard.used().min(shard.budget.share());
+                shard.budget.grow_to(needed);
+                if shard.used() > shard.budget.bytes() {
+                    let budget = shard.budget.bytes();
+                    shard.shrink_towards(ctx, budget, usize::MAX);
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Derives findings about the size of the cache from its estimate of the hit rate at other sizes.
+
+use memring_engine::report::EstimateView;
+use memring_protocol::estimate::{OWN_SIZE, SIZES};
+
+use super::remedy::Remedy;
+
+/// A cache is much too small if each doubling of its size would add this share of the reads to its hits.
+const GAIN_PER_DOUBLING_MIN: f64 = 0.1;
+
+/// A cache is much too large if its smallest and its largest size differ by less than this.
+const SPREAD_MAX: f64 = 0.01;
+
+/// The gain for which fewer copies of cold items are suggested.
+const COLD_REPLICAS_GAIN_MIN: f64 = 0.05;
+
+/// Returns each finding's text and remedy.
+pub(super) fn findings(estimate: &EstimateView) -> Vec<(String, Remedy)> {
+    let EstimateView { sizes, hit_rates, .. } = estimate;
+    let own = hit_rates[OWN_SIZE];
+    let compare =
+        |other: f64| format!("it hits {:.0} % of the reads, and would hit {:.0} %", 100.0 * own, 100.0 * other);
+    let mut found = Vec::new();
+    let pays = |size: &usize| hit_rates[*size] - own >= GAIN_PER_DOUBLING_MIN * (size - OWN_SIZE) as f64;
+    if let Some(size) = (OWN_SIZE + 1..SIZES).find(pays) {
+        let text =
+            format!("the cache is much too small: {} at {} times its size", compare(hit_rates[size]), sizes[size]);
+        found.push((text, Remedy::GrowCache));
+    }
+    if estimate.is_settled && hit_rates[SIZES - 1] - hit_rates[0] < SPREAD_MAX {
+        let text = format!("the cache is much too large: {} at a quarter of its size", compare(hit_rates[0]));
+        found.push((text, Remedy::ShrinkCache));
+    }
+    if let Some(rate) = estimate.with_one_cold_replica.filter(|rate| rate - own >= COLD_REPLICAS_GAIN_MIN) {
+        let text = format!("copies of rarely read items crowd the cache: {} with one copy of them", compare(rate));
+        found.push((text, Remedy::KeepOneColdReplica));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::estimate::SIZE_FACTORS;
+
+    use super::*;
+
+    fn texts(percents: [u8; SIZES], is_settled: bool, with_one_cold_replica: Option<f64>) -> Vec<String> {
+        let hit_rates = percents.map(|percent| f64::from(percent) / 100.0);
+        let view =
+            EstimateView { sizes: SIZE_FACTORS, hit_rates, is_settled, with_one_cold_replica, ..Default::default() };
+        findings(&view).into_iter().map(|(text, _)| text).collect()
+    }
+
+    #[test]
+    fn a_cache_is_too_small_only_if_the_curve_is_steep() {
+        assert_eq!(texts([52, 58, 65, 72, 78, 79], true, None), [""; 0]);
+        assert_eq!(
+            texts([0, 0, 2, 3, 95, 95], false, None),
+            ["the cache is much too small: it hits 2 % of the reads, and would hit 95 % at 4 times its size"]
+        );
+    }
+
+    #[test]
+    fn a_cache_is_too_large_only_once_it_has_settled() {
+        assert_eq!(texts([97; SIZES], false, None), [""; 0]);
+        assert_eq!(texts([94, 97, 97, 97, 97, 97], true, None), [""; 0]);
+        assert_eq!(
+            texts([97; SIZES], true, None),
+            ["the cache is much too large: it hits 97 % of the reads, and would hit 97 % at a quarter of its size"]
+        );
+    }
+
+    #[test]
+    fn one_cold_replica_is_suggested_for_several_points() {
+        let curve = [52, 58, 65, 72, 78, 79];
+        assert_eq!(texts(curve, true, Some(0.67)), [""; 0]);
+        assert!(
+            texts(curve, true, Some(0.75))[0].ends_with("65 % of the reads, and would hit 75 % with one copy of them")
+        );
+    }
+}
