@@ -31,6 +31,11 @@ store_evict_allocations=0
 # What sharing popularity with two replicas may add to a get of a hot key, in all three stores: 2 % of a plain get. The first three
 # reads of an item are all reported; that figure is only shown.
 popularity_max=68
+# What sampling and simulating for the estimate of the hit rate may add to a get, in all threads. With the ten instructions that
+# decide whether to sample, which every case includes, that is 1 % of a plain get.
+estimate_max=24
+# Enough gets for the sample rate to settle.
+estimating_times=100000
 
 # A request of a lone node from bytes to bytes: reading it (about 120 a get, 280 a set of 100 B), the key's SHA-1 (about
 # 1,250 here, and 700 where keys come together: valgrind has no instructions for it, processors do), the store's part above, the reply's line. What comes
@@ -230,6 +235,11 @@ done
 check_store store-overwrite-1k "store: overwrite of 1 KB" "$times" "$store_overwrite_max" "$store_overwrite_allocations"
 check_store store-evict-1k "store: new key of 1 KB, evicting" \
   "$evicting_times" "$store_evict_max" "$store_evict_allocations"
+measure estimate-off "$estimating_times"
+without_estimate=$instructions
+measure estimate-on "$estimating_times"
+instructions=$((instructions - without_estimate))
+hold "one node: the estimate, for each get" "$estimate_max" 1
 check_store alone-get-1k "one node: get of 1 KB" "$times" "$alone_get_max" 0
 check_store alone-set-1k "one node: set of 1 KB" "$times" "$alone_set_max" 0
 check_store alone-pipelined-get "one node: 32 gets of 100 B that come together" "$times" "$alone_pipelined_get_max" 0

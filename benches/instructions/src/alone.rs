@@ -72,8 +72,12 @@ struct LoneNode {
 impl LoneNode {
     fn founded() -> Self {
         let name = NodeName::new("n1").expect("a legal name");
-        let settings =
-            Settings { replicas: 1, store: StoreConfig::new(64 << 20, 1 << 20), ..Settings::single_node(name) };
+        let settings = Settings {
+            replicas: 1,
+            store: StoreConfig::new(64 << 20, 1 << 20),
+            estimates_hit_rate: false,
+            ..Settings::single_node(name)
+        };
         let shared = Shared::new(settings);
         let mut control = Control::new(Arc::clone(&shared));
         let mut now = moment(0);

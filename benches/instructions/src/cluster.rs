@@ -295,6 +295,7 @@ fn machines(node: usize) -> Machines {
         replicas: NODES as u8,
         vnodes: 64,
         store: StoreConfig::new(64 << 20, 1 << 20),
+        estimates_hit_rate: false,
         joining: true,
         expect: Some(NODES),
         peer: address(node),

@@ -3,6 +3,7 @@
 
 mod alone;
 mod cluster;
+mod estimating;
 mod quorum;
 mod reading;
 mod replicating;
@@ -23,7 +24,7 @@ fn main() -> ExitCode {
         eprintln!("memring-instructions: <case> <times>");
         return ExitCode::from(2);
     };
-    let runs = [reading::run, storing::run, alone::run, replicating::run, quorum::run];
+    let runs = [reading::run, storing::run, alone::run, estimating::run, replicating::run, quorum::run];
     if runs.iter().any(|run| run(&case, times)) {
         return ExitCode::SUCCESS;
     }

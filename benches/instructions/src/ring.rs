@@ -74,6 +74,7 @@ fn settings(node: usize) -> Settings {
         replicas: NODES as u8,
         vnodes: 64,
         store: StoreConfig::new(64 << 20, 1 << 20),
+        estimates_hit_rate: false,
         joining: true,
         expect: Some(NODES),
         listen: "127.0.0.1".to_owned(),

@@ -1,0 +1,157 @@
+#!/usr/bin/env python3
+"""Compares the estimate of the hit rate with real runs at half and at twice the memory, on one node and on three.
+
+    scripts/estimate.py target/release/memring --keys orm-night.trace.xz 4 8192 --blocks tempo-sizes.txt
+
+A client reads each key of a trace through one node after another, and stores what it misses. The first half of the trace
+warms the cache. The exit code is 1 if an estimate for the second half is more than three points off.
+"""
+
+import argparse
+import contextlib
+import lzma
+import random
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from servers import free_ports, wait
+
+ERROR_POINTS_MAX = 3.0
+KEYS_PER_STEP = 50
+VALUE = bytes(2 << 20)
+
+# Keys with the sizes of their values, which a client reads together.
+Step = list[tuple[bytes, int]]
+
+
+class Client:
+    def __init__(self, port: int) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def request(self, requests: bytes) -> list[bytes]:
+        """Returns the lines of the replies, none of which may have a value."""
+        self.socket.sendall(requests + b"mn\r\n")
+        replies = b""
+        while not replies.endswith(b"MN\r\n"):
+            replies += self.socket.recv(1 << 16) or sys.exit("a node has closed the connection")
+        return replies.splitlines()[:-1]
+
+    def read_through(self, step: Step) -> int:
+        """Returns the number of misses."""
+        replies = self.request(b"".join([b"mg %s\r\n" % key for key, _ in step]))
+        missed = [item for item, reply in zip(step, replies, strict=True) if reply == b"EN"]
+        if missed:
+            self.request(b"".join(b"ms %s %d q\r\n%s\r\n" % (key, size, VALUE[:size]) for key, size in missed))
+        return len(missed)
+
+    def stats(self, name: bytes) -> dict[str, str]:
+        lines = [line.decode().split() for line in self.request(b"stats %s\r\n" % name)]
+        return {words[1]: words[2] for words in lines if words[0] == "STAT"}
+
+
+@contextlib.contextmanager
+def cluster(binary: str, nodes: int, megabytes: int, options: list[str]) -> Iterator[list[Client]]:
+    ports = free_ports(3 * nodes)
+    common = ["-m", str(megabytes), "-I", "5m", "--threads", "1", *options]
+    if nodes > 1:
+        common += ["--join", f"127.0.0.1:{ports[1]}", "--expect", str(nodes)]
+    with contextlib.ExitStack() as stack:
+        clients = []
+        for node in range(nodes):
+            port, peer, admin = map(str, ports[3 * node : 3 * node + 3])
+            own = ["--name", f"n{node}", "--port", port, "--peer-port", peer, "--admin-port", admin]
+            process = stack.enter_context(subprocess.Popen([binary, "serve", *own, *common], stderr=subprocess.DEVNULL))
+            stack.callback(process.kill)
+            wait(int(port), process)
+            clients.append(Client(int(port)))
+            stack.callback(clients[-1].socket.close)
+        give_up = time.monotonic() + 60
+        probes = b"".join(b"ms ready%d 0\r\n\r\n" % number for number in range(100))
+        while not all(set(client.request(probes)) == {b"HD"} for client in clients):
+            if time.monotonic() > give_up:
+                sys.exit("the nodes take no writes")
+            time.sleep(0.1)
+        yield clients
+
+
+def replay(clients: list[Client], steps: list[Step], wants_estimate: bool) -> tuple[float, dict[str, str]]:
+    """Returns the hit rate of the second half in percent, and `stats estimate`."""
+    # Samples travel, and the estimate is renewed, once a second.
+    settle_s = 2.5 if wants_estimate else 0
+    half = len(steps) // 2
+    for number, step in enumerate(steps[:half]):
+        clients[number % len(clients)].read_through(step)
+    time.sleep(settle_s)
+    clients[0].request(b"stats reset\r\n")
+    time.sleep(settle_s / 5)
+    misses = sum(clients[number % len(clients)].read_through(step) for number, step in enumerate(steps[half:]))
+    time.sleep(settle_s)
+    return 100 - 100 * misses / sum(map(len, steps[half:])), clients[-1].stats(b"estimate")
+
+
+def recorded_keys(path: str, key_bytes: int, value_bytes: int, reads_max: int) -> list[Step]:
+    with lzma.open(path) as file:
+        trace = file.read(reads_max * key_bytes)
+    keys = [trace[at : at + key_bytes].hex().zfill(28).encode() for at in range(0, len(trace), key_bytes)]
+    # A client fetches each key of a step once.
+    groups = (dict.fromkeys(keys[at : at + KEYS_PER_STEP]) for at in range(0, len(keys), KEYS_PER_STEP))
+    return [[(key, value_bytes) for key in group] for group in groups]
+
+
+def blocks_of_sizes(path: str, megabytes: int) -> list[Step]:
+    """Repeats the blocks up to twice the memory. Each is read once, and then by a skewed popularity."""
+    sizes = [list(map(int, line.split())) for line in Path(path).read_text().splitlines()]
+    tenants = max(1, round(2 * (megabytes << 20) / sum(map(sum, sizes))))
+    blocks = [
+        [(b"tenant%d:%036d:data.parquet:%d" % (tenant, block, index), size) for index, size in enumerate(values)]
+        for block, values in enumerate(sizes)
+        for tenant in range(tenants)
+    ]
+    choose = random.Random(1)
+    choose.shuffle(blocks)
+    return blocks[::-1] + choose.choices(blocks, [(rank + 1) ** -0.7 for rank in range(len(blocks))], k=3 * len(blocks))
+
+
+def compare(arguments: argparse.Namespace, name: str, steps: list[Step], nodes: int) -> bool:
+    def run(megabytes: int) -> tuple[float, dict[str, str]]:
+        with cluster(arguments.binary, nodes, megabytes, arguments.options.split()) as clients:
+            return replay(clients, steps, megabytes == arguments.memory)
+
+    own, estimate = run(arguments.memory)
+    if not estimate:
+        sys.exit(f"{name}: there is no estimate")
+    real = {"0.5": run(arguments.memory // 2)[0], "1": own, "2": run(arguments.memory * 2)[0]}
+    estimated = {size: 100 * float(estimate[f"hit_rate_{size}x"]) for size in real}
+    cells = " | ".join(f"{estimated[size]:.1f} / {real[size]:.1f}" for size in real)
+    print(f"| {name} | {nodes} | 1 in {1 / float(estimate['sampled_share']):.0f} | {cells} |", flush=True)
+    return all(abs(estimated[size] - real[size]) <= ERROR_POINTS_MAX for size in real)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary")
+    keys_help = "a trace of keys of equal length, compressed with xz"
+    fields = ("FILE", "KEY_BYTES", "VALUE_BYTES")
+    parser.add_argument("--keys", nargs=3, action="append", default=[], metavar=fields, help=keys_help)
+    parser.add_argument("--blocks", action="append", default=[], help="a file with one line of value sizes per block")
+    parser.add_argument("--memory", type=int, default=64, help="the megabytes of each node that estimates")
+    parser.add_argument("--reads", type=int, default=800_000, help="the most reads of a trace of keys")
+    parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
+    parser.add_argument("--options", default="", help="further options of `memring serve`")
+    arguments = parser.parse_args()
+    traces = [(path, recorded_keys(path, int(key), int(value), arguments.reads)) for path, key, value in arguments.keys]
+    traces += [(path, blocks_of_sizes(path, arguments.memory)) for path in arguments.blocks]
+    if not traces:
+        parser.error("name a trace with --keys or --blocks")
+    print("| trace | nodes | keys sampled | half: estimated / real | own size | twice |\n|---|---|---|---|---|---|")
+    results = [compare(arguments, Path(path).name, steps, nodes) for path, steps in traces for nodes in arguments.nodes]
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
