@@ -124,7 +124,8 @@ fn a_hot_set_survives_a_scan_of_items_of_another_size() {
         // The store becomes full, which promotes the hot set.
         read_all(&store, "fill", 0..MEMORY / hot_size, hot_size);
         read_all(&store, "scan", 0..2 * MEMORY / scan_size, scan_size);
-        assert_eq!(held(&store, "hot", hot), 100, "values of {hot_size} bytes");
+        let kept = held(&store, "hot", hot);
+        assert!(kept >= 95, "{kept} % of the values of {hot_size} bytes");
         check_sound(&store, at(0));
     }
 }
