@@ -69,8 +69,8 @@ mutant promises_one_short sim engine/src/cluster/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim engine/src/worker/read/gather.rs \
-  'self.read_op(replicas, next, needed, writer)' \
-  'self.read_op(replicas, next, needed - 1, writer)'
+  'replicas, next, needed, writer));' \
+  'replicas, next, needed - 1, writer));'
 
 # Terms not respected.
 mutant entries_not_fenced sim engine/src/store/write.rs \
@@ -91,8 +91,8 @@ mutant unchanged_not_confirmed sim engine/src/worker/write/replication.rs \
 
 # A new term that does not look.
 mutant never_looks rules/a_new_leader engine/src/worker/write/apply.rs \
-  'Some(version) => term.digests_match || version.ballot == term.ballot,' \
-  'Some(_) => true,'
+  '(term.digests_match || version.ballot == term.ballot)' \
+  '(version.ballot <= term.ballot)'
 mutant always_whole sim engine/src/worker/write/takeover.rs \
   'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
@@ -308,8 +308,8 @@ mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
 mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies.rs \
-  'let shrinks = layout.next_replicas(partition).is_some_and(|next| next.len() < replicas.len());' \
-  'let shrinks = false;'
+  'next.len() < replicas.len()' \
+  'false'
 mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies.rs \
   'witnesses_needed(replicas.len()) - usize::from(is_complete)' \
   'witnesses_needed(replicas.len())'
@@ -336,8 +336,8 @@ mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
 mutant expired_forgotten rules/what_has_expired engine/src/store/shard.rs \
-  'if is_item && !is_flushed && !self.watermarks.is_settled(record)' \
-  'if false && is_item && !is_flushed'
+  'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
+  'if false && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \
   'if has_dropped && self.recovery.must_empty(partition)' \
   'if false && has_dropped && self.recovery.must_empty(partition)'

@@ -34,6 +34,7 @@ pub mod disk;
 pub mod effect;
 pub mod event;
 pub mod now;
+mod queue_balance;
 pub mod replica;
 pub mod report;
 pub mod state;

@@ -7,7 +7,7 @@
 //! Three things are not in the paper. An item that was read once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
 //! reads right after a write do not raise an item's *frequency*, its count of up to three reads. Sizes are
-//! weighed in `light`, which gives tiny items a second small queue.
+//! weighed in `light`, which gives tiny items a second small queue, and `balance` adapts the small queue's size.
 //!
 //! The queues are logs of equal blocks of memory (*segments*), so memory is freed only at their tails. Until the tail
 //! passes a removed record, its bytes are *garbage*. While there is too much garbage, a queue is *compacted*: live
@@ -34,10 +34,6 @@ use super::segments::EXPIRIES_BYTES;
 use super::shard::Shard;
 use super::shares::DEFAULT_NAMESPACE;
 use super::spares::CopyFate;
-
-/// The small queue gets the memory divided by this. The paper uses a tenth, but evicts items that were read once. Here
-/// they are reinserted, so half of that is enough.
-pub(crate) const SMALL_QUEUE_DIVISOR: usize = 20;
 
 /// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;
@@ -396,18 +392,6 @@ impl Shard {
         wasteful.is_some_and(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
 
-    /// Returns whether a pool evicts from its small queue: if that is above its share, or the main queue is empty.
-    #[inline(always)]
-    fn evicts_from_small(&self, pool: usize) -> bool {
-        let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
-        let total = if self.table.has_one_pool() {
-            self.budget.share().max(self.budget.bytes())
-        } else {
-            small.weight() + main.weight()
-        };
-        small.weight() > total / SMALL_QUEUE_DIVISOR || main.len() == 0
-    }
-
     fn has_much_garbage(&self) -> bool {
         self.table.logs().sum_of_items(Log::garbage) > self.budget.share() / GARBAGE_DIVISOR
     }
@@ -530,17 +514,17 @@ impl Shard {
             self.evictions.record(listing);
         }
         let record = self.record(addr);
-        let (stamp, token) = (record.stamp(), record.token());
+        let stamp = record.stamp();
         self.watermarks.raise_evicted_upto(stamp);
         if self.watermarks.is_replicated() {
             self.mark_evicted(addr);
             debug_assert!(
-                self.watermarks.eviction_mark(token.partition()).stamp >= stamp,
+                self.watermarks.eviction_mark(self.record(addr).partition()).stamp >= stamp,
                 "the mark covers what is evicted"
             );
         }
         self.counters.count_eviction(&self.table, ctx, addr, queue);
-        self.ghost.remember(self.table.index().hash(token), queue.is_main());
+        self.remember_evicted(addr, queue);
     }
 
     /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.

@@ -117,11 +117,17 @@ impl GhostQueue {
         Some(was_promoted)
     }
 
-    #[cold]
     pub(super) fn contains(&self, hash: u64) -> bool {
+        self.peek(hash).is_some()
+    }
+
+    /// Like [`GhostQueue::take`], but goes on remembering the key.
+    #[cold]
+    pub(super) fn peek(&self, hash: u64) -> Option<bool> {
         let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
-        (0..BUCKET_LEN as u32).any(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16 & !1 == fingerprint(hash))
+        let mut slots = (0..BUCKET_LEN as u32).map(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16);
+        slots.find(|slot| slot & !1 == fingerprint(hash)).map(|slot| slot & 1 == 1)
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {

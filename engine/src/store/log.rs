@@ -21,6 +21,7 @@ use memring_protocol::version::Stamp;
 use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, set_removed};
 use super::segments::{NONE, Segments};
+use crate::queue_balance::QueueBalance;
 
 /// Bytes of a filler that includes its length.
 const FILLER_BYTES: usize = 5;
@@ -41,6 +42,9 @@ pub(super) struct Log {
     segments: usize,
     /// Whether it has ever freed a segment. Until then the store is not full, and its newest records may be days old.
     has_wrapped: bool,
+    /// How many of the newest segments are fresh, and the oldest of these.
+    fresh: usize,
+    oldest_fresh: u32,
     /// The offset of the tail in the oldest segment.
     cursor: u32,
     /// Bytes written after the cursor, including garbage.
@@ -52,6 +56,8 @@ pub(super) struct Log {
     live: usize,
     /// Bytes of its records' large values, which are outside the log.
     pub(super) large: usize,
+    /// Only a pool's small queue uses this.
+    pub(super) balance: QueueBalance,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,12 +78,15 @@ impl Log {
             newest,
             segments: 0,
             has_wrapped: false,
+            fresh: 0,
+            oldest_fresh: NONE,
             cursor: 0,
             written: 0,
             records: 0,
             len: 0,
             live: 0,
             large: 0,
+            balance: QueueBalance::new(),
         }
     }
 
@@ -305,7 +314,7 @@ impl Log {
         ((self.newest, at), taken)
     }
 
-    /// Adds a free segment at the head. Reads begin to count in the segment that is no longer among the fresh ones.
+    /// Adds a free segment at the head. Reads begin to count in the segments that are no longer among the fresh ones.
     fn open(&mut self, segments: &mut Segments, floor: Stamp) {
         let number = segments.take(self.queue, floor);
         segments.get_mut(number).older = self.newest;
@@ -318,14 +327,22 @@ impl Log {
         self.newest = number;
         self.segments += 1;
         segments.get_mut(number).counts_reads = self.segments < LONG_SEGMENTS || !self.has_wrapped;
-        if self.segments > FRESH_SEGMENTS {
-            let aged = (0..FRESH_SEGMENTS).fold(number, |number, _| segments.get(number).older);
-            segments.get_mut(aged).counts_reads = true;
+        if self.fresh == 0 {
+            self.oldest_fresh = number;
+        }
+        self.fresh += 1;
+        while self.fresh > FRESH_SEGMENTS + self.balance.uncounted(self.segments) {
+            let aged = segments.get_mut(self.oldest_fresh);
+            aged.counts_reads = true;
+            (self.oldest_fresh, self.fresh) = (aged.newer, self.fresh - 1);
         }
     }
 
     fn free_oldest(&mut self, segments: &mut Segments) {
         let next = segments.get(self.oldest).newer;
+        if self.fresh == self.segments {
+            (self.oldest_fresh, self.fresh) = (next, self.fresh - 1);
+        }
         segments.release(self.oldest);
         self.segments -= 1;
         self.oldest = next;

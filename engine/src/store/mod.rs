@@ -28,6 +28,7 @@
 //! *witness record* that of an item whose value only other replicas hold.
 
 mod accounting;
+mod balance;
 mod budget;
 mod change;
 mod classes;
@@ -94,7 +95,6 @@ use self::context::AccessContext;
 pub use self::current::CurrentEntry;
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
-pub(crate) use self::evict::SMALL_QUEUE_DIVISOR;
 use self::flush::FlushRegister;
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;

@@ -34,6 +34,7 @@ use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
 use super::segments::{Segment, Segments};
 use super::terms::TermTable;
 use crate::buffer_pool;
+use crate::queue_balance::QueueBalance;
 
 /// The most keys that are prefetched together. More would evict each other from the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
@@ -312,6 +313,11 @@ impl RecordTable {
     #[inline]
     pub(super) fn can_move_to(&self, queue: Queue, len: usize) -> bool {
         self.logs[queue].segments_for(&self.segments, len.min(self.segments.size()), len) <= self.segments.free()
+    }
+
+    #[inline(always)]
+    pub(super) fn balance_mut(&mut self, pool: usize) -> &mut QueueBalance {
+        &mut self.logs[Queue::small(pool)].balance
     }
 
     pub(super) fn attach_disks(&mut self, disks: Arc<Disks>) {

@@ -278,7 +278,7 @@ impl Shard {
             let tier = self.table.disks().tier_for(record.partition());
             is_worth_writing(tier, record.witness_value_len(), record.expiry(), second_of(ctx.now))
         };
-        let (stamp, hash) = (record.stamp(), self.table.index().hash(record.token()));
+        let stamp = record.stamp();
         if goes_to_disk && self.has_space_in(Queue::WITNESSES, STUB_HEAD_BYTES_MAX) {
             self.table.relocate(ctx, addr, Queue::WITNESSES);
             // Two go for the one that came, so that the queue also follows a falling number of stubs.
@@ -290,7 +290,7 @@ impl Shard {
             return;
         }
         self.watermarks.raise_evicted_upto(stamp);
-        self.ghost.remember(hash, from.is_main());
+        self.remember_evicted(addr, from);
         self.discard(addr);
     }
 

@@ -232,6 +232,9 @@ impl Shard {
         let pool = self.pool_of(draft.key.as_bytes());
         let is_light = self.admit_by_size(pool, draft.layout.head_len + draft.entry.value_len());
         if let Some(spare) = spare {
+            if !is_light && current.is_none() {
+                self.count_return_of_spare(pool, draft.key.digest().token());
+            }
             return spare;
         }
         let remembered = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
@@ -239,6 +242,7 @@ impl Shard {
             _ if is_light => Queue::light(pool),
             None => Queue::small(pool),
             Some(was_promoted) => {
+                self.count_return(pool, was_promoted);
                 // A key that was evicted from the main queue too early now survives one more round of that queue.
                 draft.history.frequency = draft.history.frequency.max(was_promoted.into());
                 Queue::main(pool)

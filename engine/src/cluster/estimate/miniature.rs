@@ -9,9 +9,7 @@ use memring_protocol::estimate::SIZE_FACTORS;
 use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
 use super::light::RecentSizes;
 use super::model::CacheModel;
-
-/// The small queue gets the memory divided by this, as in the store.
-const SMALL_QUEUE_DIVISOR: u64 = 20;
+use crate::queue_balance::QueueBalance;
 
 /// The fresh part gets the memory divided by this: eight of the store's 1,024 segments.
 const FRESH_DIVISOR: u64 = 128;
@@ -75,6 +73,9 @@ struct Pool {
     /// The fresh, small, main and light queue.
     lists: [List; 4],
     sizes: RecentSizes,
+    balance: QueueBalance,
+    /// The number of keys in the fresh, small and main queue.
+    keys: usize,
     min_bytes: u64,
     max_bytes: u64,
 }
@@ -106,7 +107,14 @@ pub(super) struct Miniature {
 
 impl Miniature {
     pub(super) fn new(size: usize, pools: usize) -> Self {
-        let pool = Pool { lists: [List::EMPTY; 4], sizes: RecentSizes::default(), min_bytes: 0, max_bytes: u64::MAX };
+        let pool = Pool {
+            lists: [List::EMPTY; 4],
+            sizes: RecentSizes::default(),
+            balance: QueueBalance::new(),
+            keys: 0,
+            min_bytes: 0,
+            max_bytes: u64::MAX,
+        };
         let pools = vec![pool; pools];
         Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, ghost: List::EMPTY }
     }
@@ -144,10 +152,14 @@ impl Miniature {
         if self.pools[pool].sizes.admits(&keys[id], self.capacity_bytes) {
             self.requeue(keys, id, Queue::Light, 0);
         } else if place.queue == Queue::Ghost {
+            let Pool { balance, keys: held, .. } = &mut self.pools[pool];
+            balance.on_return(place.frequency > 0, *held);
             self.requeue(keys, id, Queue::Main, place.frequency);
         } else {
             self.push(keys, id, Queue::Fresh, 0);
-            let fresh_max = self.capacity_bytes / FRESH_DIVISOR;
+            let Pool { lists: [fresh, small, ..], balance, .. } = &self.pools[pool];
+            let uncounted = balance.uncounted((fresh.weight + small.weight) as usize) as u64;
+            let fresh_max = self.capacity_bytes / FRESH_DIVISOR + uncounted;
             while let List { oldest, weight, .. } = self.pools[pool].lists[Queue::Fresh as usize]
                 && weight > fresh_max
             {
@@ -196,18 +208,23 @@ impl Miniature {
 
     /// Reinserts, promotes or evicts the oldest key of one of a pool's queues.
     fn step(&mut self, keys: &mut KeyTable, pool: usize) {
-        let (Pool { lists, sizes, .. }, bytes) = (&self.pools[pool], self.pools[pool].bytes());
+        let (Pool { lists, sizes, balance, .. }, bytes) = (&self.pools[pool], self.pools[pool].bytes());
         let [fresh, small, main, light] = *lists;
         let total = if self.pools.len() == 1 { self.capacity_bytes } else { bytes };
         let (id, queue) = if light.weight == bytes || sizes.is_above_share(light.weight, bytes) {
             (light.oldest, Queue::Light)
-        } else if fresh.weight + small.weight > total / SMALL_QUEUE_DIVISOR || main.oldest == NONE {
+        } else if fresh.weight + small.weight > balance.small_bytes(total as usize) as u64 || main.oldest == NONE {
             (if small.oldest == NONE { fresh.oldest } else { small.oldest }, Queue::Small)
         } else {
             (main.oldest, Queue::Main)
         };
         match (queue, keys[id].places[self.size].frequency) {
-            (_, 0) => self.requeue(keys, id, Queue::Ghost, u8::from(queue == Queue::Main)),
+            (_, 0) => {
+                if queue != Queue::Light {
+                    self.pools[pool].balance.on_eviction(queue == Queue::Main);
+                }
+                self.requeue(keys, id, Queue::Ghost, u8::from(queue == Queue::Main));
+            }
             (Queue::Main, frequency) => self.requeue(keys, id, Queue::Main, frequency - 1),
             (_, 1) => self.requeue(keys, id, queue, 0),
             _ => self.requeue(keys, id, Queue::Main, 0),
@@ -243,6 +260,9 @@ impl Miniature {
         if queue != Queue::Ghost {
             self.bytes = self.bytes.wrapping_add_signed(cost);
             self.copies = self.copies.wrapping_add_signed(if queue == Queue::Light { 0 } else { copies });
+        }
+        if !matches!(queue, Queue::Ghost | Queue::Light) {
+            self.pools[pool].keys = self.pools[pool].keys.wrapping_add_signed(cost.signum() as isize);
         }
     }
 

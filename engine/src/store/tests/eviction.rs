@@ -3,6 +3,8 @@
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
 use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
@@ -251,4 +253,32 @@ fn promises_of_all_partitions_need_no_memory() {
     assert_eq!(store.stats().used_bytes, before);
     assert!(before < 400 << 10, "{before}");
     assert_eq!(store.sweep(UnixMillis(0), 1000), 0);
+}
+
+/// Returns the hits, in percent of the last third of the reads, if each new item is followed by three reads of items
+/// whose ages have an exponential distribution with this mean.
+fn hits_of_young_items(store: &Store, writes: u64, mean_age: f64) -> u64 {
+    let (mut random, mut hits) = (StdRng::seed_from_u64(1), 0);
+    let write = |number: u64| store.apply(at(0), &key(&format!("young-{number}")), None, &item(at(0), &[b'y'; 1000]));
+    for newest in 0..writes {
+        write(newest);
+        for _ in 0..3 {
+            let number = newest.saturating_sub((-(1.0 - random.random::<f64>()).ln() * mean_age) as u64);
+            let is_hit = store.get(at(0), &key(&format!("young-{number}"))).is_some();
+            if !is_hit {
+                write(number);
+            }
+            hits += u64::from(is_hit && newest >= writes * 2 / 3);
+        }
+    }
+    100 * hits / writes
+}
+
+#[test]
+fn the_small_queue_grows_for_items_that_are_read_while_young() {
+    let store = store_of(4 << 20);
+    // The store holds some 3,500 items. A FIFO queue of that size would hit 94 %, and plain S3-FIFO hits 64 %.
+    let hits = hits_of_young_items(&store, 21_000, 1200.0);
+    assert!(hits >= 85, "{hits} %");
+    check_sound(&store, at(0));
 }

@@ -1,0 +1,44 @@
+//! Reports evictions and returning keys to each pool's [`QueueBalance`](crate::queue_balance::QueueBalance),
+//! and applies its result.
+
+use memring_protocol::key::Token;
+
+use super::queue::Queue;
+use super::shard::Shard;
+
+impl Shard {
+    /// Returns whether a pool evicts from its small queue: if that is above its share, or the main queue is empty.
+    #[inline(always)]
+    pub(super) fn evicts_from_small(&self, pool: usize) -> bool {
+        let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
+        let total = if self.table.has_one_pool() {
+            self.budget.share().max(self.budget.bytes())
+        } else {
+            small.weight() + main.weight()
+        };
+        small.weight() > small.balance.small_bytes(total) || main.len() == 0
+    }
+
+    /// Adds a record that is evicted from `queue` to the ghost queue.
+    #[inline(always)]
+    pub(super) fn remember_evicted(&mut self, addr: u32, queue: Queue) {
+        self.ghost.remember(self.table.index().hash(self.record(addr).token()), queue.is_main());
+        if let Some(pool) = queue.pool().filter(|_| !queue.is_light()) {
+            self.table.balance_mut(pool).on_eviction(queue.is_main());
+        }
+    }
+
+    /// Records that an evicted key of a pool has been written again.
+    pub(super) fn count_return(&mut self, pool: usize, was_in_main: bool) {
+        let items = self.log(Queue::small(pool)).len() + self.log(Queue::main(pool)).len();
+        self.table.balance_mut(pool).on_return(was_in_main, items);
+    }
+
+    /// Does so for a spare copy. Its key stays in the ghost queue, which later chooses the queue of its witness record.
+    #[cold]
+    pub(super) fn count_return_of_spare(&mut self, pool: usize, token: Token) {
+        if let Some(was_in_main) = self.ghost.peek(self.table.index().hash(token)) {
+            self.count_return(pool, was_in_main);
+        }
+    }
+}
