@@ -54,10 +54,10 @@ impl QueueBalance {
         ((total as u128 * u128::from(self.share)) >> ONE.ilog2()) as usize
     }
 
-    /// Returns how much of the small queue's `len` should not count reads, at its newer end: over half of what it has grown by.
-    /// In a long queue, reads of a young item would otherwise earn it a second round that nobody uses.
+    /// Returns how much of the small queue's `len` should not count reads, at its newer end: all that it has grown by.
+    /// Reads of a young item would otherwise earn it a second round that nobody uses.
     pub(crate) fn uncounted(&self, len: usize) -> usize {
-        (len as u128 * u128::from(self.share - SHARE_MIN) / u128::from(self.share) * 9 / 16) as usize
+        (len as u128 * u128::from(self.share - SHARE_MIN) / u128::from(self.share)) as usize
     }
 
     #[inline(always)]

@@ -41,3 +41,4 @@ pub mod ring;
 pub mod ring_message;
 pub mod text;
 pub mod version;
+pub mod witness;

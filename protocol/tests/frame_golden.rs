@@ -22,14 +22,15 @@ use memring_protocol::message::{
     FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, HandedValue, Invalidate, ItemResult,
     KeyVersions, Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest,
     PromiseReply, ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply,
-    Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WitnessedValue,
-    WriteReply, WriteRequest,
+    Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply,
+    WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::{Epoch, NodeName, RingId};
 use memring_protocol::ring_message::RingMessage;
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
+use memring_protocol::witness::WitnessedValue;
 
 const ID: RequestId = RequestId(0x0807_0605_0403_0201);
 

@@ -59,8 +59,8 @@ pub(super) fn a_cache_that_is_too_large_gives_memory_up() -> Prescribed {
     // Each key is read twice in short order, and never again.
     let next = Cell::new(0);
     let passes = |node: &Node| {
-        let firsts = std::iter::repeat_with(|| next.replace(next.get() + 50)).take(20);
-        let twice = |first: usize| [(); 2].map(|()| read_through(node, first..first + 50));
+        let firsts = std::iter::repeat_with(|| next.replace(next.get() + 10)).take(100);
+        let twice = |first: usize| [(); 2].map(|()| read_through(node, first..first + 10));
         firsts.map(twice).all(|hit_rates| hit_rates == [0.0, 1.0])
     };
     let large = alone("16");

@@ -48,7 +48,7 @@ pub(super) enum CallKind {
     /// A read of the values of these keys' witness records.
     Wanted(Vec<Key>),
     /// Values that a stopping node hands over.
-    Handover,
+    Handover(Slot),
     /// Samples or an estimate of the hit rate.
     Estimate(Slot),
     /// A request whose reply is ignored.

@@ -25,11 +25,12 @@ use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     DeltaRequest, DeltaResult, FetchRange, FetchReply, FetchRequest, FetchedPartition, LastStop, Provenance, Refusal,
-    RequestId, WitnessedValue,
+    RequestId,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
+use memring_protocol::witness::WitnessedValue;
 
 use super::calls::{ControlCalls, PendingFetch};
 use super::copy_log::CopyLog;

@@ -315,6 +315,13 @@ impl Departure {
         }
     }
 
+    /// Records a replica's reply to handed values.
+    pub(super) fn on_values_reply(&mut self, from: Slot, is_taken: bool) {
+        if !is_taken {
+            self.values.on_refused(from);
+        }
+    }
+
     /// Records a replica's reply (`None` if lost or of the wrong kind). Returns whether to check the departure again.
     pub(super) fn on_reply(&mut self, now: Now, shared: &Shared, from: Slot, reply: Option<AntiEntropyReply>) -> bool {
         let Some((epoch, partitions)) = self.queries.remove(&from).filter(|_| self.is_active()) else { return false };

@@ -183,7 +183,7 @@ impl Estimator {
         let simulation = self.simulating.as_ref().map_or(0, |simulating| simulating.simulation.bytes());
         let bytes = simulation + 2 * self.samples_max() * size_of::<Sample>();
         if bytes != self.reserved_bytes {
-            self.shared.store.reserve(now.cluster, std::mem::replace(&mut self.reserved_bytes, bytes), bytes);
+            self.shared.store.reserve_external(now.cluster, std::mem::replace(&mut self.reserved_bytes, bytes), bytes);
         }
     }
 

@@ -26,6 +26,8 @@ const SEGMENTS_PER_STEP: usize = 256;
 pub(super) struct ValueHandover {
     cursor: Handover,
     is_read: bool,
+    /// Members that need no values: they have no witness records, or run an earlier release.
+    refusing: BTreeSet<Slot>,
 }
 
 impl ValueHandover {
@@ -39,10 +41,10 @@ impl ValueHandover {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        if !shared.has_spares() || staying.is_empty() {
+        if !shared.has_spares() || staying.is_subset(&self.refusing) {
             return true;
         }
-        let open = |calls: &ControlCalls| calls.count(|kind| matches!(kind, CallKind::Handover));
+        let open = |calls: &ControlCalls| calls.count(|kind| matches!(kind, CallKind::Handover(_)));
         if !self.is_read && open(calls) < CALLS_MAX {
             let successor = |exported: &HandoverItem<'_>| {
                 let remains = |slot: &&Slot| staying.contains(slot) || Some(**slot) == topology.me();
@@ -52,13 +54,17 @@ impl ValueHandover {
                 replicas.copied().nth(count).filter(|_| is_keeper)
             };
             for (slot, values) in self.read(now, shared, successor) {
-                let Some(peer) = topology.peer(slot) else { continue };
+                let Some(peer) = topology.peer(slot).filter(|_| !self.refusing.contains(&slot)) else { continue };
                 for values in values.chunks(HANDED_VALUES_MAX) {
-                    calls.send(now, peer.address, CallKind::Handover, Request::Values(values.to_vec()), effects);
+                    calls.send(now, peer.address, CallKind::Handover(slot), Request::Values(values.to_vec()), effects);
                 }
             }
         }
         self.is_read && open(calls) == 0
+    }
+
+    pub(super) fn on_refused(&mut self, from: Slot) {
+        self.refusing.insert(from);
     }
 
     /// Reads about a message's worth of values, and groups them by their receivers.

@@ -1,5 +1,5 @@
-//! The control thread's work for `--cold-replicas`: publishes to the store which of its copies are spare, and fetches the values
-//! that it wants back because their items have become hot, or because this node has become their keeper.
+//! The control thread's work for `--cold-replicas`: publishes to the store which of its copies are spare, and fetches
+//! the values that it wants back because their items have become hot, or because this node has become their keeper.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -298,7 +298,10 @@ impl Control {
             (CallKind::Wanted(keys), Some(Reply::Read(results))) => {
                 keepers::on_values(now, &self.shared, &keys, &results)
             }
-            (CallKind::Handover, _) => self.advance_departure(now, effects),
+            (CallKind::Handover(slot), reply) => {
+                self.departure.on_values_reply(slot, reply == Some(Reply::Control(ControlReply::Done)));
+                self.advance_departure(now, effects);
+            }
             (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
                 self.estimator.on_refused(slot)
             }
@@ -332,7 +335,7 @@ impl Control {
                 | CallKind::Prefixes { .. }
                 | CallKind::LastStop(_)
                 | CallKind::Wanted(_)
-                | CallKind::Handover
+                | CallKind::Handover(_)
                 | CallKind::Estimate(_)
                 | CallKind::Notification => {}
             }

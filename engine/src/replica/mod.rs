@@ -57,7 +57,8 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 }
 
 /// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
-/// (`report`), and pings, ring messages and recovery (the control thread).
+/// (`report`), and pings, ring messages and recovery (the control thread). Handed values are refused in the same way if
+/// this node lacks none.
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
@@ -78,6 +79,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
             Some(Reply::Control(ControlReply::Done))
         }
+        Request::Values(_) if shared.store.stats().witnesses == 0 => None,
         Request::Values(values) => {
             for HandedValue { key, version, value } in &values {
                 shared.store.restore_value(now, key, *version, value, true);

@@ -6,43 +6,18 @@
 use memring_protocol::key::Key;
 use memring_protocol::version::{Slot, Version};
 
-use super::{Settings, Shared, Topology};
-
-/// Stands for all replicas, however many there are.
-const ALL: u8 = u8::MAX;
-
-/// How many replicas are keepers, by namespace number. Empty if all are in every namespace.
-#[derive(Debug)]
-pub(crate) struct KeeperCounts(Box<[u8]>);
-
-impl KeeperCounts {
-    pub(super) fn new(settings: &Settings) -> Self {
-        let own = settings.cold_replicas.unwrap_or(ALL);
-        let of_namespaces = settings.namespaces.iter().map(|namespace| namespace.cold_replicas.unwrap_or(own));
-        let counts: Box<[u8]> = std::iter::once(own).chain(of_namespaces).collect();
-        Self(if counts.iter().all(|count| *count == ALL) { Box::default() } else { counts })
-    }
-
-    pub(crate) fn by_namespace(&self) -> &[u8] {
-        &self.0
-    }
-
-    /// Whether a replica that moves up from the rank `from` to `to` becomes a keeper in any namespace.
-    pub(crate) fn is_gained(&self, from: usize, to: usize) -> bool {
-        self.0.iter().any(|count| (to + 1..=from).contains(&usize::from(*count)))
-    }
-}
+use super::{Shared, Topology};
 
 impl Shared {
     /// Whether some copies may be spare: whether any namespace has a number of cold replicas.
     #[inline]
     pub(crate) fn has_spares(&self) -> bool {
-        !self.keepers.0.is_empty()
+        !self.keepers.by_namespace().is_empty()
     }
 
     /// Returns how many replicas keep this key when it is cold. Call it only if [`Shared::has_spares`].
     pub(crate) fn keeper_count(&self, key: &[u8]) -> usize {
-        self.keepers.0[self.store.namespace_of(key)].into()
+        self.keepers.by_namespace()[self.store.namespace_of(key)].into()
     }
 
     /// Returns the other replica that most likely has a key's value, or `None` if all replicas keep it.

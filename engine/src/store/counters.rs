@@ -10,7 +10,6 @@ use super::context::AccessContext;
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::queue::Queue;
 use super::record::Record;
-use super::spares::spare_bytes;
 use super::stats::StoreStats;
 use super::table::RecordTable;
 
@@ -53,7 +52,7 @@ impl ShardCounters {
     pub(super) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
         StoreStats {
             curr_items: self.items(table) as u64,
-            spare_bytes: spare_bytes(table) as u64,
+            spare_bytes: table.logs().spare_bytes() as u64,
             tombstones: table.logs()[Queue::TOMBSTONES].len() as u64,
             used_bytes: used_bytes as u64,
             index_bytes: table.index().bytes() as u64,

@@ -7,7 +7,7 @@
 //! Three things are not in the paper. An item that was read once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
 //! reads right after a write do not raise an item's *frequency*, its count of up to three reads. Sizes are
-//! weighed in `light`, which gives tiny items a second small queue, and `balance` adapts the small queue's size.
+//! weighed in `size_mix`, which gives tiny items a second small queue, and `balance` adapts the small queue's size.
 //!
 //! The queues are logs of equal blocks of memory (*segments*), so memory is freed only at their tails. Until the tail
 //! passes a removed record, its bytes are *garbage*. While there is too much garbage, a queue is *compacted*: live
@@ -31,7 +31,7 @@ use super::log::{Log, Tail};
 use super::queue::Queue;
 use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
-use super::shard::Shard;
+use super::shard::{STEP_SEGMENTS, Shard};
 use super::shares::DEFAULT_NAMESPACE;
 use super::spares::CopyFate;
 
@@ -71,9 +71,6 @@ const RESERVE_SEGMENTS: usize = 2;
 
 /// With eviction off, the bytes of live records that a write scans for dead ones.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
-
-/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
-const STEP_SEGMENTS: usize = 4;
 
 /// The memory that a write needs.
 pub(super) struct SpaceRequest {
@@ -291,12 +288,6 @@ impl Shard {
     /// Returns whether the shard's share has `len` bytes free beyond the slack.
     pub(super) fn has_free_memory_for(&self, len: usize) -> bool {
         self.slack(len) + self.budget.share().saturating_sub(self.budget.bytes()) > SLACK_SEGMENTS * self.unit()
-    }
-
-    /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
-    pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
-        let fits = |shard: &Self| shard.table.can_move_to(queue, len);
-        fits(self) || (self.try_reserve(self.table.segments().cost_of_next()) && self.table.map() && fits(self))
     }
 
     /// Returns whether a segment has an expiry histogram, or there is memory for one.
@@ -544,8 +535,7 @@ impl Shard {
 
     #[cold]
     fn pool_among_many(&self, key: &[u8]) -> usize {
-        let namespace =
-            self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key));
+        let namespace = self.namespace_of(key);
         if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
     }
 
@@ -585,11 +575,6 @@ impl Shard {
         }
     }
 
-    pub(super) fn take_initial_budget(&mut self) {
-        self.budget.grow_to(self.used().min(self.budget.share()));
-        self.try_reserve(2 * STEP_SEGMENTS * self.table.segments().size());
-    }
-
     /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
     #[inline]
     fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
@@ -600,15 +585,6 @@ impl Shard {
                 self.claim_budget(needed, need);
             }
         }
-    }
-
-    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
-    fn try_reserve(&mut self, bytes: usize) -> bool {
-        let needed = self.used() + bytes;
-        if needed > self.budget.bytes() && needed <= self.budget.share() + self.table.larges().weights() {
-            self.budget.grow_to(needed);
-        }
-        needed <= self.budget.bytes()
     }
 
     /// Grows the budget towards `needed` bytes. If the shared pool has too little, overdraws it by what the shard is

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
-use memring_protocol::message::WitnessedValue;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
+use memring_protocol::witness::WitnessedValue;
 
 use super::Store;
 use super::context::AccessContext;

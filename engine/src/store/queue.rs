@@ -8,8 +8,8 @@
 use std::ops::{Index, IndexMut};
 
 use super::accounting::allocation;
-use super::light::SizeMix;
 use super::log::Log;
+use super::size_mix::SizeMix;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Queue(u16);
@@ -132,6 +132,10 @@ impl Logs {
     }
 
     /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.item_queues().filter(|queue| queue.is_spare()).map(|queue| self[queue].weight()).sum()
+    }
+
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         let others = (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue);
         (0..self.pools()).map(Queue::light).chain(others)

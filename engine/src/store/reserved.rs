@@ -11,9 +11,9 @@ impl Store {
         self.shards.len()
     }
 
-    /// Changes the memory that the caller uses within the limit from `old_bytes` to `new_bytes`, and evicts to make
-    /// room. Each shard pays an equal part.
-    pub(crate) fn reserve(&self, now: UnixMillis, old_bytes: usize, new_bytes: usize) {
+    /// Changes the memory that the caller uses within the limit from `old_bytes` to `new_bytes`, and evicts what no
+    /// longer fits. Each shard pays an equal part.
+    pub(crate) fn reserve_external(&self, now: UnixMillis, old_bytes: usize, new_bytes: usize) {
         let shards = self.shard_count();
         // The first partitions lie in one shard each.
         for partition in Partition::all().take(shards) {

@@ -27,10 +27,11 @@ use super::metadata::Evictions;
 use super::namespaces::ShardNamespaces;
 use super::popularity::PopularityReports;
 use super::queue::Queue;
-use super::record::{FIXED_BYTES, Record, record_fetch};
+use super::ranks::Spares;
+use super::record::{FIXED_BYTES, FREQUENCY_MAX, Record, record_fetch, set_frequency};
 use super::removals::Removals;
 use super::segments::Segments;
-use super::spares::Spares;
+use super::shares::DEFAULT_NAMESPACE;
 use super::sync::Mutex;
 use super::table::{RecordTable, Valueless};
 use super::watermarks::WatermarkTable;
@@ -48,6 +49,9 @@ pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Tombstones may take a shard's memory divided by this: 2 %.
 const TOMBSTONES_DIVISOR: usize = 50;
+
+/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
+pub(super) const STEP_SEGMENTS: usize = 4;
 
 /// The most tombstones that one maintenance call examines.
 const OLD_TOMBSTONES_MAX: usize = 64;
@@ -138,6 +142,26 @@ impl Shard {
         self.fixed_bytes += self.reports.bytes();
     }
 
+    fn take_initial_budget(&mut self) {
+        self.budget.grow_to(self.used().min(self.budget.share()));
+        self.try_reserve(2 * STEP_SEGMENTS * self.table.segments().size());
+    }
+
+    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
+    fn try_reserve(&mut self, bytes: usize) -> bool {
+        let needed = self.used() + bytes;
+        if needed > self.budget.bytes() && needed <= self.budget.share() + self.table.larges().weights() {
+            self.budget.grow_to(needed);
+        }
+        needed <= self.budget.bytes()
+    }
+
+    /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
+    pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
+        let fits = |shard: &Self| shard.table.can_move_to(queue, len);
+        fits(self) || (self.try_reserve(self.table.segments().cost_of_next()) && self.table.map() && fits(self))
+    }
+
     /// Returns the bytes of everything that the limit covers.
     pub(super) fn used(&self) -> usize {
         self.overhead() + self.table.segments().bytes() + self.table.larges().bytes()
@@ -221,6 +245,39 @@ impl Shard {
         if has_frequency_risen && self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
         }
+    }
+
+    /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
+    #[cold]
+    fn bump_witness(&mut self, addr: u32) {
+        let (number, _) = self.table.segments().split(addr);
+        if self.table.segments().get(number).counts_reads {
+            let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
+            set_frequency(self.table.bytes_mut(addr), frequency);
+        }
+        self.on_witness_read(addr);
+    }
+
+    pub(super) fn on_witness_read(&mut self, addr: u32) {
+        let is_keeper = self.is_keeper_of_witness(addr);
+        if let Some(spares) = &mut self.spares {
+            spares.on_witness_read(self.table.record(addr), is_keeper);
+        }
+    }
+
+    /// Whether the record is a witness record of an item that this node should keep.
+    pub(super) fn is_keeper_of_witness(&self, addr: u32) -> bool {
+        let record = self.record(addr);
+        record.is_witness() && !self.is_spare(record.partition(), record.key(), record.witness_value_len())
+    }
+
+    pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
+        let is_spare = |spares: &Spares| spares.ranks.is_spare(partition, self.namespace_of(key), key.len(), value_len);
+        self.spares.as_deref().is_some_and(is_spare)
+    }
+
+    pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
+        self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key))
     }
 
     /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.

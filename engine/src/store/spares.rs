@@ -3,69 +3,30 @@
 //! A key's replicas have an order, in which those that are away do not count. The first few are its *keepers*, which
 //! store it like any item. On the others it is a *spare copy*. Spare copies have a small and a main queue of their own,
 //! which S3-FIFO manages like the others. They may use all memory that is free, but are evicted first until they hold
-//! only a tenth of it. So only new and hot items have all their copies in a full cache.
+//! only 6 % of it. So only new and hot items have all their copies in a full cache.
 //!
 //! An evicted spare copy leaves a witness record (`witnesses`). A copy of which no other replica is known to have the
 //! value, or whose node has become a keeper, moves to the ordinary queues instead.
 
 use std::sync::Arc;
 
-use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::{KeyRef, Partition, Token};
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::version::Version;
 
-use super::Store;
 use super::accounting::allocation;
 use super::context::AccessContext;
 use super::queue::Queue;
-use super::record::{FIXED_BYTES, set_held_elsewhere};
+use super::ranks::{KeeperRanks, Spares, WANTED_MAX};
+use super::record::set_held_elsewhere;
 use super::shard::Shard;
-use super::shares::DEFAULT_NAMESPACE;
-use super::table::{Draft, RecordTable};
+use super::table::Draft;
 
 /// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
-const SMALL_DIVISOR: usize = 64;
+const SMALL_DIVISOR: usize = 100;
 
 /// Hot spare copies may take a shard's memory divided by this. Hits grow with about the logarithm of the memory, so
-/// this costs a calm cache about one point, and saves more than half of the hits that a crash would lose.
-const MAIN_DIVISOR: usize = 12;
-
-/// The most values that a shard asks for between two ticks of the control thread.
-pub(super) const WANTED_MAX: usize = 128;
-
-/// How many of a partition's replicas come before this node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Rank {
-    /// Those that are up, and so receive writes.
-    pub(crate) among_up: u8,
-    /// Those that also have complete copies, and so hold what was written while they were away.
-    pub(crate) among_complete: u8,
-}
-
-/// Where this node stands among the replicas of each partition, and so which of its copies are spare.
-#[derive(Debug, Default)]
-pub(crate) struct KeeperRanks {
-    /// By partition.
-    pub(crate) ranks: Box<[Rank]>,
-    /// By namespace: how many replicas are keepers.
-    pub(crate) keepers: Box<[u8]>,
-    /// The other members that are up and have complete copies, sorted.
-    pub(crate) complete: Box<[Slot]>,
-    /// The number of replicas of a partition.
-    pub(crate) replicas: usize,
-}
-
-/// A shard's state for spare copies.
-#[derive(Debug)]
-pub(super) struct Spares {
-    pub(super) ranks: Arc<KeeperRanks>,
-    /// The tokens of witness records whose values this node wants back.
-    pub(super) wanted: Vec<Token>,
-    /// Counts the reads of witness records, of which some make the value wanted.
-    pub(super) witness_reads: u32,
-    /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
-    search_from: Option<u32>,
-}
+/// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
+const MAIN_DIVISOR: usize = 20;
 
 /// What happens to the oldest record of a queue.
 pub(super) enum CopyFate {
@@ -75,51 +36,8 @@ pub(super) enum CopyFate {
     Drop,
 }
 
-impl Store {
-    /// Sets which copies are spare. [`Store::gather_spares`] applies that to the stored ones.
-    pub(crate) fn set_keeper_ranks(&self, ranks: KeeperRanks) {
-        let bytes_each = allocation(size_of_val(&*ranks.ranks)) / self.shards.len();
-        let ranks = Arc::new(ranks);
-        for shard in &self.shards {
-            shard.lock().set_keeper_ranks(Arc::clone(&ranks), bytes_each);
-        }
-    }
-
-    /// Starts a search for spare copies in the ordinary queues: those that this node has kept for an absent replica, or
-    /// has loaded at its start. They would otherwise outlast older items of which this node has the last copy.
-    pub(crate) fn search_for_spares(&self) {
-        for shard in &self.shards {
-            shard.lock().spares.iter_mut().for_each(|spares| spares.search_from = Some(0));
-        }
-    }
-
-    /// Continues that search in about `bytes_max` bytes. Returns `None` if it is over, and else how many spare copies
-    /// had to stay where they are.
-    pub(crate) fn gather_spares(&self, now: UnixMillis, bytes_max: usize) -> Option<usize> {
-        let (ctx, mut left) = (self.context(now), None);
-        for shard in &self.shards {
-            let mut bytes = 0;
-            while bytes < bytes_max / self.shards.len() {
-                let mut shard = shard.lock();
-                let Some(staying) = shard.gather_spares(ctx) else { break };
-                left = Some(left.unwrap_or(0) + staying);
-                bytes += shard.table.segments().size();
-                let freed = shard.take_freed();
-                drop(shard);
-                drop(freed);
-            }
-        }
-        left
-    }
-
-    /// Records that the keepers have stored a version that this node has written.
-    pub(crate) fn mark_held_elsewhere(&self, key: &KeyRef<'_>, version: Version) {
-        self.lock(key.partition()).mark_held_elsewhere(key, version);
-    }
-}
-
 impl Shard {
-    fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, ranks_bytes: usize) {
+    pub(super) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, ranks_bytes: usize) {
         if let Some(spares) = &mut self.spares {
             spares.ranks = ranks;
             return;
@@ -128,12 +46,11 @@ impl Shard {
         self.table.grow_pools(1);
         self.fixed_bytes += self.table.logs().bytes() + ranks_bytes;
         self.fixed_bytes += allocation(size_of::<Spares>()) + allocation(WANTED_MAX * size_of::<Token>());
-        let wanted = Vec::with_capacity(WANTED_MAX);
-        self.spares = Some(Box::new(Spares { ranks, wanted, witness_reads: 0, search_from: None }));
+        self.spares = Some(Box::new(Spares::new(ranks)));
     }
 
-    /// Searches the next segment: see [`Store::gather_spares`]. A copy for which its own queue has no space is dropped.
-    fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
+    /// Searches the next segment: see [`Store::gather_spares`](super::Store::gather_spares). A copy for which its own queue has no space is dropped.
+    pub(super) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
         let (segments, search_from) = (self.table.segments(), &mut self.spares.as_mut()?.search_from);
         let number = search_from.take().filter(|number| *number < segments.end())?;
         *search_from = Some(number + 1);
@@ -165,19 +82,6 @@ impl Shard {
         }
         self.unmap_excess();
         Some(staying)
-    }
-
-    /// Whether this node's copy of an item is spare. It never is if the value is shorter than a witness record, because
-    /// dropping it would save less than half.
-    pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
-        let rank = self.rank_and_keepers(partition, key).filter(|_| value_len >= FIXED_BYTES + key.len());
-        rank.is_some_and(|(rank, keepers)| rank.among_up >= keepers)
-    }
-
-    fn rank_and_keepers(&self, partition: Partition, key: &[u8]) -> Option<(Rank, u8)> {
-        let ranks = &self.spares.as_ref()?.ranks;
-        let namespace = self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |all| all.shares().namespace_of(key));
-        Some((ranks.ranks[partition.index()], ranks.keepers[namespace]))
     }
 
     pub(super) fn mark_held_elsewhere(&mut self, key: &KeyRef<'_>, version: Version) {
@@ -251,17 +155,11 @@ impl Shard {
     fn may_drop(&self, addr: u32) -> bool {
         let record = self.record(addr);
         let (partition, key) = (record.partition(), record.key());
-        let are_keepers_complete =
-            self.rank_and_keepers(partition, key).is_some_and(|(rank, keepers)| rank.among_complete >= keepers);
-        let is_author_complete =
-            || self.spares.as_ref().is_some_and(|spares| spares.ranks.complete.contains(&record.stamp().slot()));
-        self.is_spare(partition, key, self.table.value_len(record))
-            && (record.is_held_elsewhere()
-                || (are_keepers_complete && (self.watermarks.is_settled(record) || is_author_complete())))
+        let Some(Spares { ranks, .. }) = self.spares.as_deref() else { return false };
+        let is_on_keepers = || {
+            ranks.are_keepers_complete(partition, self.namespace_of(key))
+                && (self.watermarks.is_settled(record) || ranks.complete.contains(&record.stamp().slot()))
+        };
+        self.is_spare(partition, key, self.table.value_len(record)) && (record.is_held_elsewhere() || is_on_keepers())
     }
-}
-
-/// Returns the bytes of a shard's spare copies.
-pub(super) fn spare_bytes(table: &RecordTable) -> usize {
-    table.item_queues().filter(|queue| queue.is_spare()).map(|queue| table.logs()[queue].weight()).sum()
 }

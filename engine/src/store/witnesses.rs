@@ -8,18 +8,12 @@
 //! The record is needed for as long as the keeper holds the item. So it passes through the same queues as the item does
 //! there, with the same count of reads. Where the item would move to a disk, the record moves to a queue whose length
 //! follows the number of this node's own values on disk.
-//!
-//! Some reads of a witness record make its value *wanted*, and the control thread then fetches it. Admitting a value with
-//! a low probability favours the most popular ones (q-LRU: Martina et al., "A unified approach to the performance
-//! analysis of caching systems", INFOCOM 2014).
 
-use bytes::Bytes;
-use memring_protocol::entry::{BodyRef, EntryRef, ItemRef, UnixMillis, ValueRef};
-use memring_protocol::key::{Key, KeyRef, Partition, Token};
+use memring_protocol::entry::{BodyRef, EntryRef, ItemRef, ValueRef};
+use memring_protocol::key::KeyRef;
 use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
-use super::Store;
 use super::change::ApplyOutcome;
 use super::context::AccessContext;
 use super::layout::RecordLayout;
@@ -27,12 +21,8 @@ use super::log::Tail;
 use super::queue::Queue;
 use super::record::{AccessHistory, FREQUENCY_MAX, second_of, set_frequency};
 use super::shard::Shard;
-use super::spares::WANTED_MAX;
 use super::stubs::is_worth_writing;
 use super::table::{Draft, STUB_HEAD_BYTES_MAX, Valueless, item_of};
-
-/// One in this many reads of often read witness records makes the value wanted.
-const READS_PER_WANTED: u32 = 8;
 
 /// Witness records of values on other disks may take a shard's memory divided by this, however few its own stubs are.
 const ON_DISK_DIVISOR: usize = 32;
@@ -49,71 +39,11 @@ pub(crate) struct WitnessState {
     pub(crate) frequency: u8,
 }
 
-impl Store {
-    /// Stores a witness record for an item that has an empty value in `entry`, if it is newer than the stored entry.
-    pub(crate) fn apply_witness(
-        &self,
-        now: UnixMillis,
-        key: &KeyRef<'_>,
-        entry: &EntryRef<'_>,
-        state: WitnessState,
-    ) -> ApplyOutcome {
-        self.with_shard(now, key.partition(), |shard, ctx| shard.apply_witness(ctx, key, entry, state))
-    }
-
-    /// Gives a witness record of exactly this version its value back. With `keeps` the item enters the ordinary queues
-    /// even if it is a spare copy, because its keeper is about to stop.
-    pub(crate) fn restore_value(&self, now: UnixMillis, key: &Key, version: Version, value: &Bytes, keeps: bool) {
-        self.with_shard(now, key.partition(), |shard, ctx| {
-            shard.restore_value(ctx, &key.into(), version, ValueRef::Shared(value), keeps);
-        });
-    }
-
-    /// Returns the keys of the witness records that have become wanted since the last call, with their values' lengths.
-    pub(crate) fn take_wanted(&self) -> Vec<(Key, usize)> {
-        let mut wanted = Vec::new();
-        for shard in &self.shards {
-            let Shard { spares: Some(spares), table, .. } = &mut *shard.lock() else { continue };
-            let records = spares.wanted.drain(..).filter_map(|token| Some(table.record(table.find_token(token)?)));
-            let witnesses = records.filter(|record| record.is_witness());
-            wanted.extend(witnesses.map(|record| (Bytes::copy_from_slice(record.key()), record.witness_value_len())));
-        }
-        wanted.into_iter().map(|(key, len)| (Key::new(key).expect("the store holds keys only"), len)).collect()
-    }
-
-    /// Returns the sorted tokens of a partition's witness records for which this node is a keeper.
-    pub(crate) fn lacking_values(&self, partition: Partition) -> Vec<Token> {
-        let shard = self.lock(partition);
-        if shard.counters.items(&shard.table) == shard.table.keys() + shard.log(Queue::WITNESSES).len() {
-            return Vec::new();
-        }
-        let lacking = shard.table.members(partition).filter(|addr| shard.is_keeper_of_witness(*addr));
-        let mut tokens: Vec<Token> = lacking.map(|addr| shard.record(addr).token()).collect();
-        tokens.sort_unstable();
-        tokens
-    }
-
-    /// Replaces an item by a witness record, whichever replica this node is.
-    pub(crate) fn drop_value(&self, now: UnixMillis, key: &Key) {
-        self.with_shard(now, key.partition(), |shard, ctx| {
-            if let Some(addr) = shard.find_live(ctx, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
-            {
-                shard.drop_spare(ctx, addr);
-            }
-        });
-    }
-}
-
 impl Shard {
     pub(super) fn witness_state(&self, addr: u32) -> Option<WitnessState> {
         let record = Some(self.record(addr)).filter(|record| record.is_witness())?;
         let is_promoted = !self.table.queue(addr).is_small();
         Some(WitnessState { value_len: record.witness_value_len(), is_promoted, frequency: record.frequency() })
-    }
-
-    fn is_keeper_of_witness(&self, addr: u32) -> bool {
-        let record = self.record(addr);
-        record.is_witness() && !self.is_spare(record.partition(), record.key(), record.witness_value_len())
     }
 
     /// Replaces an item by a witness record, or evicts it if there is no memory for one.
@@ -183,7 +113,7 @@ impl Shard {
         }
     }
 
-    fn restore_value(
+    pub(super) fn restore_value(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
@@ -232,40 +162,16 @@ impl Shard {
         is_stored
     }
 
-    /// Records a client's read of a witness record. The keeper has served that read, and reports it to the others.
-    #[cold]
-    pub(super) fn bump_witness(&mut self, addr: u32) {
-        let (number, _) = self.table.segments().split(addr);
-        if self.table.segments().get(number).counts_reads {
-            let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
-            set_frequency(self.table.bytes_mut(addr), frequency);
-        }
-        self.consider_restoring(addr);
-    }
-
     /// Handles another replica's report that it has served a read of this record's key.
     pub(super) fn on_read_elsewhere(&mut self, addr: u32, popularity: Popularity) {
         if self.record(addr).is_witness() {
-            self.consider_restoring(addr);
+            self.on_witness_read(addr);
         } else if popularity.is_promoted && self.table.queue(addr) == Queue::SPARE_SMALL {
             // The ghost queue sends the copy's witness record to the main queue.
             let hash = self.table.index().hash(self.record(addr).token());
             if !self.ghost.contains(hash) {
                 self.ghost.remember(hash, popularity.frequency > 0);
             }
-        }
-    }
-
-    /// Makes the value of a witness record that was just read wanted: always on a keeper, and else now and then.
-    fn consider_restoring(&mut self, addr: u32) {
-        let (is_keeper, record) = (self.is_keeper_of_witness(addr), self.table.record(addr));
-        let Some(spares) = self.spares.as_mut().filter(|_| is_keeper || record.frequency() > 1) else { return };
-        spares.witness_reads = spares.witness_reads.wrapping_add(1);
-        if (is_keeper || spares.witness_reads.is_multiple_of(READS_PER_WANTED))
-            && spares.wanted.len() < WANTED_MAX
-            && !spares.wanted.contains(&record.token())
-        {
-            spares.wanted.push(record.token());
         }
     }
 

@@ -2,11 +2,15 @@
 //!
 //! A replica's eviction mark bounds the versions that it has evicted from a partition, so that others can tell
 //! "evicted" from "never stored". An item's popularity says how much it is read, so that a new copy is not evicted as
-//! unread.
+//! unread. An item of which a replica has only a witness record is reported to earlier releases as evicted.
 
-use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WitnessedValue, WriteRequest};
+use bytes::Bytes;
+
+use super::{FetchReply, Message, ReadResult, Replicate, Reply, Request, WriteRequest};
+use crate::key::Key;
 use crate::popularity::Popularity;
-use crate::version::{EvictionMark, Stamp};
+use crate::version::{EvictionMark, Stamp, Version};
+use crate::witness::WitnessedValue;
 
 /// Why an entry is sent that is not a new write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,6 +19,17 @@ pub enum Resend {
     Restore(Stamp),
     /// The receiver missed the write earlier, and no client waits for the entry. Sent by hint replay and by repair.
     Replay(Popularity),
+}
+
+/// An element of [`super::Request::Values`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HandedValue {
+    /// The item's key.
+    pub key: Key,
+    /// The item's version.
+    pub version: Version,
+    /// The item's value.
+    pub value: Bytes,
 }
 
 impl Message {

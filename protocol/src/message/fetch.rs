@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delta, Refusal, WitnessedValue};
+use super::{Delta, Refusal};
 use crate::entry::Entry;
 use crate::flush::FlushState;
 use crate::key::{Key, Partition};
@@ -15,6 +15,7 @@ use crate::popularity::PopularItems;
 use crate::prefix_flush::PrefixTable;
 use crate::ring::Epoch;
 use crate::version::{Ballot, EvictionMark, Stamp};
+use crate::witness::WitnessedValue;
 
 /// The body of [`super::Request::Fetch`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -17,7 +17,6 @@ mod mutation;
 mod prefixes;
 mod recovery;
 mod valueless;
-mod witness;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +25,7 @@ pub use self::anti_entropy::{
     Watermark,
 };
 pub use self::compare::{CompareRequest, KeyVersion, KeyVersions};
-pub use self::eviction::Resend;
+pub use self::eviction::{HandedValue, Resend};
 pub use self::fetch::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState};
 pub use self::mutation::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
@@ -37,7 +36,6 @@ pub use self::recovery::{
     Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
 };
 pub use self::valueless::{RefetchRequest, TouchRequest};
-pub use self::witness::{HandedValue, WitnessedValue};
 pub use crate::entry::StoreMode;
 
 use crate::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
@@ -88,7 +86,8 @@ pub enum Request {
     /// [`ControlReply::Done`].
     Popular(PopularItems),
     /// Values that only the sender holds, which is about to stop. The receiver takes those for which it has a witness
-    /// record of the same version. At most [`crate::limits::HANDED_VALUES_MAX`]. Answered by [`ControlReply::Done`].
+    /// record of the same version. At most [`crate::limits::HANDED_VALUES_MAX`]. Answered by [`ControlReply::Done`], or
+    /// refused if the receiver has no such records at all.
     Values(Vec<HandedValue>),
     /// Samples for the estimate of the hit rate, or that estimate. Answered by [`ControlReply::Done`].
     Estimate(Box<EstimateMessage>),

@@ -2,7 +2,8 @@
 //!
 //! New items pass through the *fresh* part of the small queue, in which reads do not count. Items that are read in the
 //! rest of it are promoted to the main queue. The *ghost* queue remembers evicted keys. Items that are much smaller than
-//! the others have a small queue of their own, the *light* one. A *pool* is the set of queues of one namespace that has a share of the memory.
+//! the others have a small queue of their own, the *light* one. A *pool* is the set of queues of one namespace that has
+//! a share of the memory.
 
 use memring_protocol::estimate::SIZE_FACTORS;
 

@@ -17,7 +17,7 @@ const SHARD_BYTES_MIN: f64 = (16 << 20) as f64;
 const DROPPED_COPY_BYTES: u64 = 40;
 
 /// The share of the memory that holds the spare copies of hot items while cold items have fewer copies.
-const HOT_COPIES_SHARE: f64 = 0.1;
+const HOT_COPIES_SHARE: f64 = 0.06;
 
 /// The configuration that decides which items a cluster holds.
 #[derive(Clone, PartialEq, Debug)]

@@ -135,7 +135,9 @@ fn copies_divide_the_memory_unless_cold_items_drop_them() {
         clients
     };
     let (all, one) = (after_two_rounds(3), after_two_rounds(1));
-    all.assert_curve([0, 0, 0, 0, 0, 100]);
+    // Four times the memory holds four thirds of `ITEMS` with three copies, so the reads begin among evicted items.
+    let curve = all.simulation.curve().expect("enough samples").map(|rate| rate.hundredths() / 100);
+    assert!(curve[..4] == [0; 4] && curve[4] < 75 && curve[5] > 97, "{curve:?}");
     one.assert_curve([0, 0, 0, 100, 100, 100]);
     assert!(all.simulation.with_one_cold_replica().is_some());
     assert_eq!(one.simulation.with_one_cold_replica(), None);

@@ -15,8 +15,8 @@ const SAMPLES_MIN: f64 = 500.0;
 /// Reads lose no weight while fewer than this are sampled, so the window of a quiet cache is longer.
 const SAMPLES_KEPT: f64 = 4000.0;
 
-/// The most by which the ratio of real to simulated misses corrects the misses that a larger size saves. A larger difference has other causes
-/// than chance, such as a flush of a prefix or a lost node.
+/// The most by which the ratio of real to simulated misses corrects the misses that a larger size saves. A larger
+/// difference has other causes than chance, such as a flush of a prefix or a lost node.
 const CORRECTION_MAX: f64 = 1.5;
 
 /// The weighted counts of one namespace, or of all.

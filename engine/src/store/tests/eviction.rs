@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
+use crate::store::{AccessState, ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 /// Writes `count` items of 100 bytes that nobody reads.
 fn scan(store: &Store, name: &str, count: usize) {
@@ -71,18 +71,20 @@ fn a_key_that_comes_back_soon_after_its_eviction_is_kept_longer() {
 fn a_key_that_comes_back_after_it_left_the_main_queue_is_kept_longer_still() {
     let store = store_of(2 << 20);
     let mut names = (0..200).map(|number| format!("press{number}"));
-    // What is written again after its eviction enters the main queue, and pushes others out of it.
-    let write_twice = |name: &str, count: usize| {
-        for n in (0..count).chain(0..count) {
-            store.apply(at(0), &key(&format!("{name}-{n}")), None, &item(at(0), &[b's'; 100]));
+    // Items that arrive as promoted push others out of the main queue, and a scan empties the small one.
+    let press = |name: &str, count: usize| {
+        let (entry, access) = (item(at(0), &[b's'; 100]), AccessState { promoted: true, ..AccessState::default() });
+        for n in 0..count {
+            store.inherit(at(0), &(&key(&format!("{name}-main-{n}"))).into(), &(&entry).into(), access);
         }
+        scan(&store, name, count);
     };
     let mut press_out = |name: &str| {
         while live_of(&store, name, 100) > 0 {
-            write_twice(&names.next().expect("it goes in the end"), 2000);
+            press(&names.next().expect("it goes in the end"), 2000);
         }
     };
-    write_twice("fill", 20_000);
+    press("fill", 20_000);
     // It leaves the small queue, and then the main one.
     for name in ["proven", "proven", "other"] {
         scan(&store, name, 100);

@@ -213,8 +213,9 @@ impl KeyReader<'_> {
     }
 
     /// Plans the read of a key from `needed` of its replicas. `writer`, the replica that takes the writes, comes right
-    /// after this node if its copy may be ahead, and else the keeper, which has the value of a cold item. While the partition moves to the replicas `next`, those that stay come
-    /// first. If its only replica is leaving the ring, the read may fall back to the nodes that take over.
+    /// after this node if its copy may be ahead, and else the keeper, which has the value of a cold item. While the
+    /// partition moves to the replicas `next`, those that stay come first. If its only replica is leaving the ring, the
+    /// read may fall back to the nodes that take over.
     fn read_op(
         &self,
         key: &Key,

@@ -1,15 +1,11 @@
-//! The parts of messages that concern witness records: items of which a replica has kept all but the value.
-//!
-//! Earlier releases have no such records. To them an item with a witness record is reported as evicted.
+//! Witness records in a page of entries: items of which a replica has kept all but the value.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{Body, Entry};
 use crate::key::Key;
-use crate::version::Version;
 
-/// Marks an entry of a [`super::FetchReply`] as a witness record.
+/// Marks an entry of a page as a witness record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WitnessedValue {
     /// The token of the entry's key.
@@ -24,15 +20,4 @@ impl WitnessedValue {
         let index = sorted.binary_search_by_key(&key.digest().token().0, |witnessed| witnessed.token).ok()?;
         matches!(&entry.body, Body::Item(item) if item.value.is_empty()).then_some(sorted[index])
     }
-}
-
-/// An element of [`super::Request::Values`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HandedValue {
-    /// The item's key.
-    pub key: Key,
-    /// The item's version.
-    pub version: Version,
-    /// The item's value.
-    pub value: Bytes,
 }
