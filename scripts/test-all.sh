@@ -39,7 +39,7 @@ run_part() {
     lint) step "make lint" scripts/lint.sh ;;
     simulator)
       simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
-      simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration::
+      simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
       simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
       simulate "long simulations" RUST_TEST_THREADS=1 --tests -- million for_long --ignored

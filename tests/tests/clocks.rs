@@ -338,6 +338,7 @@ fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drif
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_time() {
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

@@ -179,6 +179,7 @@ fn a_replica_that_restarts_empty_proves_cold_items_again() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_rolling_restart_keeps_the_cold_items() {
     // They just fit on two nodes. Without the handover, each stop would lose a third of them.
     let (items, enough) = (540, 530);

@@ -68,6 +68,7 @@ fn a_network_that_loses_a_twentieth_of_all_packets_makes_no_false_verdict() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_was_stopped_for_half_a_minute_judges_nobody_and_is_back_at_once() {
     let times = for_seeds(30, |seed| {
         let nodes = 5;
@@ -102,6 +103,7 @@ fn a_node_that_was_stopped_for_half_a_minute_judges_nobody_and_is_back_at_once()
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn gossip_among_thirty_nodes_takes_some_kilobytes_a_second() {
     let nodes = 30;
     let mut cluster = Cluster::started(options(nodes), 1);

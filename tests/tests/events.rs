@@ -14,6 +14,7 @@ fn seeds(of_thirty: bool) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_event_in_six_nodes_breaks_a_promise() {
     let met = run_seeds("sim events", seeds(false), six_nodes);
     assert_coverage("sim events", &met, &COVERAGE, seeds(false) >= MEETS_ALL);

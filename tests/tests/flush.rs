@@ -47,6 +47,7 @@ fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_reaches_a_dead_node_when_it_returns() {
     for seed in 0..share_of(20, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -71,6 +72,7 @@ fn a_flush_reaches_a_dead_node_when_it_returns() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
     for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -99,6 +101,7 @@ fn a_flush_reaches_a_node_that_was_cut_off_before_it_answers_anything() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
     for seed in 0..share_of(30, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -121,6 +124,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_that_was_cut_off() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset() {
     for seed in 0..share_of(20, 5) {
         // In a larger ring that is idle, a node pings too rarely to notice at once that it is cut off from every peer.
@@ -213,6 +217,7 @@ fn hints_from_before_a_flush_bring_nothing_back() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when_it_was_due() {
     for seed in 0..share_of(24, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -296,6 +301,7 @@ fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_late
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_paced_flush_takes_its_time_and_survives_restarts_of_every_node() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

@@ -37,6 +37,7 @@ fn for_seeds(scenario: impl Fn(u64)) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_memory_has_no_space_for_is_replayed_from_disk() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
@@ -79,6 +80,7 @@ fn restart_of_a_holder(seed: u64, end: impl Fn(&mut Cluster, usize)) -> (u64, u6
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_holder_that_was_stopped_and_started_replays_every_hint_it_had() {
     for_seeds(|seed| {
         let (owed, replayed) = restart_of_a_holder(seed, stop);
@@ -108,6 +110,7 @@ fn without_a_disk_a_restart_loses_the_hints_and_comparing_finds_what_they_held()
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_changed_segment_costs_hints_and_nothing_else() {
     for_seeds(|seed| {
         restart_of_a_holder(seed, |cluster, holder| {
@@ -118,6 +121,7 @@ fn a_changed_segment_costs_hints_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_disk_that_fails_costs_hints_and_no_write() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);
@@ -134,6 +138,7 @@ fn a_disk_that_fails_costs_hints_and_no_write() {
 
 /// A write that was noted for others and reached none of them is no reason to take from them what they hold.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_hint_of_a_write_that_was_never_made_takes_nothing_away() {
     for_seeds(|seed| {
         let mut cluster = with_disks(FEW_BYTES, seed);

@@ -338,6 +338,7 @@ fn a_read_is_answered_within_two_seconds_and_a_write_within_four() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn sets_go_on_while_a_node_dies_and_no_increment_is_done_twice() {
     for seed in 0..12 {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

@@ -25,6 +25,7 @@ fn common_node_list(cluster: &mut Cluster, nodes: &[usize]) -> (u32, String) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { nodes: 4, ..ClusterOptions::default() }, seed);
@@ -63,6 +64,7 @@ fn a_list_that_changes_gets_a_higher_version_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_ring_that_is_founded_anew_reports_a_higher_version() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

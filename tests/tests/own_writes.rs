@@ -115,6 +115,7 @@ fn text_of(bytes: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_client_reads_what_it_wrote_through_any_node() {
     for_seeds(24, |seed| {
         for begin in [two_copies, three_copies] {
@@ -129,6 +130,7 @@ fn a_client_reads_what_it_wrote_through_any_node() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_client_reads_what_it_wrote_while_a_replica_is_slow_or_stands_still() {
     for_seeds(24, |seed| {
         let mut cluster = two_copies(seed);

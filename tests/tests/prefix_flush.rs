@@ -58,6 +58,7 @@ fn a_prefix_flush_frees_the_memory_of_its_keys_on_every_node_and_leaves_the_othe
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_leader_that_was_cut_off_does_not_count_on_from_a_flushed_number() {
     // The pause decides whether a pong or the leader's own question renews its contact first.
     for (seed, pause_ms) in (0..).zip([0, 30, 60, 90, 120, 200]) {

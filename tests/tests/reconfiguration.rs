@@ -47,18 +47,21 @@ fn stop(cluster: &mut Cluster, node: usize, within: Duration) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn all_nodes_are_replaced_under_new_names_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(1);
     assert_coverage("sim replace", &run_seeds("sim replace", count, replace_all), &ORDERS, count >= 3);
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_number_of_replicas_changes_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(2);
     assert_coverage("sim replicas", &run_seeds("sim replicas", count, change_replicas), &CHANGES, count >= 50);
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_write_that_is_redirected_until_its_deadline_does_not_block_its_worker() {
     assert!(change_replicas(60).violations.is_empty());
 }
@@ -169,6 +172,7 @@ fn nodes_that_are_stopped_for_good_leave_the_last_one_a_ring_that_works() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_ring_of_two_takes_writes_while_one_node_restarts() {
     let mut cluster = Cluster::started(options(2, 3), 5);
     for (node, value) in [(0, 'a'), (1, 'b')] {

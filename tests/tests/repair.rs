@@ -29,6 +29,7 @@ fn miss_writes(cluster: &mut Cluster, lonely: usize) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn copies_that_differ_become_equal_within_ten_seconds_though_nobody_reads() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
@@ -68,6 +69,7 @@ fn what_hints_bring_is_not_sent_by_repair_too() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn both_sides_of_a_split_get_what_the_other_wrote_at_level_one() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
@@ -98,6 +100,7 @@ fn both_sides_of_a_split_get_what_the_other_wrote_at_level_one() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_entry_older_than_the_present_term_reaches_all_replicas_through_its_leader() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
@@ -130,6 +133,7 @@ fn an_entry_older_than_the_present_term_reaches_all_replicas_through_its_leader(
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn frames_that_vanish_leave_no_difference_behind() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
@@ -145,6 +149,7 @@ fn frames_that_vanish_leave_no_difference_behind() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_deleted_key_does_not_return_from_a_replica_that_missed_the_delete() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);

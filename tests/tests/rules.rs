@@ -414,6 +414,7 @@ fn what_has_expired_holds_back_what_it_replaced() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_was_deleted_is_remembered_until_every_replica_knows() {
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
@@ -704,6 +705,7 @@ fn three_of_four_with(options: ClusterOptions, seed: u64) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);
@@ -727,6 +729,7 @@ fn a_replica_does_not_serve_who_has_the_partition_elsewhere() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
     for (key, displaced, [first, behind]) in displaced(0) {
         let mut cluster = three_of_four(1);

@@ -48,6 +48,7 @@ fn simultaneous_starts_end_as_one_ring() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn names_that_enter_dns_late_end_in_one_ring() {
     for_seeds(100, |seed| {
         let expect = (seed % 2 == 0).then_some(3);
@@ -66,6 +67,7 @@ fn names_that_enter_dns_late_end_in_one_ring() {
 
 /// It has no `--join`, as is common for the first node of a cluster.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_founder_that_starts_anew_returns_to_its_ring() {
     for_seeds(50, |seed| {
         let adjust = |settings: &mut Settings| settings.joining = settings.name.as_str() != "n1";

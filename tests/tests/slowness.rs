@@ -269,6 +269,7 @@ fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_peer_that_flaps_is_let_back_ever_later() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::ring_of(3), seed);

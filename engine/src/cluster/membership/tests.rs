@@ -223,6 +223,7 @@ fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_crash_among_three_is_known_to_all_within_four_seconds() {
     let times: Vec<Duration> = (0..SEEDS).map(|seed| detection(3, seed, 0.0)).collect();
     assert!(times.iter().all(|time| *time <= Duration::from_secs(4)), "{times:?}");
@@ -230,6 +231,7 @@ fn a_crash_among_three_is_known_to_all_within_four_seconds() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_crash_is_known_in_clusters_of_other_sizes_and_with_loss() {
     for (count, loss) in [(2, 0.0), (5, 0.0), (10, 0.0), (3, 0.05), (5, 0.05)] {
         let times: Vec<Duration> = (0..SEEDS_OF_LONG).map(|seed| detection(count, seed, loss)).collect();
@@ -252,6 +254,7 @@ fn a_node_that_was_isolated_during_a_crash_learns_of_the_failure() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_isolated_node_judges_nobody_and_comes_back_after_the_cut() {
     let mut times = Vec::new();
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 3), (seed, 5)]) {
@@ -347,6 +350,7 @@ fn clusters_that_started_apart_merge() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_behind_a_bad_link_does_not_condemn_the_healthy() {
     let mut on_the_sick = 0;
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 3), (seed, 5)]) {
@@ -389,6 +393,7 @@ fn a_restart_at_another_address_replaces_the_old_process() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn who_leaves_is_restarting_not_failed_and_is_not_called_back() {
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 2), (seed, 3), (seed, 12)]) {
         let mut world = World::new(count, seed, lossless());

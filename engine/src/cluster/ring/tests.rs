@@ -679,6 +679,7 @@ fn can_lose(world: &World, node: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn one_config_is_decided_per_epoch_whatever_happens() {
     survive(0..300);
 }

@@ -230,6 +230,7 @@ fn counters_add_up_through_churn() {
 /// The total overhead of an item beyond key and value, in a full store. memcached 1.6 has 72 bytes at 100-byte values,
 /// 146 at 1 KB, and 942 at 10 KB. The bounds are a little above what is measured: raise them only with a reason.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_item_costs_few_bytes_beside_key_and_value() {
     for (value_len, overhead_max) in [(100, 46), (1000, 62), (10_000, 280)] {
         let store = Store::new(StoreConfig { item_bytes_max: 1 << 20, ..config_of(64 << 20) });

@@ -49,6 +49,7 @@ fn hits_beside_a_scan(store: &Store, value_bytes: usize, scanned: usize) -> f64 
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_scan_takes_nothing_from_a_namespace_below_its_minimum() {
     for (memory_bytes, value_bytes) in [(4 * MIB, 500), (64 * MIB, 10_000), (64 * MIB, 300_000)] {
         let alone = hits_beside_a_scan(&store_with(memory_bytes, &[]), value_bytes, 0);

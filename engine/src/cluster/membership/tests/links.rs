@@ -13,6 +13,7 @@ fn end_links(world: &mut World, to: usize) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_crash_that_ends_links_is_known_within_two_seconds_however_many_they_are() {
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 3), (seed, 30)]) {
         let mut world = World::new(count, seed, lossless());
