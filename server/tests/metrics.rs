@@ -227,6 +227,8 @@ fn the_documents_describe_every_metric() {
     let mut documented: BTreeMap<_, _> = rows.collect();
     // A node alone has no peers; tests/e2e/metrics.py looks at three.
     documented.retain(|name, (_, labels)| !labels.contains("peer") || scrape.types.contains_key(name));
+    // The estimate appears only after many reads; cli/tests/remedies/sizes.rs makes them.
+    documented.retain(|_, (_, labels)| !labels.contains("size"));
     let labels = scrape.labels();
     let found: BTreeMap<_, _> =
         scrape.types.iter().map(|(name, kind)| (name.clone(), (kind.clone(), labels[name].clone()))).collect();
