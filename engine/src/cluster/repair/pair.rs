@@ -15,7 +15,7 @@
 //!                                   └─ delivering, until neither has anything to send: agreed, and digests again
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use memring_protocol::key::Partition;
@@ -129,6 +129,8 @@ pub struct ReplicaPair {
     /// The stamp that the waiting partitions wait for.
     pub(super) waits_for: Stamp,
     pub(super) urgent: BTreeSet<Partition>,
+    /// The partitions with deferred entries, in the order of the times at which they become urgent.
+    pub(super) rechecks: VecDeque<(Mono, Partition)>,
     pub(super) passes: BTreeMap<Partition, RepairPass>,
     /// Everything up to this stamp has settled.
     pub(super) upto: Stamp,
@@ -210,6 +212,9 @@ impl ReplicaPair {
         }
         if self.upto >= self.waits_for {
             self.urgent.append(&mut self.waiting);
+        }
+        while let Some((_, partition)) = self.rechecks.pop_front_if(|(at, _)| *at <= now) {
+            self.urgent.extend(self.partitions.contains_key(&partition).then_some(partition));
         }
         if now < self.request_at {
             return None;

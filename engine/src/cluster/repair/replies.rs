@@ -84,6 +84,7 @@ impl ReplicaPair {
             *state = PairPartition { copy_id: theirs.copy_id, ..PairPartition::default() };
         } else if let Some(pass) = pass {
             state.conclude(now, &pass);
+            self.rechecks.extend(state.recheck_at.map(|at| (at, partition)));
             if !pass.is_complete {
                 self.marked.insert(partition);
             }
@@ -166,6 +167,7 @@ impl ReplicaPair {
         let pass = self.passes.remove(&partition);
         if let (Some(pass), Some(state)) = (pass, self.partitions.get_mut(&partition)) {
             state.conclude(now, &pass);
+            self.rechecks.extend(state.recheck_at.map(|at| (at, partition)));
             // Young entries (above `upto`) and deferred ones need another pass, even if the digests stay the same.
             state.clean_digests = (!pass.has_young && !pass.has_deferred).then_some(pass.digests);
         }

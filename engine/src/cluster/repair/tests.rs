@@ -177,7 +177,7 @@ fn what_another_replica_has_made_is_left_to_it_and_looked_at_again_later() {
             break;
         }
     }
-    assert!(scenario.now.since(since) >= Duration::from_secs(15));
+    assert!((15..20).contains(&scenario.now.since(since).as_secs()), "it does not wait for the next round");
     let (_, _, all) = scenario.reach_lists(0);
     assert!(all, "whoever holds it sends it");
     scenario.found(0, is_complete(), QueuedEntries { count: 1, ..NOTHING });
