@@ -239,7 +239,7 @@ measure estimate-off "$estimating_times"
 without_estimate=$instructions
 measure estimate-on "$estimating_times"
 instructions=$((instructions - without_estimate))
-hold "one node: the estimate, for each get" "$estimate_max" 1
+hold "one node: the estimate, for each get" "$estimate_max" 0
 check_store alone-get-1k "one node: get of 1 KB" "$times" "$alone_get_max" 0
 check_store alone-set-1k "one node: set of 1 KB" "$times" "$alone_set_max" 0
 check_store alone-pipelined-get "one node: 32 gets of 100 B that come together" "$times" "$alone_pipelined_get_max" 0

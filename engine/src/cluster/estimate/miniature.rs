@@ -98,7 +98,7 @@ pub(super) struct Miniature {
     size: usize,
     capacity_bytes: u64,
     bytes: u64,
-    /// The copies of the items that are not light. The ghost queue remembers as many.
+    /// The copies of the items that are not light. The ghost queue remembers a quarter more, as the store's does.
     copies: u64,
     pools: Vec<Pool>,
     /// Whether a pool may have come to exceed its maximum.
@@ -230,7 +230,7 @@ impl Miniature {
             (_, 1) => self.requeue(keys, id, queue, 0),
             _ => self.requeue(keys, id, Queue::Main, 0),
         }
-        while self.ghost.weight > self.copies {
+        while self.ghost.weight > self.copies + self.copies / 4 {
             let forgotten = self.ghost.oldest;
             self.remove(keys, forgotten);
             keys.release_if_unused(forgotten);

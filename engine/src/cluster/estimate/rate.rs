@@ -12,13 +12,13 @@ pub const INITIAL_RATE: SampleRate = SampleRate { base: BASE_MAX, size_bits: 12 
 
 /// The highest base rate for a cache of few items, and for any other.
 const BASE_MAX: u32 = u32::MAX / 4;
-const BASE_OF_MANY_ITEMS: u32 = u32::MAX / 64;
+const BASE_OF_MANY_ITEMS: u32 = u32::MAX / 80;
 
 /// Between these, the base rate aims at this many sampled items in the cache. With half as many, errors exceed 3 points.
 const SAMPLED_ITEMS: f64 = 750.0;
 
 /// It stays below the mean size of the values divided by this.
-const VALUE_BYTES_PER_SAMPLE: f64 = 65_536.0;
+const VALUE_BYTES_PER_SAMPLE: f64 = 81_920.0;
 
 /// The rate is checked after each run of this many values.
 const VALUES_PER_CHECK: u32 = 1024;
@@ -96,7 +96,7 @@ impl RateControl {
         self.has_fallen = true;
     }
 
-    /// Raises the rate if there is room, and returns whether it did. The step is small, because the added keys are
+    /// Raises the rate if there is space, and returns whether it did. The step is small, because the added keys are
     /// unknown and distort the curve.
     pub(super) fn step(&mut self, has_space: bool) -> bool {
         let rises = !std::mem::take(&mut self.has_fallen) && has_space && self.rate.base < self.affordable;
