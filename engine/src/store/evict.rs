@@ -130,6 +130,7 @@ impl EvictionWork {
 impl Shard {
     /// Frees memory for a write, and some more in advance. Returns whether any record was moved or removed, or `None`
     /// if the write cannot fit.
+    #[inline(always)] // Witness records call it too, and the compiler would then stop inlining it into each write.
     pub(super) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
@@ -251,6 +252,7 @@ impl Shard {
     }
 
     /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
+    #[inline(always)]
     fn work_in_advance(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
         let (slack, unit) = (self.slack(extra), self.unit());
         if slack >= SLACK_SEGMENTS * unit {
@@ -276,6 +278,7 @@ impl Shard {
     }
 
     /// Returns the bytes that are free, or will be once a tail or head reaches the end of its segment, less `extra`.
+    #[inline(always)]
     fn slack(&self, extra: usize) -> usize {
         let size = self.table.segments().size();
         let heads_and_tails = self.table.logs().sum_except_light(|log| log.slack(self.table.segments()));

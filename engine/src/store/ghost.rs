@@ -96,6 +96,7 @@ impl GhostQueue {
 
     /// Forgets a key and returns whether it was promoted, or `None` if it is unknown. Its slot stays empty, so that the
     /// others age at the same rate.
+    #[inline(always)]
     pub(super) fn take(&mut self, hash: u64) -> Option<bool> {
         const LOWEST_BITS: u64 = u64::MAX / 0xffff;
         const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);

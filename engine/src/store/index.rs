@@ -79,6 +79,7 @@ impl Index {
     }
 
     /// Returns the most bytes that inserting a token adds to [`Index::bytes`]. A table at most doubles.
+    #[inline(always)]
     pub(super) fn growth_bytes(&self, token: Token) -> usize {
         let table = &self.tables[self.table_of(token)];
         if table.len() < table.capacity() {
@@ -124,6 +125,7 @@ impl Index {
     }
 
     /// Adds a record whose key is not in the index.
+    #[inline(always)]
     pub(super) fn insert(&mut self, segments: &Segments, addr: u32) {
         let (token, seed) = (segments.record(addr).token(), self.seed);
         let at = self.table_of(token);

@@ -142,6 +142,7 @@ impl Log {
     }
 
     /// Writes a record at the head. As many segments must be free as [`Log::segments_for`] returns.
+    #[inline(always)]
     pub(super) fn append(
         &mut self,
         segments: &mut Segments,

@@ -131,11 +131,11 @@ impl Logs {
         self.first.iter().chain(&self.more).chain((0..self.pools()).map(|pool| &self.light(pool).log))
     }
 
-    /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
     pub(super) fn spare_bytes(&self) -> usize {
         self.item_queues().filter(|queue| queue.is_spare()).map(|queue| self[queue].weight()).sum()
     }
 
+    /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         let others = (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue);
         (0..self.pools()).map(Queue::light).chain(others)
