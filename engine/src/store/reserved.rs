@@ -19,7 +19,8 @@ impl Store {
         for partition in Partition::all().take(shards) {
             self.with_shard(now, partition, |shard, ctx| {
                 shard.fixed_bytes = shard.fixed_bytes + new_bytes.div_ceil(shards) - old_bytes.div_ceil(shards);
-                let needed = shard.used().min(shard.budget.share());
+                // Large values may put a shard above its share. It evicts only if the whole store is full.
+                let needed = shard.used();
                 shard.budget.grow_to(needed);
                 if shard.used() > shard.budget.bytes() {
                     let budget = shard.budget.bytes();

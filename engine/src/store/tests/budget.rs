@@ -44,6 +44,16 @@ fn large_values_fill_the_whole_store_before_one_goes() {
 }
 
 #[test]
+fn an_external_reservation_evicts_nothing_while_memory_is_free() {
+    let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
+    (0..17).for_each(|number| assert_eq!(put(&store, &block, number, 3 * MIB), ApplyOutcome::Stored));
+    store.reserve_external(at(17), 0, 2 * MIB);
+    let stats = store.stats();
+    assert_eq!((stats.curr_items, stats.evictions), (17, 0), "{stats:?}");
+    check_sound(&store, at(17));
+}
+
+#[test]
 fn small_values_get_the_share_back_that_was_lent() {
     let (store, block) = (store_with(true), Bytes::from(vec![b'v'; 4 * MIB]));
     (0..60).for_each(|number| assert_eq!(put(&store, &block, number, 3 * MIB), ApplyOutcome::Stored));
