@@ -164,7 +164,7 @@ fn many_keys_lower_the_rate_and_take_no_more_memory() {
     let bytes = clients.simulation.bytes();
     assert!(bytes <= 512 << 10, "{bytes}");
     clients.each(Access::Write, 0..100_000);
-    assert!(clients.simulation.rate().share(0) <= 1.0 / 64.0, "small values afford few samples");
+    assert!(clients.simulation.rate().share(0) <= 1.0 / 80.0, "small values afford few samples");
     clients.each(Access::Write, 100_000..1_000_000);
     let lowered = clients.simulation.rate().share(0);
     assert!(lowered < 1.0 / 128.0, "{lowered}");
@@ -172,7 +172,7 @@ fn many_keys_lower_the_rate_and_take_no_more_memory() {
 
     clients.simulation.flush();
     (1..=30).for_each(|step| clients.simulation.advance(step * STEP_S));
-    assert!(clients.simulation.rate().share(0) > 1.0 / 65.0, "it rises again when there is room");
+    assert!(clients.simulation.rate().share(0) > 1.0 / 81.0, "it rises again when there is room");
 }
 
 #[test]
