@@ -146,7 +146,7 @@ def released(release):
     release.begin(chart=environment.released_chart(), registry="released")
     with release.step("upgrade", mixed=True):
         release.upgrade(f"image.registry={environment.registry()}")
-    with release.step("rollback", mixed=True):
+    with release.step("rollback", mixed=True, rollback=True):
         release.helm("rollback cache 1")
 
 
