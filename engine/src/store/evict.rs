@@ -33,7 +33,7 @@ use super::record::set_frequency;
 use super::segments::EXPIRIES_BYTES;
 use super::shard::{STEP_SEGMENTS, Shard};
 use super::shares::DEFAULT_NAMESPACE;
-use super::spares::CopyFate;
+use super::spares::SpareAction;
 
 /// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;
@@ -370,7 +370,7 @@ impl Shard {
     fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
         if !self.table.has_one_pool() || self.log(Queue::light(0)).garbage() > small.garbage().max(main.garbage()) {
-            return self.compact_pools(ctx, work);
+            return self.compact_most_garbage(ctx, work);
         }
         // Compare garbage / (live + garbage) of the two logs by cross-multiplying. The 1 avoids a zero denominator.
         let garbage_ratio = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
@@ -381,7 +381,7 @@ impl Shard {
 
     /// Does [`Shard::compact_step`] among more than two queues, where only the queue with the most garbage is worth it.
     #[cold]
-    fn compact_pools(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+    fn compact_most_garbage(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
         let wasteful = self.table.item_queues().max_by_key(|queue| self.log(*queue).garbage());
         wasteful.is_some_and(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
     }
@@ -435,10 +435,10 @@ impl Shard {
             (TailGoal::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.main_queue_for(addr), frequency)),
         };
         let reinsertion = match goal {
-            TailGoal::Evict if self.spares.is_some() => match self.fate_of_copy(addr, reinsertion, work.is_exhausted())
+            TailGoal::Evict if self.spares.is_some() => match self.spare_action(addr, reinsertion, work.is_exhausted())
             {
-                CopyFate::Ordinary(reinsertion) => reinsertion,
-                CopyFate::Drop => {
+                SpareAction::Proceed(reinsertion) => reinsertion,
+                SpareAction::Drop => {
                     self.drop_spare(ctx, addr);
                     work.changed = true;
                     return true;

@@ -114,7 +114,7 @@ impl Store {
                 // A key in the ghost queue is inserted into the main queue.
                 shard.ghost.remember(shard.table.index().hash(key.digest().token()), true);
             }
-            shard.forgive_light_debt(key.as_bytes());
+            shard.clear_light_debt(key.as_bytes());
             match shard.put(ctx, key, None, entry, false) {
                 Ok(addr) => {
                     let AccessState { fetched, frequency, accessed_s, .. } = access;

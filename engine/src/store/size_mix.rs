@@ -56,7 +56,7 @@ impl SizeMix {
         self.bytes += size;
         self.squares += size * size;
         self.items += 1;
-        if self.is_far_below_typical(size) {
+        if self.is_far_below_typical(size as usize) {
             return self.admit_light(size, memory);
         }
         self.debt = self.debt.saturating_sub(size / BYTES_PER_LIGHT_BYTE);
@@ -65,11 +65,10 @@ impl SizeMix {
 
     /// Returns whether an item that was counted earlier has probably entered the light queue on its other replicas.
     pub(super) fn is_light(&self, size: usize, memory: usize) -> bool {
-        let size = size.min(SIZE_MAX) as u64;
-        self.is_far_below_typical(size) && self.has_credit_for(size, memory as u64)
+        self.is_far_below_typical(size) && self.has_credit_for(size.min(SIZE_MAX) as u64, memory as u64)
     }
 
-    pub(super) fn forgive_debt(&mut self) {
+    pub(super) fn clear_debt(&mut self) {
         self.debt = 0;
     }
 
@@ -80,8 +79,8 @@ impl SizeMix {
     }
 
     #[inline(always)]
-    fn is_far_below_typical(&self, size: u64) -> bool {
-        size * LIGHT_RATIO * self.bytes < self.squares
+    pub(super) fn is_far_below_typical(&self, size: usize) -> bool {
+        size.min(SIZE_MAX) as u64 * LIGHT_RATIO * self.bytes < self.squares
     }
 
     fn has_credit_for(&self, size: u64, memory: u64) -> bool {

@@ -29,9 +29,9 @@ const SMALL_DIVISOR: usize = 100;
 const MAIN_DIVISOR: usize = 20;
 
 /// What happens to the oldest record of a queue.
-pub(super) enum CopyFate {
+pub(super) enum SpareAction {
     /// It moves to this queue with this frequency, or is evicted.
-    Ordinary(Option<(Queue, u8)>),
+    Proceed(Option<(Queue, u8)>),
     /// It is replaced by a witness record.
     Drop,
 }
@@ -128,24 +128,22 @@ impl Shard {
     /// Decides on the oldest record of a queue. `ordinary` is what would happen to it if it were no spare copy.
     /// `must_free` means that the write may move no more records.
     #[cold]
-    pub(super) fn fate_of_copy(&self, addr: u32, ordinary: Option<(Queue, u8)>, must_free: bool) -> CopyFate {
+    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<(Queue, u8)>, must_free: bool) -> SpareAction {
         let (record, queue) = (self.record(addr), self.table.queue(addr));
         let frequency = record.frequency();
         if !record.has_value() {
-            return CopyFate::Ordinary(ordinary);
+            return SpareAction::Proceed(ordinary);
         }
         if !self.may_drop(addr) {
-            let pool = self.pool_of(record.key());
-            let size = record.head_len() + self.table.value_len(record);
-            let to = if queue.is_main() { Queue::main(pool) } else { self.probation_queue(pool, size) };
-            return CopyFate::Ordinary(if queue.is_spare() { Some((to, frequency)) } else { ordinary });
+            let to = if queue.is_main() { self.main_queue_for(addr) } else { self.probation_queue_of(addr) };
+            return SpareAction::Proceed(if queue.is_spare() { Some((to, frequency)) } else { ordinary });
         }
         // A copy needs two reads to enter the main queue of spare copies, and one to stay there.
         let reads_needed = if queue == Queue::SPARE_MAIN { 1 } else { 2 };
         if frequency >= reads_needed && !must_free && self.table.can_move_to(Queue::SPARE_MAIN, record.len()) {
-            return CopyFate::Ordinary(Some((Queue::SPARE_MAIN, frequency - 1)));
+            return SpareAction::Proceed(Some((Queue::SPARE_MAIN, frequency - 1)));
         }
-        CopyFate::Drop
+        SpareAction::Drop
     }
 
     /// Whether an item is a spare copy whose value another replica keeps.

@@ -69,8 +69,7 @@ impl Shard {
     ) -> ApplyOutcome {
         self.compact_stubs(ctx);
         let current = self.find(key);
-        let (stored, stamp) = (current.map(|addr| self.version(addr)), entry.version.stamp);
-        if self.is_superseded(key, stored, entry.version, stamp) || ctx.flushes(key, stamp) {
+        if self.is_outdated(ctx, key, current, entry.version) {
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
@@ -162,8 +161,7 @@ impl Shard {
         let now_s = second_of(ctx.now);
         let (value_len, stream) =
             (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });
-        let stored = self.find(key).map(|addr| self.version(addr));
-        if self.is_superseded(key, stored, entry.version, entry.version.stamp)
+        if self.is_outdated(ctx, key, self.find(key), entry.version)
             || self.is_spare(key.partition(), key.as_bytes(), value_len)
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)

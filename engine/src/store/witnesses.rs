@@ -50,7 +50,7 @@ impl Shard {
     pub(super) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
         let (record, from) = (self.record(addr), self.table.queue(addr));
         let (pool, frequency) = (self.pool_of(record.key()), record.frequency());
-        let probation = self.probation_queue(pool, record.head_len() + self.table.value_len(record));
+        let probation = self.probation_queue_of(addr);
         let (queue, frequency) = if from == Queue::SPARE_MAIN {
             // It was hot here, so the keeper's slower queue has counted as many reads as it can.
             (if probation.is_light() { probation } else { Queue::main(pool) }, FREQUENCY_MAX)
@@ -81,8 +81,7 @@ impl Shard {
         state: WitnessState,
     ) -> ApplyOutcome {
         let (current, version) = (self.find(key), entry.version);
-        let stored = current.map(|addr| self.version(addr));
-        if self.is_superseded(key, stored, version, version.stamp) || ctx.flushes(key, version.stamp) {
+        if self.is_outdated(ctx, key, current, version) {
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
@@ -132,7 +131,7 @@ impl Shard {
         } else if witness.is_promoted {
             (Queue::main(pool), witness.frequency)
         } else {
-            (self.probation_queue(pool, self.record(addr).head_len() + value.len()), witness.frequency)
+            (self.probation_queue_of(addr), witness.frequency)
         };
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
         let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };

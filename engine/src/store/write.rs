@@ -82,6 +82,12 @@ impl Shard {
         }
     }
 
+    /// Returns whether a version is flushed, or must not replace `current`, the address of its key's record.
+    pub(super) fn is_outdated(&self, ctx: AccessContext, key: &KeyRef<'_>, current: Option<u32>, new: Version) -> bool {
+        let stored = current.map(|addr| self.version(addr));
+        self.is_superseded(key, stored, new, new.stamp) || ctx.flushes(key, new.stamp)
+    }
+
     /// Removes a key's record when a newer entry could not be stored. A cache may miss, but must not return stale data.
     #[cold]
     pub(super) fn discard_stale(&mut self, key: &KeyRef<'_>) {
