@@ -12,7 +12,7 @@ impl Shard {
     pub(super) fn evicts_from_small(&self, pool: usize) -> bool {
         let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
         let total = if self.table.has_one_pool() {
-            self.budget.share().max(self.budget.bytes())
+            self.budget.share().max(self.budget.bytes()).saturating_sub(self.log(Queue::light(pool)).weight())
         } else {
             small.weight() + main.weight()
         };
@@ -23,9 +23,17 @@ impl Shard {
     #[inline(always)]
     pub(super) fn remember_evicted(&mut self, addr: u32, queue: Queue) {
         self.ghost.remember(self.table.index().hash(self.record(addr).token()), queue.is_main());
-        if let Some(pool) = queue.pool().filter(|_| !queue.is_light()) {
+        if let Some(pool) = queue.pool().filter(|pool| !self.is_light_record(addr, *pool, queue)) {
             self.table.balance_mut(pool).on_eviction(queue.is_main());
         }
+    }
+
+    /// Whether a record is in the light queue, or has been promoted from it. Returns of such items are not counted. If
+    /// their evictions were, the main queue would seem to lose nothing that returns, and would shrink to nothing.
+    #[inline(always)]
+    fn is_light_record(&self, addr: u32, pool: usize, queue: Queue) -> bool {
+        queue.is_light()
+            || (queue.is_main() && self.table.logs().size_mix(pool).is_far_below_typical(self.size_of_item(addr)))
     }
 
     /// Records that an evicted key of a pool has been written again.

@@ -89,6 +89,21 @@ fn mixed_sizes_gain_many_hits_of_requests_and_lose_few_of_bytes() {
 }
 
 #[test]
+fn tiny_items_that_leave_the_main_queue_do_not_enlarge_the_small_one() {
+    let store = Store::new(config());
+    // So many tiny items overflow the light queue, which promotes those that were read.
+    let tiny_per_group = 4 * TINY_PER_GROUP;
+    for step in 0..24 * GROUPS {
+        let unit = entry_digest(step as u64, Version::default()) as f64 / u64::MAX as f64;
+        let group = (unit.powi(3) * 4.0 * GROUPS as f64) as usize;
+        read_all(&store, "large", group..group + 1, LARGE);
+        read_all(&store, "tiny", group * tiny_per_group..(group + 1) * tiny_per_group, TINY);
+    }
+    let small_bytes = store.shards[0].lock().log(Queue::small(0)).balance.small_bytes(MEMORY);
+    assert!(small_bytes < MEMORY / 8, "{small_bytes}");
+}
+
+#[test]
 fn large_writes_neither_evict_nor_move_tiny_items() {
     let store = Store::new(config());
     write_groups(&store, 0..2 * GROUPS);
