@@ -315,5 +315,5 @@ fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
         share_max: (share.max != MemoryShare::NONE.max).then(|| share.max as f64 / limit as f64),
     };
     let namespaces = std::iter::once(MemoryShare::NONE).chain(shared.shares()).enumerate().map(namespace).collect();
-    CacheModel { capacity_bytes, shard_bytes: own_bytes / shared.store.shard_count() as u64, replicas, namespaces }
+    CacheModel { capacity_bytes, replicas, namespaces }
 }

@@ -6,15 +6,10 @@ use memring_protocol::key::Partition;
 use super::Store;
 
 impl Store {
-    /// The number of shards, which divide the memory and evict independently.
-    pub(crate) fn shard_count(&self) -> usize {
-        self.shards.len()
-    }
-
     /// Changes the memory that the caller uses within the limit from `old_bytes` to `new_bytes`, and evicts what no
     /// longer fits. Each shard pays an equal part.
     pub(crate) fn reserve_external(&self, now: UnixMillis, old_bytes: usize, new_bytes: usize) {
-        let shards = self.shard_count();
+        let shards = self.shards.len();
         // The first partitions lie in one shard each.
         for partition in Partition::all().take(shards) {
             self.with_shard(now, partition, |shard, ctx| {

@@ -34,7 +34,7 @@ impl RecentSizes {
                 *sum /= 2.0;
             }
         }
-        if size * LIGHT_FACTOR * self.bytes >= self.squares {
+        if !self.is_far_below_typical(key) {
             self.debt = (self.debt - cost / 2.0).max(0.0);
             return false;
         }
@@ -46,9 +46,8 @@ impl RecentSizes {
         is_admitted
     }
 
-    /// The sum of the sizes, and that of their squares.
-    pub(super) fn sums(&self) -> (f64, f64) {
-        (self.bytes, self.squares)
+    pub(super) fn is_far_below_typical(&self, key: &TrackedKey) -> bool {
+        key.size() as f64 * LIGHT_FACTOR * self.bytes < self.squares
     }
 
     /// Whether the light queue has more than its share of a pool's bytes.

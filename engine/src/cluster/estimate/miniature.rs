@@ -17,6 +17,9 @@ const FRESH_DIVISOR: u64 = 128;
 
 const FREQUENCY_MAX: u8 = 3;
 
+/// Evictions are counted in copies, without this many bits of their fraction, so that the count wraps rarely.
+const EVICTION_SHIFT: u32 = 8;
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Queue {
     Fresh,
@@ -33,12 +36,23 @@ pub(super) struct Place {
     queue: Queue,
     /// Its recent reads. In the ghost queue, the frequency with which it would return.
     frequency: u8,
+    /// Its neighbours. The ghost queue has no links, and keeps [`Place::evicted_at`] in these two.
     older: KeyId,
     newer: KeyId,
 }
 
 impl Place {
     pub(super) const ABSENT: Self = Self { queue: Queue::None, frequency: 0, older: NONE, newer: NONE };
+
+    fn ghost(was_in_main: bool, evicted_at: u32) -> Self {
+        let (older, newer) = ((evicted_at >> KeyId::BITS) as KeyId, evicted_at as KeyId);
+        Self { queue: Queue::Ghost, frequency: was_in_main.into(), older, newer }
+    }
+
+    /// The miniature's count of evictions when this key entered the ghost queue.
+    fn evicted_at(&self) -> u32 {
+        u32::from(self.older) << KeyId::BITS | u32::from(self.newer)
+    }
 
     pub(super) fn is_queued(&self) -> bool {
         self.queue != Queue::None
@@ -61,7 +75,7 @@ impl Place {
 struct List {
     oldest: KeyId,
     newest: KeyId,
-    /// The costs of its keys; in the ghost queue, their copies.
+    /// The costs of its keys.
     weight: u64,
 }
 
@@ -98,12 +112,13 @@ pub(super) struct Miniature {
     size: usize,
     capacity_bytes: u64,
     bytes: u64,
-    /// The copies of the items that are not light. The ghost queue remembers a quarter more, as the store's does.
+    /// The copies of the items that are not light.
     copies: u64,
     pools: Vec<Pool>,
     /// Whether a pool may have come to exceed its maximum.
     has_excess: bool,
-    ghost: List,
+    /// The copies that it has evicted. The count wraps.
+    evictions: u32,
 }
 
 impl Miniature {
@@ -117,18 +132,16 @@ impl Miniature {
             max_bytes: u64::MAX,
         };
         let pools = vec![pool; pools];
-        Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, ghost: List::EMPTY }
+        Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, evictions: 0 }
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
         self.capacity_bytes
     }
 
-    /// Scales the model to this size, the recent items and the sampled share. Call [`Miniature::evict`] afterwards.
+    /// Scales the model to this size and the sampled share. Call [`Miniature::evict`] afterwards.
     pub(super) fn resize(&mut self, model: &CacheModel, sampled_share: f64) {
-        let sums = self.pools.iter().map(|pool| pool.sizes.sums());
-        let (bytes, squares) = sums.fold((1.0, 0.0), |sum, pool| (sum.0 + pool.0, sum.1 + pool.1));
-        let capacity = model.usable_bytes(SIZE_FACTORS[self.size], squares / bytes) * sampled_share;
+        let capacity = model.usable_bytes(SIZE_FACTORS[self.size]) * sampled_share;
         self.capacity_bytes = capacity as u64;
         for (pool, namespace) in self.pools.iter_mut().zip(&model.namespaces) {
             pool.min_bytes = (capacity * namespace.share_min) as u64;
@@ -139,23 +152,31 @@ impl Miniature {
 
     /// Accounts for a key whose cost or copies have changed from these.
     pub(super) fn on_cost_changed(&mut self, key: &TrackedKey, (cost, copies): (u64, u32)) {
-        let (queue, pool) = (key.places[self.size].queue, self.pool_of(key));
-        if queue != Queue::None {
-            self.account(pool, queue, -(cost as i64), -i64::from(copies));
-            self.account(pool, queue, key.cost() as i64, key.copies.into());
+        let (place, pool) = (key.places[self.size], self.pool_of(key));
+        if place.is_resident() {
+            self.account(pool, place.queue, -(cost as i64), -i64::from(copies));
+            self.account(pool, place.queue, key.cost() as i64, key.copies.into());
             self.has_excess = true;
         }
+    }
+
+    /// Whether it holds a key, or its ghost queue remembers it. As in the store, that lasts for a quarter more evictions
+    /// than there are items, however many other keys have returned meanwhile.
+    pub(super) fn knows(&self, key: &TrackedKey) -> bool {
+        let place = key.places[self.size];
+        let age = u64::from(self.evictions.wrapping_sub(place.evicted_at())) << EVICTION_SHIFT;
+        place.is_resident() || (place.queue == Queue::Ghost && age <= self.copies + self.copies / 4)
     }
 
     /// Stores a key that is not resident.
     pub(super) fn insert(&mut self, keys: &mut KeyTable, id: KeyId) {
         let (place, pool) = (keys[id].places[self.size], self.pool_of(&keys[id]));
         if self.pools[pool].sizes.admits(&keys[id], self.capacity_bytes) {
-            self.requeue(keys, id, Queue::Light, 0);
-        } else if place.queue == Queue::Ghost {
+            self.push(keys, id, Queue::Light, 0);
+        } else if self.knows(&keys[id]) {
             let Pool { balance, keys: held, .. } = &mut self.pools[pool];
             balance.on_return(place.frequency > 0, *held);
-            self.requeue(keys, id, Queue::Main, place.frequency);
+            self.push(keys, id, Queue::Main, place.frequency);
         } else {
             self.push(keys, id, Queue::Fresh, 0);
             let Pool { lists: [fresh, small, ..], balance, .. } = &self.pools[pool];
@@ -174,7 +195,7 @@ impl Miniature {
     #[inline(always)]
     pub(super) fn remove(&mut self, keys: &mut KeyTable, id: KeyId) {
         let Place { queue, older, newer, .. } = std::mem::replace(&mut keys[id].places[self.size], Place::ABSENT);
-        if queue == Queue::None {
+        if matches!(queue, Queue::Ghost | Queue::None) {
             return;
         }
         let (size, pool) = (self.size, self.pool_of(&keys[id]));
@@ -211,7 +232,7 @@ impl Miniature {
     fn step(&mut self, keys: &mut KeyTable, pool: usize) {
         let (Pool { lists, sizes, balance, .. }, bytes) = (&self.pools[pool], self.pools[pool].bytes());
         let [fresh, small, main, light] = *lists;
-        let total = if self.pools.len() == 1 { self.capacity_bytes } else { bytes };
+        let total = if self.pools.len() == 1 { self.capacity_bytes } else { bytes }.saturating_sub(light.weight);
         let (id, queue) = if light.weight == bytes || sizes.is_above_share(light.weight, bytes) {
             (light.oldest, Queue::Light)
         } else if fresh.weight + small.weight > balance.small_bytes(total as usize) as u64 || main.oldest == NONE {
@@ -220,21 +241,22 @@ impl Miniature {
             (main.oldest, Queue::Main)
         };
         match (queue, keys[id].places[self.size].frequency) {
-            (_, 0) => {
-                if queue != Queue::Light {
-                    self.pools[pool].balance.on_eviction(queue == Queue::Main);
-                }
-                self.requeue(keys, id, Queue::Ghost, u8::from(queue == Queue::Main));
-            }
+            (_, 0) => self.evict_key(keys, id, pool, queue),
             (Queue::Main, frequency) => self.requeue(keys, id, Queue::Main, frequency - 1),
             (_, 1) => self.requeue(keys, id, queue, 0),
             _ => self.requeue(keys, id, Queue::Main, 0),
         }
-        while self.ghost.weight > self.copies + self.copies / 4 {
-            let forgotten = self.ghost.oldest;
-            self.remove(keys, forgotten);
-            keys.release_if_unused(forgotten);
+    }
+
+    #[inline(always)]
+    fn evict_key(&mut self, keys: &mut KeyTable, id: KeyId, pool: usize, queue: Queue) {
+        let (Pool { sizes, balance, .. }, is_main) = (&mut self.pools[pool], queue == Queue::Main);
+        if queue == Queue::Small || (is_main && !sizes.is_far_below_typical(&keys[id])) {
+            balance.on_eviction(is_main);
         }
+        self.remove(keys, id);
+        keys[id].places[self.size] = Place::ghost(is_main, self.evictions);
+        self.evictions = self.evictions.wrapping_add(keys[id].copies >> EVICTION_SHIFT);
     }
 
     #[inline(always)]
@@ -257,19 +279,17 @@ impl Miniature {
     #[inline(always)]
     fn account(&mut self, pool: usize, queue: Queue, cost: i64, copies: i64) {
         let list = self.list(pool, queue);
-        list.weight = list.weight.wrapping_add_signed(if queue == Queue::Ghost { copies } else { cost });
-        if queue != Queue::Ghost {
-            self.bytes = self.bytes.wrapping_add_signed(cost);
-            self.copies = self.copies.wrapping_add_signed(if queue == Queue::Light { 0 } else { copies });
-        }
-        if !matches!(queue, Queue::Ghost | Queue::Light) {
+        list.weight = list.weight.wrapping_add_signed(cost);
+        self.bytes = self.bytes.wrapping_add_signed(cost);
+        if queue != Queue::Light {
+            self.copies = self.copies.wrapping_add_signed(copies);
             self.pools[pool].keys = self.pools[pool].keys.wrapping_add_signed(cost.signum() as isize);
         }
     }
 
     #[inline(always)]
     fn list(&mut self, pool: usize, queue: Queue) -> &mut List {
-        if queue == Queue::Ghost { &mut self.ghost } else { &mut self.pools[pool].lists[queue as usize] }
+        &mut self.pools[pool].lists[queue as usize]
     }
 
     fn pool_of(&self, key: &TrackedKey) -> usize {

@@ -44,11 +44,8 @@ const SETTLED_AFTER_S: u32 = 24 * 60 * 60;
 /// A cache has also shown what it needs when this many times its size has passed through it.
 const SETTLED_AFTER_FILLS: f64 = 2.0;
 
-/// The keys that each write examines for their expiry. The store also reclaims expired items before they are read.
+/// The keys that each write examines, to remove those that have expired, as the store does, or that no miniature knows.
 const SWEPT_PER_WRITE: usize = 4;
-
-/// How often the miniatures adapt their capacity to the sizes of the items.
-const WRITES_PER_RESIZE: u64 = 128;
 
 /// The miniatures of one cache. Times are in Unix seconds.
 #[derive(Debug)]
@@ -62,7 +59,6 @@ pub struct Simulation {
     written_costs: (f64, f64),
     /// The bytes written since the start, in multiples of the cache's size.
     fills: f64,
-    writes: u64,
     started_s: u32,
     stepped_s: u32,
 }
@@ -77,7 +73,6 @@ impl Simulation {
             rate: RateControl::default(),
             written_costs: (0.0, 0.0),
             fills: 0.0,
-            writes: 0,
             started_s: now_s,
             stepped_s: now_s,
             model,
@@ -204,6 +199,11 @@ impl Simulation {
         self.rate().selects(sample.token, 0)
     }
 
+    fn is_forgotten(&self, key: &TrackedKey) -> bool {
+        // The largest miniature knows most keys.
+        !self.miniatures.iter().rev().any(|miniature| miniature.knows(key))
+    }
+
     fn read(&mut self, now_s: u32, id: KeyId, sample: &Sample) {
         let is_hit = sample.access == Access::Hit;
         if is_hit && self.keys[id].value_len != sample.value_len {
@@ -250,12 +250,13 @@ impl Simulation {
             }
         }
         for _ in 0..SWEPT_PER_WRITE {
-            if let Some(id) = self.keys.next_in_turn().filter(|id| self.keys[*id].is_expired_everywhere(now_s)) {
+            if let Some(id) = self.keys.next_in_turn()
+                && (self.keys[id].is_expired_everywhere(now_s) || self.is_forgotten(&self.keys[id]))
+            {
                 self.remove(id);
             }
         }
-        self.writes += 1;
-        if self.writes.is_multiple_of(WRITES_PER_RESIZE) { self.resize() } else { self.evict() }
+        self.evict();
     }
 
     /// Sets the length of a key's value, and the copies that it stands for at the current rate.
@@ -285,17 +286,13 @@ impl Simulation {
         for id in self.keys.ids() {
             let key = &self.keys[id];
             match key.is_used() {
-                true if self.rate().selects(key.token, key.value_len) && keep(key) => {
+                true if self.rate().selects(key.token, key.value_len) && keep(key) && !self.is_forgotten(key) => {
                     self.update_cost(id, key.value_len)
                 }
                 true => self.remove(id),
                 false => {}
             }
         }
-        self.resize();
-    }
-
-    fn resize(&mut self) {
         let share = self.rate().share(0);
         self.miniatures.iter_mut().for_each(|miniature| miniature.resize(&self.model, share));
         self.evict();

@@ -5,14 +5,6 @@ use super::keys::TrackedKey;
 /// The share of the memory that holds items. The rest is fixed tables, free segments and garbage.
 const USABLE_SHARE: f64 = 0.98;
 
-/// A miniature is one queue, but each shard evicts by itself, and in bursts when a large value arrives. That costs as
-/// many hits as if each shard held about this many typical items less, up to a share of its memory.
-const ITEMS_LOST_PER_SHARD: f64 = 2.5;
-const LOST_SHARE_MAX: f64 = 0.2;
-
-/// A store with less memory has fewer shards, not smaller ones.
-const SHARD_BYTES_MIN: f64 = (16 << 20) as f64;
-
 /// What a replica keeps besides the key when it drops its spare copy.
 const DROPPED_COPY_BYTES: u64 = 40;
 
@@ -24,8 +16,6 @@ const HOT_COPIES_SHARE: f64 = 0.06;
 pub struct CacheModel {
     /// The memory and disks of all members, in bytes.
     pub capacity_bytes: u64,
-    /// The bytes of one shard of a member's store, with its part of the disks.
-    pub shard_bytes: u64,
     /// The number of replicas of each key.
     pub replicas: u8,
     /// By namespace number. Number 0 stands for the keys without a namespace, and always exists.
@@ -44,12 +34,9 @@ pub struct NamespaceModel {
 }
 
 impl CacheModel {
-    /// The bytes that are available for [`CacheModel::cost`] at `factor` times the size, if the average byte belongs to
-    /// an item of `typical_bytes`.
-    pub(super) fn usable_bytes(&self, factor: f64, typical_bytes: f64) -> f64 {
-        let shard_bytes = (self.shard_bytes as f64 * factor).max(SHARD_BYTES_MIN);
-        let lost = (ITEMS_LOST_PER_SHARD * typical_bytes / shard_bytes).min(LOST_SHARE_MAX);
-        self.capacity_bytes as f64 * factor * (USABLE_SHARE - lost) * self.cold_share()
+    /// The bytes that are available for [`CacheModel::cost`] at `factor` times the size.
+    pub(super) fn usable_bytes(&self, factor: f64) -> f64 {
+        self.capacity_bytes as f64 * factor * USABLE_SHARE * self.cold_share()
     }
 
     /// The bytes that an item takes in the whole cluster when the cache is full.

@@ -12,7 +12,7 @@ const ITEMS: u64 = 4000;
 const WHOLE: NamespaceModel = NamespaceModel { cold_replicas: 1, share_min: 0.0, share_max: None };
 
 fn model() -> CacheModel {
-    CacheModel { capacity_bytes: 64 << 20, shard_bytes: 16 << 20, replicas: 1, namespaces: vec![WHOLE] }
+    CacheModel { capacity_bytes: 64 << 20, replicas: 1, namespaces: vec![WHOLE] }
 }
 
 /// Passes clients' accesses to a simulation. The test decides what the real cache finds.
