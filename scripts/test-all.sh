@@ -60,7 +60,7 @@ run_part_with_binary() {
     slow-tests)
       step "20 simulated clusters" env SIM_SEEDS=20 cargo test --locked --test cluster -- sim:: --skip seeds_that --show-output
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
-        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long --skip older_release
+        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long --skip older_release --skip mixed_ring
       ;;
     large-values)
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output

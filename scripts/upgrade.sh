@@ -56,13 +56,13 @@ mix() {
   done
 }
 
-# operate COMMIT: doctor, remove and drain beside the program `older`.
+# operate COMMIT: doctor, remove, drain and cold replicas beside the program `older`.
 operate() {
   case $1 in
     # These tests are written for the releases after 0.1.0.
     d0da5be) ;;
     # It reports the version of this tree, so doctor has no upgrade to advise.
-    b9dcb62) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release:: ;;
+    b9dcb62) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release:: mixed_ring:: ;;
     *) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release ;;
   esac
 }

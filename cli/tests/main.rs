@@ -35,6 +35,7 @@ mod listeners;
 mod loading;
 mod logins;
 mod memcached;
+mod mixed_ring;
 mod names;
 mod networks;
 mod older_release;
