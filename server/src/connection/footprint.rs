@@ -1,9 +1,8 @@
 //! Computes a command's [`Footprint`], which decides whether it may run concurrently with other commands.
 
-use std::hash::{DefaultHasher, Hasher};
-
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
+use twox_hash::XxHash64;
 
 use super::pipeline::{Footprint, KeyHash};
 
@@ -43,7 +42,5 @@ pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
 /// Hashes a key more cheaply than the ring's SHA-1 token. The hash needs no secret: only one connection's commands are
 /// compared, so a client that makes keys collide delays only itself.
 fn hash_key(key: &[u8]) -> KeyHash {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(key);
-    KeyHash(hasher.finish())
+    KeyHash(XxHash64::oneshot(0, key))
 }

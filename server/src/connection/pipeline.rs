@@ -3,7 +3,7 @@
 //! Replies are sent in the order of the requests. A command may start while earlier ones run only if no client can
 //! notice: neither it nor any of them is a barrier, and it shares no key with one of them if either writes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
@@ -15,7 +15,7 @@ pub(crate) const PIPELINE_REQUESTS_MAX: usize = 256;
 pub(crate) const PIPELINE_KEYS_MAX: usize = 1024;
 
 /// The hash of a key. A collision only makes two commands wait for each other.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct KeyHash(pub(crate) u64);
 
 /// What a command touches.
@@ -39,13 +39,14 @@ impl Footprint {
             Self::Nothing | Self::Barrier => 0,
         }
     }
-}
 
-/// How many requests in flight read and write one key.
-#[derive(Clone, Copy, Default, Debug)]
-struct KeyUsers {
-    readers: u32,
-    writers: u32,
+    fn writes(&self) -> bool {
+        matches!(self, Self::Keys { writes: true, .. })
+    }
+
+    fn has_any_of(&self, keys: &[KeyHash]) -> bool {
+        matches!(self, Self::Keys { hashes, .. } if hashes.iter().any(|hash| keys.contains(hash)))
+    }
 }
 
 #[derive(Debug)]
@@ -66,8 +67,8 @@ pub(crate) struct Pipeline<T, R> {
     in_flight: usize,
     barriers: usize,
     keys_in_flight: usize,
-    /// The keys of the requests in flight.
-    touched: BTreeMap<KeyHash, KeyUsers>,
+    /// The requests in flight that may change their keys.
+    writers: usize,
     waiting_bytes: usize,
 }
 
@@ -79,7 +80,7 @@ impl<T: Copy, R> Pipeline<T, R> {
             in_flight: 0,
             barriers: 0,
             keys_in_flight: 0,
-            touched: BTreeMap::new(),
+            writers: 0,
             waiting_bytes: 0,
         }
     }
@@ -119,12 +120,10 @@ impl<T: Copy, R> Pipeline<T, R> {
             Footprint::Barrier => self.in_flight == 0,
             Footprint::Keys { hashes, writes } => {
                 let fits = self.in_flight == 0 || self.keys_in_flight + hashes.len() <= PIPELINE_KEYS_MAX;
-                let free = |hash: &KeyHash| {
-                    self.touched
-                        .get(hash)
-                        .is_none_or(|touched| touched.writers == 0 && !(*writes && touched.readers > 0))
-                };
-                fits && hashes.iter().all(free)
+                // The limits keep this search short, and it is cheaper than a table that each request must update.
+                let running = || self.slots.iter().filter_map(|slot| slot.footprint.as_ref());
+                let conflicts = |other: &Footprint| (*writes || other.writes()) && other.has_any_of(hashes);
+                fits && !((*writes || self.writers > 0) && running().any(conflicts))
             }
         }
     }
@@ -143,16 +142,8 @@ impl<T: Copy, R> Pipeline<T, R> {
     pub(crate) fn start(&mut self, tag: T, footprint: Footprint) -> u64 {
         self.in_flight += 1;
         self.keys_in_flight += footprint.key_count();
-        match &footprint {
-            Footprint::Nothing => {}
-            Footprint::Barrier => self.barriers += 1,
-            Footprint::Keys { hashes, writes } => {
-                for &hash in hashes {
-                    let touched = self.touched.entry(hash).or_default();
-                    if *writes { touched.writers += 1 } else { touched.readers += 1 }
-                }
-            }
-        }
+        self.barriers += usize::from(footprint == Footprint::Barrier);
+        self.writers += usize::from(footprint.writes());
         self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
     }
 
@@ -172,7 +163,8 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.waiting_bytes += reply_bytes;
         self.in_flight -= 1;
         self.keys_in_flight -= footprint.key_count();
-        self.release(&footprint);
+        self.barriers -= usize::from(footprint == Footprint::Barrier);
+        self.writers -= usize::from(footprint.writes());
         Some(tag)
     }
 
@@ -193,26 +185,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.next += 1;
         self.slots.push_back(slot);
         sequence
-    }
-
-    fn release(&mut self, footprint: &Footprint) {
-        match footprint {
-            Footprint::Nothing => {}
-            Footprint::Barrier => self.barriers -= 1,
-            Footprint::Keys { hashes, writes } => {
-                for hash in hashes {
-                    let Some(touched) = self.touched.get_mut(hash) else { continue };
-                    if *writes {
-                        touched.writers -= 1
-                    } else {
-                        touched.readers -= 1
-                    }
-                    if touched.readers == 0 && touched.writers == 0 {
-                        self.touched.remove(hash);
-                    }
-                }
-            }
-        }
     }
 }
 
@@ -267,7 +239,7 @@ mod tests {
         assert!(pipeline.answer(write, "write", 5).is_some());
         assert!(pipeline.may_start(&footprint("r:2")) && !pipeline.may_start(&footprint("b")));
         assert!(pipeline.answer(read, "read", 4).is_some());
-        assert!(pipeline.may_start(&footprint("b")) && pipeline.touched.is_empty());
+        assert!(pipeline.may_start(&footprint("b")) && pipeline.writers == 0);
     }
 
     #[test]
