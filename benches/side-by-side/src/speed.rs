@@ -30,7 +30,7 @@ use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
 use targets::Target;
-use workloads::{GET_1K, GET_PIPELINE, Items, MULTIGET_1K, SET_1K, SINGLE, Workload};
+use workloads::{GET_1K, GET_CHUNK, GET_PIPELINE, Items, MIXED_1K, MULTIGET_1K, SET_1K, SINGLE, Workload};
 
 const SERVER_CORE: &str = "0";
 
@@ -48,6 +48,8 @@ const SETTINGS: ServerSettings =
 
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster, all nodes";
+const BY_EPOLL: &str = "by epoll";
+const THROUGH_ONE_NODE: &str = "clients on one node";
 
 /// The options of a run of `speed`.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,26 +128,29 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<St
     Ok(part("One server", &names, &seen))
 }
 
-/// Measures nodes with three replicas beside a single server. Each cluster runs alone, because its nodes exchange
-/// messages even when idle.
+/// Measures clusters beside a single server: by io_uring, by epoll, and with all clients on one node. Each setup runs
+/// alone, because nodes exchange messages even when idle.
 fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
     let row = |name: &str, workload, bar| Row { name: name.to_owned(), workload, bar };
-    let settings: [(usize, &str, bool, Vec<Row>); 3] = [
+    let settings: [(usize, &str, bool, Vec<Row>); 4] = [
         (3, "--read one", false, vec![row("3 nodes: GET 1 KB at one", GET_1K, 1.10)]),
         (
             3,
             "--read quorum --write quorum",
             true,
             vec![
-                row("3 nodes: GET 1 KB at quorum", GET_1K, 1.5),
-                row("3 nodes: SET 1 KB at quorum", SET_1K, 2.0),
-                row("3 nodes: GET 100 B at quorum, pipeline 32", GET_PIPELINE, 2.0),
-                row("3 nodes: multi-get 100 x 1 KB at quorum", MULTIGET_1K, 1.9),
+                row("3 nodes: GET 1 KB at quorum", GET_1K, 1.05),
+                row("3 nodes: GET 100 B at quorum, pipeline 32", GET_PIPELINE, 0.90),
+                row("3 nodes: multi-get 100 x 1 KB at quorum", MULTIGET_1K, 0.90),
+                row("3 nodes: 1 KB at quorum, 10 % writes", MIXED_1K, 1.25),
+                row("3 nodes: SET 1 KB at quorum", SET_1K, 1.75),
             ],
         ),
-        (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.6)]),
+        (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.5)]),
+        (6, "--replicas 2 --read one", false, vec![row("6 nodes, 2 copies: GET 256 KB at one", GET_CHUNK, 2.0)]),
     ];
-    let mut names = vec![CLUSTER.to_owned(), format!("{} queried directly", contestants[1].name)];
+    let yardstick = format!("{} queried directly", contestants[1].name);
+    let mut names = [CLUSTER, &yardstick, BY_EPOLL, THROUGH_ONE_NODE].map(str::to_owned).to_vec();
     let mut seen = Vec::new();
     for (nodes, more, is_proxied, rows) in settings {
         let rows = request.wanted(rows);
@@ -153,7 +158,8 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
             continue;
         }
         let ours = Target::cluster(&contestants[0], &SETTINGS, nodes, more)?.named(CLUSTER);
-        let mut targets = vec![ours, Target::alone(&contestants[1], &SETTINGS)?];
+        let by_epoll = Target::cluster(&contestants[0], &SETTINGS, nodes, &format!("{more} --io epoll"))?;
+        let mut targets = vec![ours, Target::alone(&contestants[1], &SETTINGS)?, by_epoll.named(BY_EPOLL)];
         if is_proxied && request.nutcracker.is_empty() {
             eprintln!("side-by-side: no nutcracker: a column less");
         } else if is_proxied {
@@ -161,7 +167,9 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
             names.push(proxied.name.clone());
             targets.push(proxied);
         }
-        seen.extend(measured(&request.plan, &filled(targets, loads(&rows))?, &rows)?);
+        let mut targets = filled(targets, loads(&rows))?;
+        targets.insert(3, targets[0].through_first().named(THROUGH_ONE_NODE));
+        seen.extend(measured(&request.plan, &targets, &rows)?);
     }
     Ok(part("Clusters", &names, &seen))
 }

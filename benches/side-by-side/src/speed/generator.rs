@@ -14,7 +14,8 @@ use crate::clock::Stopwatch;
 use crate::random::seeded;
 use crate::speed::replies::{Layout, Order, Progress};
 use crate::speed::requests::Request;
-use crate::speed::workloads::{Items, Workload};
+use crate::speed::workloads::{Command, Items, Workload};
+use crate::zipf::Zipf;
 
 /// Readiness that one call fetches at most.
 const EVENTS_MAX: usize = 256;
@@ -24,9 +25,17 @@ const READ_BYTES: usize = 128 << 10;
 /// A server that answers nobody for so long is given up, with what it has said.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// The exponent of skewed keys, as in YCSB.
+const ZIPF_EXPONENT: f64 = 0.99;
+
+/// In a mixed workload, one of this many batches is a write.
+const BATCHES_PER_WRITE: u64 = 10;
+
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
     Random { items: Items, rng: SplitMix64 },
+    /// The first ones most often, from a seed.
+    Skewed { items: Items, rng: SplitMix64, zipf: Zipf },
     /// All of them, in their order, then again.
     InOrder { items: Items, next: u32 },
 }
@@ -36,6 +45,10 @@ impl Keys {
         Self::Random { items, rng: seeded(seed) }
     }
 
+    pub(crate) fn skewed(items: Items, seed: u64) -> Self {
+        Self::Skewed { items, rng: seeded(seed), zipf: Zipf::new(items.count, ZIPF_EXPONENT) }
+    }
+
     pub(crate) fn in_order(items: Items) -> Self {
         Self::InOrder { items, next: 0 }
     }
@@ -43,6 +56,7 @@ impl Keys {
     fn draw(&mut self) -> u32 {
         match self {
             Self::Random { items, rng } => items.first + rng.below(u64::from(items.count)) as u32,
+            Self::Skewed { items, rng, zipf } => items.first + zipf.rank(rng.unit()),
             Self::InOrder { items, next } => {
                 let key = items.first + *next;
                 *next = (*next + 1) % items.count;
@@ -70,6 +84,8 @@ struct Connection {
     /// The part of the request that the socket has not accepted yet.
     unsent: Vec<u8>,
     is_active: bool,
+    /// The index of its request among the generator's `kinds`.
+    kind: usize,
 }
 
 pub(crate) struct Generator {
@@ -77,8 +93,10 @@ pub(crate) struct Generator {
     events: Events,
     connections: Vec<Connection>,
     draw: Keys,
-    request: Request,
-    layout: Layout,
+    /// The workload's request with its reply, and then the write of a mixed workload.
+    kinds: Vec<(Request, Layout)>,
+    /// Batches that were sent.
+    started: u64,
     scratch: Vec<u8>,
     operations_each: u64,
     /// Batches whose replies are complete.
@@ -104,15 +122,19 @@ impl Generator {
                 progress: Progress::default(),
                 unsent: Vec::new(),
                 is_active: false,
+                kind: 0,
             });
         }
+        let write = workload.is_mixed.then_some(Workload { command: Command::Set, ..*workload });
+        let kinds =
+            std::iter::once(*workload).chain(write).map(|kind| (Request::new(&kind), Layout::new(&kind, order)));
         Ok(Self {
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             connections,
             draw,
-            request: Request::new(workload),
-            layout: Layout::new(workload, order),
+            kinds: kinds.collect(),
+            started: 0,
             scratch: vec![0; READ_BYTES],
             operations_each: workload.batch.operations(),
             answered: 0,
@@ -211,7 +233,8 @@ impl Generator {
                 let bytes = self.scratch[..read].escape_ascii();
                 return Err(Error::other(format!("a reply that nobody requested: {bytes}")));
             }
-            if self.layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
+            let (_, layout) = &self.kinds[connection.kind];
+            if layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
                 connection.is_active = false;
                 self.answered += 1;
                 if !self.is_draining {
@@ -229,7 +252,10 @@ impl Generator {
         let connection = &mut self.connections[at];
         connection.keys.iter_mut().for_each(|key| *key = self.draw.draw());
         connection.is_active = true;
-        let bytes = self.request.of(&connection.keys);
+        self.started += 1;
+        connection.kind = if self.started.is_multiple_of(BATCHES_PER_WRITE) { self.kinds.len() - 1 } else { 0 };
+        let (request, _) = &mut self.kinds[connection.kind];
+        let bytes = request.of(&connection.keys);
         let sent = sent(&mut connection.stream, bytes)?;
         if sent < bytes.len() {
             connection.unsent.extend_from_slice(&bytes[sent..]);

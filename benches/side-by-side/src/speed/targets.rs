@@ -83,6 +83,12 @@ impl Target {
         Self { name, addresses, pids, order, is_redis: false, servers }
     }
 
+    /// Returns the same processes as a target whose clients all use the first address. It must not outlive this one.
+    pub(crate) fn through_first(&self) -> Self {
+        let (name, addresses) = (self.name.clone(), self.addresses[..1].to_vec());
+        Self { name, addresses, pids: self.pids.clone(), servers: Vec::new(), ..*self }
+    }
+
     pub(crate) fn named(self, name: &str) -> Self {
         Self { name: name.to_owned(), ..self }
     }

@@ -26,6 +26,8 @@ pub(crate) struct Items {
 pub(crate) const SMALL: Items = Items { first: 0, count: MANY_KEYS, value_bytes: 100 };
 pub(crate) const MEDIUM: Items = Items { first: 1_000_000, count: MANY_KEYS, value_bytes: 1 << 10 };
 pub(crate) const LARGE: Items = Items { first: 2_000_000, count: LARGE_KEYS, value_bytes: 10 << 10 };
+/// Like the chunks of a query tier.
+pub(crate) const CHUNKS: Items = Items { first: 3_000_000, count: 400, value_bytes: 256 << 10 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
@@ -76,16 +78,26 @@ pub(crate) struct Workload {
     pub(crate) items: Items,
     pub(crate) batch: Batch,
     pub(crate) connections: usize,
+    /// Whether keys follow Zipf's distribution and every tenth request sets its key.
+    pub(crate) is_mixed: bool,
 }
 
 impl Workload {
     const fn single(name: &'static str, command: Command, items: Items) -> Self {
         let (dialect, batch) = (Dialect::Classic, Batch::Pipeline(1));
-        Self { name, command, dialect, items, batch, connections: UNPIPELINED_CONNECTIONS }
+        Self { name, command, dialect, items, batch, connections: UNPIPELINED_CONNECTIONS, is_mixed: false }
     }
 
     const fn batched(name: &'static str, command: Command, items: Items, batch: Batch) -> Self {
-        Self { name, command, dialect: Dialect::Classic, items, batch, connections: BATCHED_CONNECTIONS }
+        Self {
+            name,
+            command,
+            dialect: Dialect::Classic,
+            items,
+            batch,
+            connections: BATCHED_CONNECTIONS,
+            is_mixed: false,
+        }
     }
 
     const fn meta(self, name: &'static str) -> Self {
@@ -115,6 +127,8 @@ const FILLING_PIPELINE: usize = 50;
 pub(crate) const GET_100: Workload = Workload::single("GET 100 B", Command::Get, SMALL);
 pub(crate) const GET_1K: Workload = Workload::single("GET 1 KB", Command::Get, MEDIUM);
 pub(crate) const GET_10K: Workload = Workload::single("GET 10 KB", Command::Get, LARGE);
+pub(crate) const GET_CHUNK: Workload = Workload::batched("GET 256 KB", Command::Get, CHUNKS, Batch::Pipeline(1));
+pub(crate) const MIXED_1K: Workload = Workload { name: "1 KB, 10 % writes", is_mixed: true, ..GET_1K };
 pub(crate) const SET_100: Workload = Workload::single("SET 100 B", Command::Set, SMALL);
 pub(crate) const SET_1K: Workload = Workload::single("SET 1 KB", Command::Set, MEDIUM);
 pub(crate) const SET_10K: Workload = Workload::single("SET 10 KB", Command::Set, LARGE);
@@ -156,11 +170,11 @@ pub(crate) const SINGLE: [(Workload, f64); 16] = [
 
 #[cfg(test)]
 mod tests {
-    use super::{FILLING_PIPELINE, LARGE, MEDIUM, SINGLE, SMALL};
+    use super::{CHUNKS, FILLING_PIPELINE, LARGE, MEDIUM, SINGLE, SMALL};
 
     #[test]
     fn no_key_belongs_to_two_sizes_and_every_size_is_filled_by_whole_pipelines() {
-        let sizes = [SMALL, MEDIUM, LARGE];
+        let sizes = [SMALL, MEDIUM, LARGE, CHUNKS];
         assert!(sizes.windows(2).all(|pair| pair[0].first + pair[0].count <= pair[1].first));
         assert!(sizes.iter().all(|items| (items.count as usize).is_multiple_of(FILLING_PIPELINE)));
     }
