@@ -69,8 +69,8 @@ mutant promises_one_short sim engine/src/cluster/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim engine/src/worker/read/gather.rs \
-  'replicas, next, needed, writer));' \
-  'replicas, next, needed - 1, writer));'
+  'replicas, next, needed, writer);' \
+  'replicas, next, needed - 1, writer);'
 
 # Terms not respected.
 mutant entries_not_fenced sim engine/src/store/write.rs \
@@ -434,5 +434,11 @@ mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure 
 mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/calls.rs \
   'open.call.peer == peer && !open.is_large &&' \
   'open.call.peer == peer && open.is_large &&'
+mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/get_batch.rs \
+  '!indexes.contains(&index),' \
+  '!indexes.contains(&index) || true,'
+mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
+  'is_access) == *version;' \
+  'is_access).is_some() == version.is_some();'
 
 run_mutants

@@ -206,6 +206,7 @@ fn describe_reply(reply: &Reply) -> String {
             format!("{} of {} found, {} refused", found.count(), results.len(), refused.count())
         }
         Reply::Compare(same) => (if *same { "the same" } else { "different" }).to_owned(),
+        Reply::Differences(indexes) => format!("{} different", indexes.len()),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
         Reply::Write(other) => format!("{other:?}"),
         Reply::Replicate(ack) => describe_ack(*ack),

@@ -262,6 +262,15 @@ impl<'a> KeyRef<'a> {
     pub fn to_key(self) -> Key {
         Key { bytes: Bytes::copy_from_slice(self.bytes), digest: self.digest }
     }
+
+    /// Like [`KeyRef::to_key`], but shares the buffer that it borrows from.
+    ///
+    /// # Panics
+    ///
+    /// If the key does not lie in `buffer`.
+    pub fn to_key_in(self, buffer: &Bytes) -> Key {
+        Key { bytes: buffer.slice_ref(self.bytes), digest: self.digest }
+    }
 }
 
 impl<'a> From<&'a Key> for KeyRef<'a> {

@@ -232,6 +232,7 @@ fn replies_have_these_bytes() {
     check_reply(Reply::Replicate(Acknowledgement::Fenced(Ballot(7))), "0900000001830000 020700000000000000");
     check_reply(Reply::Replicate(Acknowledgement::Refused(Refusal::NotReplica)), "0200000001830000 0303");
     check_reply(Reply::Compare(true), "0100000001890000 01");
+    check_reply(Reply::Differences(vec![0, 255]), "06000000018b0000 02000000ff00");
     let state = PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark: EvictionMark::NONE };
     let fetched = |state, cursor| FetchedPartition { partition: partition(), state, cursor };
     let partitions = vec![fetched(Ok(state), Some(300)), fetched(Err(Refusal::Busy), None)];

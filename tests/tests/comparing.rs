@@ -1,4 +1,4 @@
-//! Gets of several keys at quorum, on simulated clusters: one short message confirms all of them where copies agree, and
+//! Gets of several keys, and batches of gets, at quorum on simulated clusters: one short message confirms all of them where copies agree, and
 //! where they do not, or nobody answers, the answer is what single gets would have found.
 
 use memring_protocol::text::Response;
@@ -17,6 +17,25 @@ fn get(cluster: &mut Cluster, node: usize, verb: &str, keys: &[&str]) -> Vec<(St
         }
         answer => panic!("{verb} {keys:?} through node {node}: {answer:?}"),
     }
+}
+
+/// Starts one get for each key in one loop iteration. Returns the values in the order of the keys, with "" for a miss.
+fn get_together(cluster: &mut Cluster, node: usize, keys: &[&str]) -> Vec<String> {
+    let lines: Vec<String> = keys.iter().map(|key| format!("get {key}")).collect();
+    assert!(cluster.request_together(node, 0, &lines));
+    let (mut answers, until) = (Vec::new(), cluster.now_us() + 2_000_000);
+    while answers.len() < keys.len() {
+        assert!(cluster.step(until), "{} of {} gets were answered", answers.len(), keys.len());
+        answers.extend(cluster.take_answers());
+    }
+    answers.sort_by_key(|answer| answer.operation);
+    let value_of = |response: &Response| match response {
+        Response::Values { values, .. } => {
+            values.iter().map(|(_, item)| String::from_utf8_lossy(&item.value)).collect()
+        }
+        other => panic!("through node {node}: {other:?}"),
+    };
+    answers.iter().map(|answer| value_of(&answer.response)).collect()
 }
 
 fn filled(seed: u64) -> Cluster {
@@ -141,4 +160,60 @@ fn keys_of_other_replicas_take_the_long_way() {
     for node in 0..5 {
         assert_eq!(get(&mut cluster, node, "get", &KEYS), of_first(&KEYS), "through node {node}");
     }
+}
+
+#[test]
+fn one_message_confirms_the_gets_of_one_loop_iteration() {
+    let mut cluster = filled(5);
+    assert_eq!(cluster.call(1, "delete c"), Some(Response::Deleted));
+    cluster.run_for(seconds(1));
+    let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
+    for node in 0..3 {
+        let found = get_together(&mut cluster, node, &["e", "c", "a", "nothing", "a", "b"]);
+        assert_eq!(found, ["e1", "", "a1", "", "a1", "b1"], "through node {node}");
+    }
+    assert_eq!((cluster.read_messages(), cluster.comparisons()), (reads, comparisons + 3));
+}
+
+#[test]
+fn only_the_gets_of_a_batch_whose_copies_differ_are_read_again() {
+    let mut cluster = filled(6);
+    cluster.network.split(&[2], &[0, 1]);
+    cluster.run_for(millis(200));
+    cluster.set(0, "b", "b2");
+    assert_eq!(cluster.call(1, "delete d"), Some(Response::Deleted));
+    cluster.network.heal();
+    let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
+    assert_eq!(get_together(&mut cluster, 2, &["a", "c", "e"]), ["a1", "c1", "e1"]);
+    assert_eq!((cluster.read_messages(), cluster.comparisons()), (reads, comparisons + 1));
+    assert_eq!(get_together(&mut cluster, 2, &KEYS), ["a1", "b2", "c1", "", "e1"]);
+    let repairs = cluster.count(2, "read_repairs");
+    assert_eq!((repairs, cluster.comparisons()), (2, comparisons + 2), "node 2 still had the old copies");
+}
+
+#[test]
+fn a_batch_does_not_wait_for_a_slow_replica() {
+    for slow in [1, 2] {
+        let mut cluster = filled(7);
+        // The threshold for hedging follows the latency of earlier reads.
+        (0..2000).for_each(|_| drop(get_together(&mut cluster, 0, &KEYS)));
+        cluster.pause(slow);
+        let started_us = cluster.now_us();
+        assert_eq!(get_together(&mut cluster, 0, &KEYS), KEYS.map(|key| format!("{key}1")));
+        assert!(cluster.now_us() - started_us < 20_000, "node {slow}: {} µs", cluster.now_us() - started_us);
+        cluster.run_for(seconds(1));
+        assert_eq!(cluster.operations(0), 0);
+    }
+}
+
+#[test]
+fn a_batch_may_have_more_gets_and_larger_values_than_one_message_or_buffer() {
+    let options = ClusterOptions { memory_limit_bytes: 32 << 20, ..ClusterOptions::ring_of(4) };
+    let mut cluster = Cluster::started(options, 8);
+    let keys: Vec<String> = (0..600).map(|number| format!("key-{number}")).collect();
+    let values: Vec<String> = keys.iter().enumerate().map(|(number, key)| key.repeat(number * 2 + 1)).collect();
+    keys.iter().zip(&values).for_each(|(key, value)| cluster.set(0, key, value));
+    cluster.run_for(seconds(1));
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    assert!(get_together(&mut cluster, 1, &keys) == values);
 }

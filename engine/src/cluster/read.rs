@@ -88,6 +88,8 @@ pub struct ReadOp {
     newest: NewestValue,
     miss_retry: MissRetry,
     finished: bool,
+    /// The replica that is queried last, even if it is preferred.
+    avoided: Option<Slot>,
     /// While a member moves: the candidates that stay replicas, and how many of them must answer.
     staying: u64,
     staying_needed: u32,
@@ -120,6 +122,7 @@ impl ReadOp {
             newest: NewestValue::Unknown,
             miss_retry: if needed > 1 { MissRetry::Never } else { MissRetry::IfMissing },
             finished: false,
+            avoided: None,
             staying: 0,
             staying_needed: 0,
             is_disputed: false,
@@ -153,9 +156,18 @@ impl ReadOp {
         let unqueried = &mut self.candidates[self.queried..];
         if self.miss_retry == MissRetry::Never
             && self.staying == 0
+            && self.avoided != Some(slot)
             && let Some(index) = unqueried.iter().position(|candidate| *candidate == slot)
         {
             unqueried[..=index].rotate_right(1);
+        }
+    }
+
+    /// Queries this replica last, unless a member moves. Call it before the first step.
+    pub fn avoid(&mut self, slot: Slot) {
+        if self.staying == 0 {
+            self.avoided = Some(slot);
+            self.candidates.sort_by_key(|candidate| *candidate == slot);
         }
     }
 

@@ -26,7 +26,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use smallvec::SmallVec;
 
-use self::compare::holds_versions;
+use self::compare::compare_versions;
 use crate::state::{Shared, Topology};
 use crate::store::{ApplyOutcome, EntryPage, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store, StoredEntry};
 
@@ -63,7 +63,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
     match request {
         Request::Compare(compare) => {
             let CompareRequest { epoch, is_access, versions } = &compare;
-            Some(Reply::Compare(holds_versions(shared, topology, now, (*epoch, *is_access), versions.iter())))
+            Some(compare_versions(shared, topology, now, (*epoch, *is_access), versions.iter()))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {

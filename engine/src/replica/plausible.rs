@@ -160,6 +160,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         )
         | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
+        | Reply::Differences(_)
         | Reply::Explain(_)
         | Reply::Write(_) => true,
     }

@@ -3,7 +3,7 @@
 //! These *keepers* are the first replicas in the ring's order that are not away. Every node computes that for itself. If
 //! two nodes disagree for a moment, an item has a copy more or is a miss, but no answer is wrong.
 
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::{Slot, Version};
 
 use super::{Shared, Topology};
@@ -21,7 +21,7 @@ impl Shared {
     }
 
     /// Returns the other replica that most likely has a key's value, or `None` if all replicas keep it.
-    pub(crate) fn first_other_keeper(&self, topology: &Topology, key: &Key) -> Option<Slot> {
+    pub(crate) fn first_other_keeper(&self, topology: &Topology, key: KeyRef<'_>) -> Option<Slot> {
         let replicas = topology.layout()?.replicas(key.partition());
         let mut others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me());
         others

@@ -59,6 +59,7 @@ impl Dispatcher {
                 let target = WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
             } else if commands.reads.are_queries_due() {
+                commands.reads.start_held_gets(ctx);
                 commands.reads.send_queries(ctx);
             } else {
                 break;
@@ -143,6 +144,7 @@ impl Dispatcher {
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
             Timer::Compare(id) => commands.reads.fall_back(ctx, id),
+            Timer::GetBatch(id) => commands.reads.on_batch_timer(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
             Timer::Fetch(id) => commands.writes.end_fetch(ctx, id),
             Timer::LeaderWrite(id) => commands.writes.leader.on_timer(ctx, id),
@@ -167,6 +169,7 @@ impl Dispatcher {
             (Purpose::Read(read_ids), Some(reply)) => reads.on_reply(ctx, &read_ids, from, reply),
             (Purpose::Read(read_ids), None) => read_ids.into_iter().for_each(|id| reads.on_lost(ctx, id, from)),
             (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
+            (Purpose::GetBatch(op), reply) => reads.on_batch_reply(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true), // true: it may have arrived
@@ -199,8 +202,8 @@ impl Dispatcher {
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
             // These messages and their answers are short.
-            Purpose::Compare(_) | Purpose::Fetch(_) | Purpose::Touch(_) | Purpose::Prepare(..) => {}
-            Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
+            Purpose::Compare(_) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
+            Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) => {}
         }
     }

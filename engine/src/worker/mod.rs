@@ -213,7 +213,7 @@ impl Worker {
         started
     }
 
-    /// Holds back read queries to peers, so that they share messages. Call [`Worker::release_queries`] before the
+    /// Holds back gets of one key and read queries to peers, so that they share messages. Call [`Worker::release_queries`] before the
     /// thread blocks. A step sends the queries anyway once 4096 are held, and [`Worker::on_timer`] also releases them.
     pub fn hold_queries(&mut self) {
         self.dispatcher.commands.reads.hold_queries(true);

@@ -15,7 +15,7 @@ use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
-use crate::replica::compare::holds_versions;
+use crate::replica::compare::compare_versions;
 use crate::replica::plausible::is_plausible_replicate;
 use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_replicate};
 use crate::trace;
@@ -119,8 +119,8 @@ impl Worker {
         effects: &mut Vec<Effect>,
     ) {
         let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
-        let same = holds_versions(&self.shared, view.load(), now.cluster, (epoch, is_access), versions);
-        effects.push(Effect::Answer(link, Message::Reply(id, Reply::Compare(same))));
+        let reply = compare_versions(&self.shared, view.load(), now.cluster, (epoch, is_access), versions);
+        effects.push(Effect::Answer(link, Message::Reply(id, reply)));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);
         }

@@ -2,8 +2,9 @@
 //! sender. A key's token is its 64-bit hash.
 //!
 //! ```text
-//! request  epoch u64, is_access u8, count u16, rows: key, token u64, held u8 (0, or 1 and version)
-//! reply    same u8
+//! request      epoch u64, is_access u8, count u16, rows: key, token u64, held u8 (0, or 1 and version)
+//! reply        same u8
+//! differences  count u16, indexes of rows u16
 //! ```
 //!
 //! Each key is sent with its token, so that it is hashed once per request and not once per replica.
@@ -86,6 +87,19 @@ pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareReques
         take_row(reader)?;
     }
     Ok(CompareRequestRef { epoch, is_access, count, rows })
+}
+
+pub(super) fn put_differences(indexes: &[u16], writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    check_key_count(indexes.len())?;
+    writer.u16(indexes.len() as u16);
+    indexes.iter().for_each(|index| writer.u16(*index));
+    Ok(())
+}
+
+pub(super) fn take_differences(reader: &mut Reader<'_>) -> Result<Vec<u16>, FrameError> {
+    let count = usize::from(reader.u16()?);
+    check_key_count(count)?;
+    (0..count).map(|_| reader.u16()).collect()
 }
 
 fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {

@@ -74,6 +74,7 @@ pub(super) enum FrameKind {
     ControlReply = 0x85,
     CompareReply = 0x89,
     AntiEntropyReply = 0x8a,
+    DifferencesReply = 0x8b,
     PrefixReply = 0x96,
     ExplainReply = 0x99,
     ReadReplyMs = 0xc1,
@@ -83,7 +84,7 @@ pub(super) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 32] = [
+    const ALL: [Self; 33] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -116,6 +117,7 @@ impl FrameKind {
         Self::PrefixRequest,
         Self::PrefixReply,
         Self::CancelVoteRequest,
+        Self::DifferencesReply,
     ];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
@@ -175,6 +177,7 @@ impl FrameKind {
         match reply {
             Reply::Read(_) => Self::ReadReply,
             Reply::Compare(_) => Self::CompareReply,
+            Reply::Differences(_) => Self::DifferencesReply,
             Reply::Write(_) => Self::WriteReply,
             Reply::Replicate(_) => Self::Acknowledgement,
             Reply::Fetch(_) => Self::FetchReply,

@@ -37,6 +37,7 @@
 //!   [`Message::without_eviction_fields`]). Other peers refuse a report of popularity, and handed values.
 //! - [`PREFIX_FLUSHES`]: pongs and fetch replies include prefix flushes (see [`Message::without_prefix_fields`]). Other
 //!   peers refuse a request about them.
+//! - [`DIFFERENCES`]: the reply to a comparison names the keys that differ. Other peers learn only that some do.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -87,8 +88,8 @@ pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::HEADER_BYTES;
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES,
-    Preamble, PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX,
+    PREFIX_FLUSHES, Preamble, PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 
@@ -304,6 +305,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
         },
         Message::Reply(_, reply) => match reply {
             Reply::Read(results) => read::put_reply(results, writer),
+            Reply::Differences(indexes) => compare::put_differences(indexes, writer),
             Reply::Compare(same) => {
                 writer.bool(*same);
                 Ok(())
@@ -347,6 +349,7 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
         FrameKind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
         FrameKind::ReadReply | FrameKind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
         FrameKind::CompareReply => reply(Reply::Compare(reader.bool()?)),
+        FrameKind::DifferencesReply => reply(Reply::Differences(compare::take_differences(reader)?)),
         FrameKind::WriteReply | FrameKind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
         FrameKind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
         FrameKind::FetchReply | FrameKind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),

@@ -54,6 +54,10 @@ pub const EVICTIONS: u64 = 1 << 4;
 /// Feature: it decodes prefix flushes in pongs and fetch replies. Every node with it has [`EVICTIONS`] too.
 pub const PREFIX_FLUSHES: u64 = 1 << 8;
 
+/// Feature: it decodes a reply that names the keys of a comparison that differ. Every node with it has
+/// [`PREFIX_FLUSHES`] too.
+pub const DIFFERENCES: u64 = 1 << 10;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The ring of the node that has dialled a link.
@@ -105,7 +109,7 @@ impl Preamble {
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
-            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS | PREFIX_FLUSHES,
+            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS | PREFIX_FLUSHES | DIFFERENCES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

@@ -1,4 +1,4 @@
-//! The compare request, a shortcut for multi-gets: one replica has the values, and another confirms their versions.
+//! The compare request, a shortcut for reads: one replica has the values, and another confirms their versions.
 
 use std::fmt;
 

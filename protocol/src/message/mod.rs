@@ -106,6 +106,8 @@ pub enum Reply {
     Read(Vec<ReadResult>),
     /// Whether the receiver holds the same versions of all keys. Also false if it cannot answer as a replica.
     Compare(bool),
+    /// Like `Compare(false)`, with the indexes of the keys that the receiver does not confirm, which are at least one.
+    Differences(Vec<u16>),
     /// The result of the write.
     Write(WriteReply),
     /// Whether the entry was stored.

@@ -95,6 +95,7 @@ fn reply() -> BoxedStrategy<Reply> {
             |(table, flush, latest, support)| Reply::Prefixes(Box::new(PrefixReply { table, flush, latest, support }))
         ),
         any::<bool>().prop_map(Reply::Compare),
+        vec(any::<u16>(), 1..LIST_MAX).prop_map(Reply::Differences),
         write_reply().prop_map(Reply::Write),
         acknowledgement().prop_map(Reply::Replicate),
         fetch_reply().prop_map(Reply::Fetch),

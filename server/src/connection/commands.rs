@@ -25,9 +25,10 @@ type Batch<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
 impl Connection {
     /// Runs commands from the front of the input until one stalls or the connection changes its mode.
     pub(super) fn advance_commands(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
-        // Requests to peers are batched only if a second command follows: those of one command are sent together
-        // anyway.
-        let mut is_batching = false;
+        let is_batching = !input.bytes().is_empty();
+        if is_batching {
+            self.thread.start_batch();
+        }
         let stalled = loop {
             let stalled = if input.has_block() {
                 self.advance_block(now, input)
@@ -50,10 +51,6 @@ impl Connection {
             }
             if !input.has_block() && self.guard.is_none() && !self.is_binary() {
                 self.answer_pipelined(now, input);
-            }
-            if !is_batching && !input.bytes().is_empty() {
-                self.thread.start_batch();
-                is_batching = true;
             }
         };
         if is_batching {

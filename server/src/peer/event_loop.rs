@@ -60,6 +60,8 @@ pub(crate) struct EventLoop<M, S> {
     spare_effects: Cell<Vec<Effect>>,
     /// Peers whose links have closed, and of which the machine has not been notified yet.
     lost: RefCell<BTreeSet<SocketAddr>>,
+    /// Whether the machine holds requests to peers back.
+    holds_queries: Cell<bool>,
     /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
     heartbeat: Arc<AtomicU64>,
@@ -87,6 +89,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             tracer,
             spare_effects: Cell::default(),
             lost: RefCell::default(),
+            holds_queries: Cell::new(false),
             next_timer: Cell::new(Mono(0)),
             heartbeat,
         })
@@ -197,12 +200,18 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     fn run_until(self: &Rc<Self>, until: Mono) -> io::Result<()> {
-        self.reactor.run_once(until)?;
+        self.reactor.run_once(until, || self.release_queries(self.reactor.now()))?;
         let now = self.reactor.now();
         if now.mono >= self.next_timer.get() || self.has_lost() {
             self.run_timers(now);
         }
         Ok(())
+    }
+
+    fn release_queries(self: &Rc<Self>, now: Now) {
+        if self.holds_queries.take() {
+            self.call_at(now, Machine::release_queries, |_effects| {});
+        }
     }
 
     /// Reports lost peers to the machine, and runs the timers that are due.
@@ -254,12 +263,16 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
     /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::flush_batch`] must
     /// follow before the task returns.
     pub(crate) fn start_batch(&self) {
+        self.holds_queries.set(true);
         self.machine.borrow_mut().hold_queries();
     }
 
-    /// Sends the requests that were collected since [`Self::start_batch`].
+    /// Sends the requests that were collected since [`Self::start_batch`]. If many clients are ready, that happens after
+    /// the last of them. It adds no delay, because links send only then.
     pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
-        self.call_at(now, |worker, now, fx| worker.release_queries(now, fx), |_effects| {});
+        if !self.reactor.is_busy() {
+            self.release_queries(now);
+        }
     }
 
     /// Whether the worker can currently answer any command from its own store, without other nodes.

@@ -59,6 +59,9 @@ pub(crate) trait Machine: 'static {
     fn on_timer(&mut self, now: Now, fx: &mut Vec<Effect>);
     fn next_deadline(&self) -> Option<Mono>;
 
+    /// Sends the requests to peers that were held back so that they share messages.
+    fn release_queries(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
+
     /// Returns the requests that wait for the reply to the peer request `id`. The tracer uses it to link spans.
     fn causes(&self, _id: RequestId) -> Causes {
         Causes::new()
@@ -125,6 +128,10 @@ impl Machine for Worker {
 
     fn next_deadline(&self) -> Option<Mono> {
         Self::next_deadline(self)
+    }
+
+    fn release_queries(&mut self, now: Now, fx: &mut Vec<Effect>) {
+        Self::release_queries(self, now, fx);
     }
 
     fn causes(&self, id: RequestId) -> Causes {

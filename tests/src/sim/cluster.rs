@@ -201,6 +201,10 @@ pub struct Cluster {
     pub network: SimNetwork,
     random: StdRng,
     answers: Vec<ClientReply>,
+    /// Whether every other get of one key is batched with a second one, whose reply is dropped.
+    pub batches_gets: bool,
+    /// The last such get as a line. It becomes the second one of the next batch.
+    last_get: Vec<u8>,
     calls: u64,
     read_messages: u64,
     comparisons: u64,
@@ -267,6 +271,8 @@ impl Cluster {
             network: SimNetwork::new(seed ^ 0x006e_6574),
             random: StdRng::seed_from_u64(seed),
             answers: Vec::new(),
+            batches_gets: false,
+            last_get: b"get unknown\r\n".to_vec(),
             calls: 0,
             read_messages: 0,
             comparisons: 0,
@@ -718,7 +724,20 @@ impl Cluster {
         let ticket = Ticket { connection: operation, sequence: 0 };
         let mut effects = Vec::new();
         let Some(running) = &mut self.hosts[node].running else { return false };
-        running.workers[worker].on_request(now, ticket, command, &mut effects);
+        let machine = &mut running.workers[worker];
+        match command {
+            Command::Get { keys, .. } if self.batches_gets && keys.count() == 1 && operation % 2 == 1 => {
+                let line = [b"get ", keys.iter().next().unwrap_or_default(), b"\r\n"].concat();
+                let line = std::mem::replace(&mut self.last_get, line);
+                let ParseStep::Command { command: second, .. } = parse(&line, &LIMITS) else { panic!("not a get") };
+                let mut gets = [(ticket, command), (Ticket { connection: pressure::UNANSWERED, ..ticket }, &second)];
+                gets.rotate_left(usize::from(operation % 4 == 1));
+                machine.hold_queries();
+                gets.into_iter().for_each(|(ticket, get)| machine.on_request(now, ticket, get, &mut effects));
+                machine.release_queries(now, &mut effects);
+            }
+            _ => machine.on_request(now, ticket, command, &mut effects),
+        }
         self.perform(node, worker, effects);
         true
     }

@@ -109,6 +109,7 @@ pub(super) fn random_cluster(
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::new(options, seed);
+    cluster.batches_gets = true;
     MemoryPressure::prepare(&mut cluster, memory, seed);
     for disk in &mut cluster.disks {
         disk.take_if(|_| disks.random_bool(0.5));
@@ -191,6 +192,7 @@ pub fn run_contention(seed: u64) -> SimReport {
     let nodes = [3, 3, 5][random.random_range(0..3)];
     let options = ClusterOptions { replicas: nodes as u8, ..ClusterOptions::ring_of(nodes) };
     let mut cluster = Cluster::started_with(options, memory_of(seed), seed);
+    cluster.batches_gets = true;
     let mut contention = KeyWorkload::new(seed ^ 0x6b65_7973);
     let all: Vec<usize> = (0..nodes).collect();
     let first = random.random_range(0..nodes);

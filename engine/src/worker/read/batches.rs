@@ -37,6 +37,10 @@ impl QueryBatches {
         Self { batches: Vec::new(), waiting: 0, held: false }
     }
 
+    pub(super) fn is_held(&self) -> bool {
+        self.held
+    }
+
     /// Whether queries must be sent at the end of this step.
     pub(crate) fn are_due(&self) -> bool {
         self.waiting > 0 && (!self.held || self.waiting >= HELD_MAX)
@@ -81,7 +85,7 @@ impl<M> Reads<M> {
     }
 
     pub(crate) fn are_queries_due(&self) -> bool {
-        self.queries.are_due()
+        self.queries.are_due() || self.held_gets.are_due(self.queries.held)
     }
 
     pub(crate) fn send_queries(&mut self, ctx: &mut Context<'_>) {

@@ -10,11 +10,12 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
 use memring_protocol::message::{CompareRequest, KeyVersion, KeyVersions, Reply, Request};
-use memring_protocol::text::{Keys, Response, WatchKinds};
+use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::gather::{KeyRead, preferred_leader};
+use super::confirmation::{Confirmation, is_observed};
+use super::gather::KeyRead;
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
@@ -65,7 +66,7 @@ impl<M> Reads<M> {
         with_cas: bool,
     ) -> bool {
         let count = keys.count();
-        if count < 2 || ctx.shared.watched() != WatchKinds::NONE || ctx.shared.telemetry.details.is_on() {
+        if count < 2 || is_observed(ctx) {
             return false;
         }
         let mut bytes = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
@@ -78,6 +79,7 @@ impl<M> Reads<M> {
             blocks: self.spare.take(),
             rows: Vec::with_capacity(count),
             batches: CompareBatches::new(),
+            queried: Slots::new(),
             keys_bytes: &keys_bytes,
             at: 0,
         };
@@ -157,6 +159,8 @@ struct LocalReader<'a, 't> {
     blocks: BytesMut,
     rows: Vec<ComparedKey>,
     batches: CompareBatches,
+    /// The replicas of `batches`, each once.
+    queried: Slots,
     keys_bytes: &'a Bytes,
     /// The offset of the next key in `keys_bytes`.
     at: usize,
@@ -173,16 +177,12 @@ impl LocalReader<'_, '_> {
                 return true;
             }
             // In a large cluster most gets have a key with other replicas. Find that out before any work.
-            let (Some(layout), Some(me)) = (self.ctx.topology.layout(), self.ctx.topology.me()) else { return false };
-            // While a partition moves to other replicas (`next_replicas`), each key must be read by itself.
-            let is_here =
-                |partition| layout.replicas(partition).contains(&me) && layout.next_replicas(partition).is_none();
-            if !batch.iter().all(|key| is_here(key.partition())) {
+            let confirmations = batch.iter().map(|key| Confirmation::of(self.ctx, *key));
+            let Some(confirmations) = confirmations.collect::<Option<SmallVec<[_; PREFETCH_KEYS_MAX]>>>() else {
                 return false;
-            }
+            };
             self.shared.store.prefetch(&batch);
-            let mut keys = batch.iter();
-            if !keys.all(|key| self.read(*key, layout.replicas(key.partition()), me))
+            if !batch.iter().zip(&confirmations).all(|(key, confirmation)| self.read(*key, confirmation))
                 || self.blocks.len() > BLOCKS_BYTES_MAX
             {
                 return false;
@@ -191,16 +191,10 @@ impl LocalReader<'_, '_> {
     }
 
     /// Appends one key to the reply and to the compare requests. Returns false if the get cannot be compared.
-    fn read(&mut self, key: KeyRef<'_>, replicas: &[Slot], me: Slot) -> bool {
-        let needed = self.shared.read_level(self.ctx.topology, key.as_bytes()).needed(replicas.len());
-        // If one copy is enough, there is nothing to compare, and the fast path has already declined this get.
-        if needed < 2 || !self.shared.roles.is_synced(key.partition()) {
-            return false;
-        }
+    fn read(&mut self, key: KeyRef<'_>, confirmation: &Confirmation<'_>) -> bool {
         let Some((version, value_len)) = self.append_value(key) else { return false };
-        if !self.add_to_batches(replicas, me, needed - 1, (key, version)) {
-            return false;
-        }
+        let Some(chosen) = confirmation.choose(self.ctx, (key, version), &self.queried) else { return false };
+        chosen.iter().for_each(|slot| self.add_to_request(*slot, (key, version)));
         self.at += key.len();
         self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, value_len });
         true
@@ -224,36 +218,17 @@ impl LocalReader<'_, '_> {
         }
     }
 
-    /// Adds a key to the requests for `count` other replicas. Replicas that already get a request come first, which
-    /// keeps the number of messages low. Returns false if too few are usable.
-    fn add_to_batches(&mut self, replicas: &[Slot], me: Slot, count: usize, key_version: KeyVersion<'_>) -> bool {
-        let is_queried = |queried: &CompareBatches, slot| queried.iter().any(|(queried, _)| *queried == slot);
-        let others = replicas.iter().copied().filter(|slot| *slot != me);
-        let (queried, mut new): (Slots, Slots) = others.partition(|slot| is_queried(&self.batches, *slot));
-        if !self.shared.peers.none_is_slow() {
-            new.sort_by_key(|slot| self.shared.is_slow(self.ctx.topology, *slot));
+    /// Adds a key to the replica's last request. If there is none, or it is full, begins a new one.
+    fn add_to_request(&mut self, slot: Slot, key_version: KeyVersion<'_>) {
+        let request = self.batches.iter_mut().rev().find(|(queried, _)| *queried == slot);
+        if request.is_some_and(|(_, versions)| versions.push(self.at, key_version)) {
+            return;
         }
-        let usable = new.into_iter().filter(|slot| self.shared.is_usable(self.ctx.topology, *slot));
-        let mut chosen: Slots = queried.into_iter().chain(usable).take(count).collect();
-        // If this node may have evicted the key, use the leader: another replica might lack it too and confirm a miss.
-        if let (key, None) = key_version
-            && let Some(leader) = preferred_leader(self.shared, self.ctx.topology, key.partition())
-            && leader != me
-            && replicas.contains(&leader)
-            && !chosen.contains(&leader)
-            && let Some(last) = chosen.last_mut()
-        {
-            *last = leader;
+        let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
+        versions.push(self.at, key_version);
+        self.batches.push((slot, versions));
+        if !self.queried.contains(&slot) {
+            self.queried.push(slot);
         }
-        for slot in &chosen {
-            // Add the key to the replica's last request. If there is none, or it is full, begin a new one.
-            let message = self.batches.iter_mut().rev().find(|(queried, _)| queried == slot);
-            if !message.is_some_and(|(_, versions)| versions.push(self.at, key_version)) {
-                let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
-                versions.push(self.at, key_version);
-                self.batches.push((*slot, versions));
-            }
-        }
-        chosen.len() == count
     }
 }

@@ -67,6 +67,8 @@ pub(crate) enum KeyReadState {
     Confirming(Option<(u64, AccessInfo)>),
     /// The read has not started, or a write (`gat`) supplies its result.
     Idle,
+    /// The read has not started, and this replica has failed to confirm it in time, so it is queried last.
+    Avoiding(Slot),
     Done(ReadHit),
 }
 
@@ -124,7 +126,11 @@ impl KeyReader<'_> {
             // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
-        read.state = KeyReadState::Querying(self.read_op(&read.key, replicas, next, needed, writer));
+        let mut op = self.read_op(&read.key, replicas, next, needed, writer);
+        if let KeyReadState::Avoiding(slot) = read.state {
+            op.avoid(slot);
+        }
+        read.state = KeyReadState::Querying(op);
         self.advance(read_id, read)
     }
 
@@ -226,7 +232,7 @@ impl KeyReader<'_> {
     ) -> ReadOp {
         let mut candidates = self.candidates(replicas);
         if self.shared.has_spares()
-            && let Some(keeper) = self.shared.first_other_keeper(self.topology, key)
+            && let Some(keeper) = self.shared.first_other_keeper(self.topology, key.into())
         {
             self.move_forward(&mut candidates, keeper);
         }

@@ -7,7 +7,9 @@
 
 mod batches;
 mod compare;
+mod confirmation;
 mod gather;
+mod get_batch;
 mod hedging;
 mod values;
 mod waits;
@@ -26,6 +28,7 @@ use self::batches::QueryBatches;
 use self::compare::ComparedGet;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
+use self::get_batch::{GetBatch, HeldGets};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 pub(crate) use self::values::key_of;
 use self::values::{reads_of, values_response};
@@ -72,6 +75,8 @@ pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ()>);
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
     comparisons: Ops<ComparedGet>,
+    held_gets: HeldGets,
+    get_batches: Ops<GetBatch>,
     hedging: Hedging,
     queries: QueryBatches,
     spare: ReplyBuffers,
@@ -84,6 +89,8 @@ impl<M> Reads<M> {
         Self {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
+            held_gets: HeldGets::default(),
+            get_batches: Ops::new(Timer::GetBatch),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
             spare: ReplyBuffers::default(),
@@ -93,7 +100,7 @@ impl<M> Reads<M> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.gathers.len() + self.comparisons.len()
+        self.gathers.len() + self.comparisons.len() + self.held_gets.len() + self.get_batches.len()
     }
 
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
@@ -110,6 +117,7 @@ impl<M> Reads<M> {
         match timer {
             Timer::Gather(id) => self.gathers.wake_at(id) == Some(at),
             Timer::Compare(id) => self.comparisons.wake_at(id) == Some(at),
+            Timer::GetBatch(id) => self.get_batches.wake_at(id) == Some(at),
             _ => false,
         }
     }
@@ -118,12 +126,13 @@ impl<M> Reads<M> {
         match timer {
             Timer::Gather(id) => self.gathers.on_timer_fired(id),
             Timer::Compare(id) => self.comparisons.on_timer_fired(id),
+            Timer::GetBatch(id) => self.get_batches.on_timer_fired(id),
             _ => {}
         }
     }
 
     pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
-        if self.start_comparing(ctx, ticket, keys, with_cas) {
+        if self.hold_get(ctx, ticket, keys, with_cas) || self.start_comparing(ctx, ticket, keys, with_cas) {
             return;
         }
         let shape = ReplyShape::Values { ticket, with_cas, touching: false };

@@ -39,7 +39,8 @@ impl<M> Reads<M> {
                     wake_at = wake_at.min(read.hedge_at);
                 }
                 KeyReadState::Querying(_) => wake_at = wake_at.min(read.hedge_at),
-                KeyReadState::Loading | KeyReadState::Confirming(_) | KeyReadState::Idle | KeyReadState::Done(_) => {}
+                KeyReadState::Idle | KeyReadState::Avoiding(_) | KeyReadState::Loading => {}
+                KeyReadState::Confirming(_) | KeyReadState::Done(_) => {}
             }
         }
         self.gathers.set_timer(wake_at, id, ctx);

@@ -17,6 +17,7 @@ use crate::now::Mono;
 pub(crate) enum Timer {
     Gather(OpId),
     Compare(OpId),
+    GetBatch(OpId),
     Write(OpId),
     Fetch(OpId),
     LeaderWrite(OpId),

@@ -179,8 +179,9 @@ impl Reactor {
         Ok(())
     }
 
-    /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready.
-    pub(crate) fn run_once(&self, until: Mono) -> io::Result<()> {
+    /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready. If it
+    /// [is busy](Reactor::is_busy), it calls `end_batch` before it runs the tasks that the others have woken.
+    pub(crate) fn run_once(&self, until: Mono, end_batch: impl FnOnce()) -> io::Result<()> {
         let wait = if self.run_queue.is_empty() {
             until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
         } else {
@@ -192,6 +193,7 @@ impl Reactor {
         }
         if self.is_busy.replace(false) {
             self.run_deferred();
+            end_batch();
         }
         while let Some(index) = self.next_due() {
             self.run(index, Readiness::NOTHING);

@@ -55,7 +55,7 @@ fn reader(reactor: &Reactor, notes: &Notes, deadline: Option<Mono>) -> (Rc<Local
 }
 
 fn run_once(reactor: &Reactor) {
-    reactor.run_once(reactor.now().mono.after(Duration::from_secs(5))).expect("an iteration");
+    reactor.run_once(reactor.now().mono.after(Duration::from_secs(5)), || {}).expect("an iteration");
 }
 
 fn take(notes: &Notes) -> Vec<String> {

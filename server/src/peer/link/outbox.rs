@@ -14,8 +14,8 @@ use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
-    self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage, FrameError,
-    MILLISECONDS, PREFIX_FLUSHES, SendCredit, TraceContext, put_context, put_credit,
+    self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
+    FrameError, MILLISECONDS, PREFIX_FLUSHES, SendCredit, TraceContext, put_context, put_credit,
 };
 use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
 
@@ -51,9 +51,19 @@ impl PeerFeatures {
         matches!(self, Self::Known(features) if features & PREFIX_FLUSHES != 0)
     }
 
+    fn has_differences(self) -> bool {
+        matches!(self, Self::Known(features) if features & DIFFERENCES != 0)
+    }
+
     /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
+        if let Message::Reply(id, Reply::Differences(_)) = message {
+            return Some(Message::Reply(*id, Reply::Compare(false)));
+        }
+        if self.has_prefix_flushes() {
+            return None;
+        }
         let downgraded = message.without_prefix_fields();
         if self.has_evictions() {
             return downgraded;
@@ -114,7 +124,7 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_prefix_flushes()
+        if !self.peer.get().has_differences()
             && let Some(downgraded) = self.peer.get().downgrade(message)
         {
             return self.push(&downgraded);
@@ -328,3 +338,17 @@ impl Outbox {
 
 /// The slices of one vectored write. A fragment has few.
 pub(super) type Slices<'a> = smallvec::SmallVec<[IoSlice<'a>; 8]>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_peer_learns_only_that_a_comparison_differs() {
+        let reply = |reply| Message::Reply(RequestId(7), reply);
+        for features in [0, FRAGMENTS | EVICTIONS | PREFIX_FLUSHES] {
+            let downgraded = PeerFeatures::Known(features).downgrade(&reply(Reply::Differences(vec![3])));
+            assert_eq!(downgraded, Some(reply(Reply::Compare(false))));
+        }
+    }
+}

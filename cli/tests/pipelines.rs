@@ -1,0 +1,28 @@
+//! Pipelined gets at quorum on real nodes, which confirm them in batches.
+
+use crate::text_client::{TextClient, ring};
+
+#[test]
+fn pipelined_gets_are_answered_in_order_and_see_the_writes_between_them() {
+    let nodes = ring(3, &["-I", "100k"]);
+    // Some are too large for a batch, and together they fill several of its buffers.
+    let value_of = |key: usize| format!("{key}.").repeat(key * 100);
+    let hit = |key: &str, value: &str| format!("VALUE {key} 0 {}\r\n{value}\r\nEND\r\n", value.len());
+    let mut writer = TextClient::connect(&nodes[0].address);
+    (0..80).for_each(|key| writer.set(&format!("key-{key}"), 0, &value_of(key)));
+    for node in &nodes {
+        let (mut requests, mut expected) = (String::new(), String::new());
+        for key in 0..80 {
+            requests += &format!("get key-{key}\r\nget absent-{key}\r\n");
+            expected += &(hit(&format!("key-{key}"), &value_of(key)) + "END\r\n");
+        }
+        for digit in 0..10 {
+            requests += &format!("set changing 0 0 1\r\n{digit}\r\nget key-1\r\nget changing\r\n");
+            expected += &format!("STORED\r\n{}{}", hit("key-1", &value_of(1)), hit("changing", &digit.to_string()));
+        }
+        assert!(TextClient::connect(&node.address).request(&requests) == expected, "through {}", node.address);
+        let metrics = node.get("/metrics");
+        let compared = metrics.lines().find(|line| line.contains("hops_total") && line.contains("\"compare\""));
+        assert!(compared.is_some_and(|line| !line.ends_with(" 0")), "{compared:?}");
+    }
+}

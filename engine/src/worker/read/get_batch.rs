@@ -1,0 +1,276 @@
+//! Batched gets: the gets of one key that a worker starts in one loop iteration, answered from its own copies once
+//! another replica has confirmed their versions.
+//!
+//! Each get is an ordinary read of two replicas, this node and one other. But the gets of a batch share one operation,
+//! timer, message and buffer, and their keys are hashed and prefetched together. A get that the replica does not confirm
+//! starts again by itself, and the others are answered.
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use memring_protocol::entry::Item;
+use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::limits::COMPARED_KEYS_MAX;
+use memring_protocol::message::{CompareRequest, KeyVersions, Reply, Request};
+use memring_protocol::text::{Keys, Response};
+use memring_protocol::version::Slot;
+use smallvec::SmallVec;
+
+use super::confirmation::{Confirmation, is_observed};
+use super::gather::{KeyRead, KeyReadState, KeyReads};
+use super::hedging::HEDGE_AFTER_MAX;
+use super::{Reads, ReplyShape};
+use crate::cluster::quorum::Slots;
+use crate::effect::{Effect, Ticket};
+use crate::now::Mono;
+use crate::store::{ItemLookup, ItemView, PREFETCH_KEYS_MAX};
+use crate::worker::runtime::context::Context;
+use crate::worker::runtime::ops::OpId;
+use crate::worker::runtime::purpose::Purpose;
+
+/// A get of a larger value runs by itself, because a batch would save little of its cost.
+const VALUE_BYTES_MAX: usize = 16 * 1024;
+
+/// The values of a batch end at this size. A reply that waits for its turn keeps all of them in memory.
+const BUFFER_BYTES_MAX: usize = 240 * 1024;
+
+/// The gets that wait for the end of the loop iteration.
+#[derive(Debug, Default)]
+pub(super) struct HeldGets {
+    /// All keys, one after the other.
+    keys: Vec<u8>,
+    gets: Vec<HeldGet>,
+}
+
+#[derive(Clone, Debug)]
+struct HeldGet {
+    ticket: Ticket,
+    with_cas: bool,
+    key: Range<usize>,
+}
+
+/// A get that has read the local copy.
+#[derive(Debug)]
+struct PreparedGet {
+    get: HeldGet,
+    token: Token,
+    /// The item without its value, and where the value is in the batch's buffer.
+    hit: Option<(Item, Range<usize>)>,
+}
+
+/// The gets that wait for one replica's confirmation, in the order of the keys in the request.
+#[derive(Debug)]
+pub(crate) struct GetBatch {
+    replica: Slot,
+    sent_at: Mono,
+    keys: Bytes,
+    values: Bytes,
+    gets: Vec<PreparedGet>,
+}
+
+/// Collects prepared gets by the replica that is to confirm them.
+struct BatchBuilder<'k> {
+    keys: &'k Bytes,
+    values: BytesMut,
+    /// The number of gets that are not prepared yet.
+    remaining: usize,
+    replicas: Slots,
+    /// The request and the gets of each of `replicas`.
+    requests: SmallVec<[(KeyVersions, Vec<PreparedGet>); 2]>,
+}
+
+impl HeldGets {
+    pub(super) fn len(&self) -> usize {
+        self.gets.len()
+    }
+
+    /// Whether the gets must start at the end of this step.
+    pub(super) fn are_due(&self, is_held: bool) -> bool {
+        self.gets.len() >= if is_held { COMPARED_KEYS_MAX } else { 1 }
+    }
+}
+
+impl<M> Reads<M> {
+    /// Holds a get back for a batch, and returns whether it did. That needs one key, a level of two copies, and a caller
+    /// that holds queries.
+    pub(super) fn hold_get(&mut self, ctx: &Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) -> bool {
+        if !self.queries.is_held() || keys.count() != 1 || is_observed(ctx) {
+            return false;
+        }
+        let (Some(key), Some(layout)) = (keys.iter().next(), ctx.topology.layout()) else { return false };
+        if ctx.shared.read_level(ctx.topology, key).needed(layout.replica_count()) != 2 {
+            return false;
+        }
+        let HeldGets { keys, gets } = &mut self.held_gets;
+        gets.push(HeldGet { ticket, with_cas, key: keys.len()..keys.len() + key.len() });
+        keys.extend_from_slice(key);
+        true
+    }
+
+    pub(crate) fn start_held_gets(&mut self, ctx: &mut Context<'_>) {
+        if self.held_gets.gets.is_empty() {
+            return;
+        }
+        let mut held = std::mem::take(&mut self.held_gets);
+        let keys = Bytes::copy_from_slice(&held.keys);
+        match &held.gets[..] {
+            [only] => {
+                let key = KeyRef::new(&keys).expect("the grammar lets only keys of 1 to 250 bytes pass");
+                self.start_alone(ctx, only, KeyRead::of(key.to_key_in(&keys)));
+            }
+            gets => self.start_batches(ctx, gets, &keys),
+        }
+        // Reuse the allocations.
+        held.keys.clear();
+        held.gets.clear();
+        self.held_gets = held;
+    }
+
+    fn start_batches(&mut self, ctx: &mut Context<'_>, gets: &[HeldGet], keys: &Bytes) {
+        let mut builder = BatchBuilder::new(keys, self.spare.take(), gets.len());
+        for chunk in gets.chunks(PREFETCH_KEYS_MAX) {
+            let hashed: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+                KeyRef::each_of(chunk.iter().map(|get| &keys[get.key.clone()]));
+            ctx.shared.store.prefetch(&hashed);
+            for (get, key) in chunk.iter().zip(&hashed) {
+                if builder.values.len() >= BUFFER_BYTES_MAX {
+                    let next = BatchBuilder::new(keys, self.spare.take(), builder.remaining);
+                    self.send_batches(ctx, std::mem::replace(&mut builder, next));
+                }
+                if builder.prepare(ctx, get, *key).is_none() {
+                    self.start_alone(ctx, get, KeyRead::of(key.to_key_in(keys)));
+                }
+                builder.remaining -= 1;
+            }
+        }
+        self.send_batches(ctx, builder);
+    }
+
+    fn send_batches(&mut self, ctx: &mut Context<'_>, builder: BatchBuilder<'_>) {
+        let BatchBuilder { keys, values, replicas, requests, .. } = builder;
+        let (values, sent_at) = (self.spare.freeze(values), ctx.mono());
+        for (replica, (versions, gets)) in replicas.into_iter().zip(requests) {
+            self.hedging.on_begun(gets.len());
+            let id = self.get_batches.insert(GetBatch {
+                replica,
+                sent_at,
+                keys: keys.clone(),
+                values: values.clone(),
+                gets,
+            });
+            self.get_batches.set_timer(sent_at.after(self.hedging.after()), id, ctx);
+            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions };
+            if !ctx.call(replica, Purpose::GetBatch(id), Request::Compare(compare)) {
+                self.on_batch_reply(ctx, id, None);
+            }
+        }
+    }
+
+    /// Answers the gets that the replica has confirmed, and starts the others again. `reply` is `None` if it was lost.
+    pub(crate) fn on_batch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
+        let Some(mut batch) = self.get_batches.close(id, ctx) else { return };
+        self.hedging.on_ended(ctx.mono().since(batch.sent_at));
+        let has_answered = matches!(reply, Some(Reply::Compare(_) | Reply::Differences(_)));
+        for (index, prepared) in (0..).zip(std::mem::take(&mut batch.gets)) {
+            let is_confirmed = match &reply {
+                Some(Reply::Compare(is_same)) => *is_same,
+                Some(Reply::Differences(indexes)) => !indexes.contains(&index),
+                _ => false,
+            };
+            if is_confirmed {
+                batch.respond(ctx, prepared);
+            } else {
+                self.start_alone(ctx, &prepared.get, batch.read_of(&prepared, !has_answered));
+            }
+        }
+    }
+
+    /// Hedges a slow batch: as many gets as the budget allows start again with another replica. The others wait longer
+    /// once.
+    pub(crate) fn on_batch_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(batch) = self.get_batches.get_mut(id) else { return };
+        if ctx.mono().since(batch.sent_at) >= 2 * HEDGE_AFTER_MAX {
+            return self.on_batch_reply(ctx, id, None);
+        }
+        let has_third_replica = ctx.topology.layout().is_some_and(|layout| layout.replica_count() > 2);
+        let wanted = if has_third_replica { batch.gets.len() } else { 0 };
+        let allowed = (0..wanted).take_while(|_| self.hedging.spend()).count();
+        ctx.counters.hedged_reads.add(allowed as u64);
+        ctx.counters.hedges_refused.add((wanted - allowed) as u64);
+        // The last ones go, so that the indexes in a reply still fit the others.
+        let hedged = batch.gets.split_off(batch.gets.len() - allowed);
+        let reads: Vec<KeyRead> = hedged.iter().map(|prepared| batch.read_of(prepared, true)).collect();
+        let give_up_at = batch.sent_at.after(2 * HEDGE_AFTER_MAX);
+        self.get_batches.set_timer(give_up_at, id, ctx);
+        hedged.iter().zip(reads).for_each(|(prepared, read)| self.start_alone(ctx, &prepared.get, read));
+    }
+
+    /// Returns the tickets of the clients that wait for a batch.
+    pub(crate) fn batch_tickets(&self, id: OpId) -> impl Iterator<Item = Ticket> {
+        self.get_batches.get(id).into_iter().flat_map(|batch| &batch.gets).map(|prepared| prepared.get.ticket)
+    }
+
+    fn start_alone(&mut self, ctx: &mut Context<'_>, get: &HeldGet, read: KeyRead) {
+        let shape = ReplyShape::Values { ticket: get.ticket, with_cas: get.with_cas, touching: false };
+        self.start(ctx, shape, KeyReads::from_buf([read]), None, true);
+    }
+}
+
+impl<'k> BatchBuilder<'k> {
+    fn new(keys: &'k Bytes, values: BytesMut, remaining: usize) -> Self {
+        Self { keys, values, remaining, replicas: Slots::new(), requests: SmallVec::new() }
+    }
+
+    /// Reads the local copy, and adds the get to a replica's request. Returns `None` if it must run by itself.
+    fn prepare(&mut self, ctx: &Context<'_>, get: &HeldGet, key: KeyRef<'_>) -> Option<()> {
+        let confirmation = Confirmation::of(ctx, key).filter(|confirmation| confirmation.others == 1)?;
+        let copy = |item: &ItemView<'_>| copy_item(item, &mut self.values);
+        let (version, hit) = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, copy) {
+            (version, ItemLookup::Found(hit)) => (version, Some(hit)),
+            (version, ItemLookup::Absent) => (version, None),
+            (_, ItemLookup::Declined) => return None,
+        };
+        let replica = confirmation.choose(ctx, (key, version), &self.replicas)?[0];
+        let position = self.replicas.iter().position(|slot| *slot == replica).unwrap_or_else(|| {
+            self.replicas.push(replica);
+            let versions = KeyVersions::with_key_buffer(self.keys.clone(), self.remaining);
+            self.requests.push((versions, Vec::with_capacity(self.remaining)));
+            self.requests.len() - 1
+        });
+        let (versions, gets) = &mut self.requests[position];
+        assert!(versions.push(get.key.start, (key, version)), "no more gets are held than fit into a request");
+        gets.push(PreparedGet { get: get.clone(), token: key.digest().token(), hit });
+        Some(())
+    }
+}
+
+/// Appends an item's value to `values`, unless it is too large.
+#[inline(always)]
+fn copy_item(item: &ItemView<'_>, values: &mut BytesMut) -> Option<(Item, Range<usize>)> {
+    let (start, len) = (values.len(), Some(item.value_len()).filter(|len| *len <= VALUE_BYTES_MAX)?);
+    values.reserve(len);
+    item.copy_value(values);
+    let (flags, cas, expiry, marks) = (item.flags(), item.cas(), item.expiry(), item.marks());
+    Some((Item { value: Bytes::new(), flags, cas, expiry, marks }, start..start + len))
+}
+
+impl GetBatch {
+    fn respond(&self, ctx: &mut Context<'_>, PreparedGet { get, token, hit }: PreparedGet) {
+        let (key, value_len) = (&self.keys[get.key.clone()], hit.as_ref().map(|(_, value)| value.len()));
+        ctx.tally.count_reads(false, hit.is_some().into(), hit.is_none().into());
+        ctx.tally.count_in_namespace(key, hit.is_some());
+        ctx.shared.sample_read(token, key, value_len);
+        let values = hit.map_or_else(Vec::new, |(item, value)| {
+            ctx.tally.count_hit(false, key.len(), value.len());
+            vec![(self.keys.slice(get.key), Item { value: self.values.slice(value), ..item })]
+        });
+        ctx.effects.push(Effect::Respond(get.ticket, Response::Values { with_cas: get.with_cas, values }));
+    }
+
+    /// Returns the read with which a get starts again. If the batch's replica `is_late`, that is queried last.
+    fn read_of(&self, prepared: &PreparedGet, is_late: bool) -> KeyRead {
+        let key = KeyRef::of_token(&self.keys[prepared.get.key.clone()], prepared.token);
+        let read = KeyRead::of(key.expect("the key was valid when the get started").to_key_in(&self.keys));
+        if is_late { KeyRead { state: KeyReadState::Avoiding(self.replica), ..read } } else { read }
+    }
+}
