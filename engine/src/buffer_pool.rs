@@ -11,11 +11,15 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The pooled buffer sizes. The allocator itself caches smaller ones, and the store adopts larger ones as they are.
+/// The sizes of buffers that may have spare capacity. The allocator itself caches smaller ones. The store adopts larger
+/// ones as they are and accounts only for their length, so those are shrunk to it.
 pub const POOLED_BYTES: Range<usize> = 32 << 10..256 << 10;
 
+/// The sizes in a thread's pool. They include the chunks of Loki, of about 1.5 MB.
+const THREAD_POOLED_BYTES: Range<usize> = POOLED_BYTES.start..THREAD_BYTES_MAX / 2;
+
 /// The most bytes that one thread keeps: some buffers of each size.
-const THREAD_BYTES_MAX: usize = 1 << 20;
+const THREAD_BYTES_MAX: usize = 4 << 20;
 
 /// The most bytes in the shared pool: enough buffers that one is close to any requested size.
 const SHARED_BYTES_MAX: usize = 24 << 20;
@@ -57,17 +61,20 @@ pub fn share_among_threads() {
 
 /// An empty buffer for this many bytes; `None` if the system has no memory.
 pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
-    if let Some(shared) = shared_for(bytes) {
-        let nearest = take_nearest(&mut shared.lock(), bytes);
-        if let Some(mut buffer) = nearest {
-            // The store may keep this buffer, and accounts only for its length, so it must have no spare capacity.
-            buffer.shrink_to(bytes);
-            return Some(buffer);
+    let reused = match shared_for(bytes) {
+        Some(shared) => {
+            // A separate statement ends the lock before the buffer is shrunk, which may take a system call.
+            let nearest = take_nearest(&mut shared.lock(), bytes);
+            nearest.map(|buffer| shrunk(buffer, bytes))
         }
-    } else if POOLED_BYTES.contains(&bytes)
-        && let Some(buffer) = THREAD_POOL.with_borrow_mut(|pool| take(pool, bytes))
-    {
-        return Some(buffer);
+        None if POOLED_BYTES.contains(&bytes) => THREAD_POOL.with_borrow_mut(|pool| take(pool, bytes)),
+        None if THREAD_POOLED_BYTES.contains(&bytes) => {
+            THREAD_POOL.with_borrow_mut(|pool| take_nearest(pool, bytes)).map(|buffer| shrunk(buffer, bytes))
+        }
+        None => None,
+    };
+    if reused.is_some() {
+        return reused;
     }
     let mut buffer = Vec::new();
     buffer.try_reserve_exact(bytes).ok()?;
@@ -76,7 +83,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
 
 /// Converts a filled buffer into `Bytes`. A buffer of a pooled size returns to the pool when they are dropped.
 pub fn share(buffer: Vec<u8>) -> Bytes {
-    let is_pooled = POOLED_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
+    let is_pooled = THREAD_POOLED_BYTES.contains(&buffer.capacity()) || shared_for(buffer.capacity()).is_some();
     if is_pooled { Bytes::from_owner(PooledBuffer(buffer)) } else { buffer.into() }
 }
 
@@ -87,6 +94,12 @@ pub fn exact_copy(value: &[u8]) -> Bytes {
     };
     copy.extend_from_slice(value);
     share(copy)
+}
+
+/// Removes a buffer's spare capacity, because the store may keep it.
+fn shrunk(mut buffer: Vec<u8>, bytes: usize) -> Vec<u8> {
+    buffer.shrink_to(bytes);
+    buffer
 }
 
 fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
@@ -148,10 +161,18 @@ mod tests {
     }
 
     #[test]
+    fn a_buffer_that_the_store_may_adopt_is_reused_without_spare_capacity() {
+        drop(share(buffer(600_000).expect("there is memory")));
+        assert_eq!(THREAD_POOL.with_borrow(Vec::len), 1);
+        assert_eq!(buffer(400_000).map(|buffer| buffer.capacity()), Some(400_000));
+        assert_eq!(THREAD_POOL.with_borrow(Vec::len), 0);
+    }
+
+    #[test]
     fn what_is_kept_fits_and_is_bounded() {
         let mut pool = Vec::new();
         for kilobytes in [100, 300, 400, 500, 64] {
-            recycle(&mut pool, Vec::with_capacity(kilobytes << 10), THREAD_BYTES_MAX);
+            recycle(&mut pool, Vec::with_capacity(kilobytes << 10), 1 << 20);
         }
         assert_eq!(pool.iter().map(Vec::capacity).collect::<Vec<_>>(), [400 << 10, 500 << 10, 64 << 10]);
         assert_eq!(take(&mut pool, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));

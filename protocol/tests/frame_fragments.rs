@@ -258,6 +258,22 @@ fn a_credit_comes_back_and_a_malformed_one_ends_the_link() {
     }
 }
 
+#[test]
+fn the_reply_to_a_read_refers_to_its_large_values_even_in_one_frame() {
+    let values = [100, 40_000, 40_000, 100_000].map(|len| Bytes::from(vec![b'v'; len]));
+    let found = |value: &Bytes| ReadResult::Found(entry(value), AccessInfo::default());
+    let reply = |values: &[Bytes]| Message::Reply(RequestId(3), Reply::Read(values.iter().map(found).collect()));
+    let short = encode_or_fragment(&reply(&values[..2]), ExpiryFormat::Milliseconds, &mut BytesMut::new());
+    assert!(matches!(short, Ok(None)), "a short reply is copied");
+
+    let message = long(&reply(&values));
+    assert!(message.fits_one_frame());
+    let frame = message.into_frame().expect("it fits");
+    let is_shared = |value: &Bytes| frame.iter().any(|part| part.as_ptr() == value.as_ptr());
+    assert_eq!(values.each_ref().map(is_shared), [false, false, true, true]);
+    assert_eq!(decode(&mut BytesMut::from(&frame.concat()[..])), Ok(Some(reply(&values))));
+}
+
 fn long(message: &Message) -> FragmentedMessage {
     encode_or_fragment(message, ExpiryFormat::Milliseconds, &mut BytesMut::new())
         .expect("within the limits")

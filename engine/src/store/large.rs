@@ -14,7 +14,7 @@ use crate::buffer_pool::{POOLED_BYTES, exact_copy};
 /// From this size on, a value is kept as it was received from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
 
-const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must not be a pooled buffer");
+const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must have no spare capacity");
 
 /// What an allocation of this size is rounded to by the system.
 const PAGE_BYTES: usize = 4096;

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::FrameError;
 use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, ValueRef};
 use crate::key::{KEY_BYTES_MAX, KeyRef};
-use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
+use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::Refusal;
 use crate::version::Version;
 
@@ -61,12 +61,17 @@ pub(super) fn entry_len(entry: &Entry) -> usize {
     }
 }
 
+/// A value of up to this size is always copied, which costs less than sending it as a piece of its own.
+const EXTERNAL_BYTES_MIN: usize = 16 * 1024;
+
 pub(super) struct Writer<'a> {
     out: &'a mut BytesMut,
     start: usize,
     /// Large values that are not copied, with their offsets in `out`. `None` if the body must be contiguous.
     external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
+    /// Whether smaller values are external too, once the body exceeds a first fragment.
+    avoids_copies: bool,
     expiry_format: ExpiryFormat,
     /// Whether an expiry was rounded up to a whole second.
     is_rounded: bool,
@@ -83,12 +88,17 @@ impl<'a> Writer<'a> {
     /// Writes a body that begins at the end of `out`.
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
-        Self { out, start, external: None, external_bytes: 0, expiry_format: ExpiryFormat::Seconds, is_rounded: false }
+        let expiry_format = ExpiryFormat::Seconds;
+        Self { out, start, external: None, external_bytes: 0, avoids_copies: false, expiry_format, is_rounded: false }
     }
 
     /// Like `new`, but values larger than [`UNFRAGMENTED_BYTES_MAX`] go into `external` and are not copied.
-    pub(super) fn with_external_values(out: &'a mut BytesMut, external: &'a mut Vec<ExternalValue>) -> Self {
-        Self { external: Some(external), ..Self::new(out) }
+    pub(super) fn with_external_values(
+        out: &'a mut BytesMut,
+        external: &'a mut Vec<ExternalValue>,
+        avoids_copies: bool,
+    ) -> Self {
+        Self { external: Some(external), avoids_copies, ..Self::new(out) }
     }
 
     pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
@@ -143,8 +153,11 @@ impl<'a> Writer<'a> {
     }
 
     fn value_bytes(&mut self, value: ValueRef<'_>) {
+        let is_large = value.len() > EXTERNAL_BYTES_MIN
+            && (value.len() > UNFRAGMENTED_BYTES_MAX
+                || (self.avoids_copies && self.body_len() + value.len() > FIRST_FRAGMENT_BYTES_MAX));
         match &mut self.external {
-            Some(external) if value.len() > UNFRAGMENTED_BYTES_MAX => {
+            Some(external) if is_large => {
                 self.external_bytes += value.len();
                 external.push(ExternalValue { at: self.out.len(), value: value.to_bytes() });
             }
@@ -152,9 +165,13 @@ impl<'a> Writer<'a> {
         }
     }
 
+    fn body_len(&self) -> usize {
+        self.out.len() - self.start + self.external_bytes
+    }
+
     /// Checks the body's size limit before a key or value is copied. No other field can be large.
     fn check_capacity(&self, bytes: usize) -> Result<(), FrameError> {
-        let body_len = self.out.len() - self.start + self.external_bytes + bytes;
+        let body_len = self.body_len() + bytes;
         let max = if self.external.is_some() { MESSAGE_BYTES_MAX } else { FRAME_BYTES_MAX };
         if body_len > max { Err(FrameError::TooLong(body_len)) } else { Ok(()) }
     }

@@ -24,7 +24,7 @@ use super::header::{
 };
 use super::reader::Reader;
 use super::{FrameError, WIRE_VERSION};
-use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX};
+use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Acknowledgement, ControlReply, Message, Refusal, Reply, RequestId, WriteReply};
 
 /// The overhead of a fragment in bytes: the frame header and the fragment's own fields.
@@ -91,6 +91,11 @@ impl FragmentedMessage {
     /// The length of the body in bytes.
     pub fn body_len(&self) -> usize {
         self.body_len
+    }
+
+    /// Whether it is short enough for [`FragmentedMessage::into_frame`] with any peer, which needs no credit.
+    pub fn fits_one_frame(&self) -> bool {
+        self.body_len <= UNFRAGMENTED_BYTES_MAX
     }
 
     /// The number of bytes not yet returned in a fragment.

@@ -48,6 +48,7 @@
 mod acknowledgements;
 mod anti_entropy;
 mod borrowed;
+mod buffers;
 mod compare;
 mod context;
 mod control;
@@ -81,6 +82,7 @@ use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{AckBatch, Acknowledgements};
 pub use self::borrowed::{BorrowedMessage, decode_borrowed};
+pub use self::buffers::ValueBuffers;
 pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
 pub use self::fetch::fetched_entry_len;
@@ -214,7 +216,8 @@ pub fn encode_replicate(
 }
 
 /// Appends the message as one frame if its body is at most [`UNFRAGMENTED_BYTES_MAX`]. Otherwise leaves `out` unchanged
-/// and returns the message, to be sent in fragments. Fails, also without changing `out`, if the message exceeds a limit
+/// and returns the message, to be sent in fragments. A read's reply with large values is returned too, even if it
+/// [fits one frame](FragmentedMessage::fits_one_frame), so that they are not copied. Fails, also without changing `out`, if the message exceeds a limit
 /// or `expiry_format` cannot express it.
 pub fn encode_or_fragment(
     message: &Message,
@@ -239,7 +242,8 @@ fn encode_or_fragment_body(
     let (kind, start) = (kind_for(kind, expiry_format), out.len());
     let frame = FrameHeader::begin(kind, id, out);
     let mut external = Vec::new();
-    let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(expiry_format);
+    let is_read_reply = matches!(kind, FrameKind::ReadReply | FrameKind::ReadReplyMs);
+    let mut writer = Writer::with_external_values(out, &mut external, is_read_reply).with_expiry_format(expiry_format);
     let body = put(&mut writer).and_then(|()| writer.finish());
     if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
@@ -259,6 +263,10 @@ fn encode_or_fragment_body(
 ///
 /// After a [fatal](FrameError::is_fatal) error the link must be closed. After any other, the frame is consumed.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
+    decode_into(buffer, ValueBuffers::ALLOCATOR)
+}
+
+fn decode_into(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let kind = header.known_kind();
@@ -268,7 +276,7 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     }
     let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
     let message = kind.and_then(|kind| {
-        let mut reader = Reader::new(body).with_millis(kind.has_millis());
+        let mut reader = Reader::new(body).with_millis(kind.has_millis()).with_buffers(buffers);
         let message = take_body(kind, header.id, &mut reader)?;
         reader.finish()?;
         Ok(message)

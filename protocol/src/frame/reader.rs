@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::FrameError;
+use super::buffers::ValueBuffers;
 use super::fields::{
     BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, invalid_value,
 };
@@ -18,17 +19,23 @@ pub(super) struct Reader<'a> {
     rest: &'a [u8],
     /// The body, if it has its own allocation, which a large value may share.
     shared: Option<&'a Bytes>,
+    buffers: &'static ValueBuffers,
     has_millis: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(body: &'a [u8]) -> Self {
-        Self { rest: body, shared: None, has_millis: false }
+        Self { rest: body, shared: None, buffers: ValueBuffers::ALLOCATOR, has_millis: false }
     }
 
     /// Creates a reader that returns a value as a slice of `body`, without copying, if it is more than half of it.
     pub(super) fn from_shared(body: &'a Bytes) -> Self {
-        Self { rest: body, shared: Some(body), has_millis: false }
+        Self { shared: Some(body), ..Self::new(body) }
+    }
+
+    #[inline]
+    pub(super) fn with_buffers(self, buffers: &'static ValueBuffers) -> Self {
+        Self { buffers, ..self }
     }
 
     #[inline]
@@ -140,7 +147,7 @@ impl<'a> Reader<'a> {
         match self.shared {
             // A slice keeps the whole body allocated, so only a value that is most of the body may share it.
             Some(shared) if bytes.len() > shared.len() / 2 => shared.slice_ref(bytes),
-            _ => Bytes::copy_from_slice(bytes),
+            _ => self.buffers.copy(bytes),
         }
     }
 

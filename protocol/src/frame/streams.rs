@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use super::buffers::ValueBuffers;
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
 use super::fragment::{ReceivedFragment, SendCredit, take_credit, take_fragment};
 use super::header::{
     ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET, REPLY_CREDIT_KIND,
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
-use super::{FrameError, Reader, decode, take_body};
+use super::{FrameError, Reader, decode_into, take_body};
 use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX};
 use crate::message::{Message, RequestId};
 
@@ -36,8 +37,9 @@ pub enum DecodedFrame {
 }
 
 /// Decodes the frames of one link, and holds its partly received messages.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct FrameDecoder {
+    buffers: &'static ValueBuffers,
     open: BTreeMap<RequestId, PartialMessage>,
 }
 
@@ -49,9 +51,20 @@ struct PartialMessage {
     body: Vec<u8>,
 }
 
+impl Default for FrameDecoder {
+    fn default() -> Self {
+        Self::with_buffers(ValueBuffers::ALLOCATOR)
+    }
+}
+
 impl FrameDecoder {
+    /// Creates a decoder that puts large values and fragmented messages into these buffers.
+    pub fn with_buffers(buffers: &'static ValueBuffers) -> Self {
+        Self { buffers, open: BTreeMap::new() }
+    }
+
     /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete. Errors are as
-    /// in [`decode`]. Call [`decode_borrowed`](super::decode_borrowed) first, because only that decodes batched
+    /// in [`decode`](super::decode). Call [`decode_borrowed`](super::decode_borrowed) first, because only that decodes batched
     /// acknowledgements.
     pub fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         match buffer.get(KIND_OFFSET) {
@@ -59,7 +72,7 @@ impl FrameDecoder {
             // The frame is incomplete, or `decode_borrowed` would have consumed it.
             Some(&ACKNOWLEDGEMENTS_KIND) => return Ok(None),
             Some(&CONTEXT_KIND) => return decode_context(buffer),
-            _ => return Ok(decode(buffer)?.map(DecodedFrame::Message)),
+            _ => return Ok(decode_into(buffer, self.buffers)?.map(DecodedFrame::Message)),
         }
         let Some(header) = FrameHeader::peek(buffer, FRAGMENT_FRAME_BYTES_MAX - HEADER_BYTES)? else { return Ok(None) };
         header.check_version_and_flags()?;
@@ -78,13 +91,13 @@ impl FrameDecoder {
     /// allocation fails.
     pub fn grant(&mut self, id: RequestId) -> bool {
         let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.has_credit) else { return false };
-        let mut body = Vec::new();
-        if body.try_reserve_exact(partial.body_len).is_err() {
+        let Some(mut body) = (self.buffers.take)(partial.body_len) else {
             self.open.remove(&id);
             return false;
-        }
+        };
         body.extend_from_slice(&partial.body);
-        partial.body = body;
+        // Sharing the first fragment's buffer lets its source have it back.
+        drop((self.buffers.share)(std::mem::replace(&mut partial.body, body)));
         partial.has_credit = true;
         true
     }
@@ -126,7 +139,7 @@ impl FrameDecoder {
             return Ok(DecodedFrame::Partial(id));
         }
         let complete = self.open.remove(&id).map(|partial| partial.body).unwrap_or_default();
-        decode_message(fragment.kind, id, &Bytes::from(complete)).map(DecodedFrame::Message)
+        decode_message(fragment.kind, id, &(self.buffers.share)(complete), self.buffers).map(DecodedFrame::Message)
     }
 
     fn begin(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
@@ -139,7 +152,9 @@ impl FrameDecoder {
         if self.open.len() >= STREAMS_MAX {
             return Err(FrameError::Fragment("begins one message too many"));
         }
-        let (kind, body_len, body) = (fragment.kind, fragment.body_len, fragment.bytes.to_vec());
+        let (kind, body_len) = (fragment.kind, fragment.body_len);
+        let mut body = (self.buffers.take)(fragment.bytes.len()).unwrap_or_default();
+        body.extend_from_slice(fragment.bytes);
         self.open.insert(id, PartialMessage { kind, body_len, has_credit: false, body });
         Ok(DecodedFrame::Started(id, body_len))
     }
@@ -154,8 +169,13 @@ fn decode_context(buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameEr
     Ok(Some(DecodedFrame::Context(header.id, context)))
 }
 
-fn decode_message(kind: FrameKind, id: RequestId, body: &Bytes) -> Result<Message, FrameError> {
-    let mut reader = Reader::from_shared(body).with_millis(kind.has_millis());
+fn decode_message(
+    kind: FrameKind,
+    id: RequestId,
+    body: &Bytes,
+    buffers: &'static ValueBuffers,
+) -> Result<Message, FrameError> {
+    let mut reader = Reader::from_shared(body).with_millis(kind.has_millis()).with_buffers(buffers);
     let message = take_body(kind, id, &mut reader)?;
     reader.finish()?;
     Ok(message)

@@ -24,9 +24,6 @@ use super::outbox::Outbox;
 use super::{LINK_REPLY_BYTES_MAX, Links};
 use crate::net::reactor::{ReadResult, Readiness, Schedule, Socket};
 
-/// An empty read buffer with more capacity than this is freed.
-const SPARE_INPUT_BYTES_MAX: usize = 64 * 1024;
-
 /// How long a long message waits for the peer's feature bits. A peer that has any sends them first.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -173,7 +170,7 @@ impl Channel {
         }
         if self.socket.is_readable()
             && !self.has_too_much_unsent()
-            && links.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
+            && links.input.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
         {
             return Err(LinkError::Closed);
         }
@@ -242,9 +239,7 @@ impl Channel {
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.input.is_empty() && self.input.capacity() > SPARE_INPUT_BYTES_MAX && !self.inbox.expects_fragments() {
-            self.input = BytesMut::new();
-        }
+        links.input.release(&mut self.input);
         Ok(false)
     }
 

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, SendCredit};
+use memring_engine::buffer_pool;
+use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, SendCredit, ValueBuffers};
 use memring_protocol::message::RequestId;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -44,7 +45,7 @@ impl Inbox {
     /// Creates the incoming half of a link that sends its credits through `outbox`.
     pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, receives_replies: bool) -> Self {
         Self {
-            decoder: FrameDecoder::default(),
+            decoder: FrameDecoder::with_buffers(&ValueBuffers { take: buffer_pool::buffer, share: buffer_pool::share }),
             budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
             receives_replies,

@@ -84,7 +84,8 @@ impl LongQueue {
         if self.holds_replies {
             self.budget.add_reply(bytes);
         }
-        self.waiting.push_back(message);
+        let queue = if message.fits_one_frame() { &mut self.unfragmented } else { &mut self.waiting };
+        queue.push_back(message);
     }
 
     pub(super) fn bytes(&self) -> usize {

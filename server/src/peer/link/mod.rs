@@ -10,6 +10,7 @@
 //! incoming   serves requests               long_queue  its fragmented messages
 //! handshake  checks the preamble           inbox       incoming fragments and credit
 //! channel    the I/O of both sides         budget      the process's memory for large messages
+//! input      the thread's read buffers
 //! ```
 
 mod budget;
@@ -17,19 +18,19 @@ mod channel;
 pub(crate) mod handshake;
 mod inbox;
 mod incoming;
+mod input;
 mod long_queue;
 mod outbox;
 mod outgoing;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Mono;
 use memring_engine::state::PeerAddresses;
@@ -39,9 +40,10 @@ use socket2::TcpKeepalive;
 pub(crate) use self::budget::LinkBudget;
 use self::budget::PeerQueues;
 pub(crate) use self::incoming::{Caller, serve};
+use self::input::InputBuffers;
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::outgoing::send;
-use crate::net::reactor::{ReadResult, Socket};
+use crate::net::reactor::Socket;
 use crate::runtime::rng::Rng;
 use crate::security::Security;
 
@@ -91,14 +93,11 @@ const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-const READ_BYTES: usize = 64 * 1024;
-
 pub(crate) struct Links {
     preamble: Bytes,
     addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
-    /// A read buffer that all links share, since one link reads at a time.
-    read_buffer: RefCell<Vec<u8>>,
+    input: InputBuffers,
     budget: Arc<LinkBudget>,
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
     backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
@@ -124,7 +123,7 @@ impl Links {
             preamble,
             addresses: Arc::default(),
             security,
-            read_buffer: RefCell::default(),
+            input: InputBuffers::default(),
             queues: budget.add_queues(),
             queues_reported: Cell::new(None),
             budget,
@@ -139,18 +138,6 @@ impl Links {
     /// Makes the links that this thread dials name the node's ring, and close when the node leaves it.
     pub(crate) fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
         Self { addresses: Arc::clone(addresses), ..self }
-    }
-
-    /// Reads once, and appends the bytes to `input`.
-    fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
-        let mut read_buffer = self.read_buffer.borrow_mut();
-        // Allocates once, and never on a thread without links.
-        read_buffer.resize(READ_BYTES, 0);
-        let arrived = socket.read(&mut read_buffer)?;
-        if let ReadResult::Bytes(count) = arrived {
-            input.extend_from_slice(&read_buffer[..count]);
-        }
-        Ok(arrived)
     }
 
     /// Queues a reply on the link of its request, or drops it if the link is closed.

@@ -1,0 +1,98 @@
+//! The read buffers that the links of one thread share.
+//!
+//! A link keeps only a small buffer of its own, because a large cluster has many links. For a long frame it borrows a
+//! large one. Allocating that anew would cost a page fault for each of its pages.
+
+use std::cell::RefCell;
+use std::io;
+
+use bytes::BytesMut;
+use memring_protocol::limits::FRAGMENT_FRAME_BYTES_MAX;
+
+use crate::net::reactor::{ReadResult, Socket};
+
+/// The most bytes of one read, and of the buffer that an idle link keeps.
+const READ_BYTES: usize = 64 * 1024;
+
+/// The size of a borrowed buffer. It holds a fragment or a frame of that size, and what is read together with its end.
+const LARGE_BYTES: usize = FRAGMENT_FRAME_BYTES_MAX + 2 * READ_BYTES;
+
+/// The most large buffers that a thread keeps.
+const SPARE_MAX: usize = 4;
+
+#[derive(Default)]
+pub(super) struct InputBuffers {
+    /// One link reads at a time, into this.
+    read: RefCell<Vec<u8>>,
+    spare: RefCell<Vec<BytesMut>>,
+}
+
+impl InputBuffers {
+    /// Reads once, and appends the bytes to a link's `input`.
+    pub(super) fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
+        let mut read = self.read.borrow_mut();
+        // Allocates once, and never on a thread without links.
+        read.resize(READ_BYTES, 0);
+        let arrived = socket.read(&mut read)?;
+        if let ReadResult::Bytes(count) = arrived {
+            self.append(input, &read[..count]);
+        }
+        Ok(arrived)
+    }
+
+    /// Takes a link's buffer away if it is empty and large.
+    pub(super) fn release(&self, input: &mut BytesMut) {
+        if input.is_empty() && input.try_reclaim(READ_BYTES + 1) {
+            self.recycle(std::mem::take(input));
+        }
+    }
+
+    fn append(&self, input: &mut BytesMut, bytes: &[u8]) {
+        let needed = input.len() + bytes.len();
+        if (READ_BYTES / 2..=LARGE_BYTES).contains(&needed) && !input.try_reclaim(bytes.len()) {
+            let mut large = self.spare.borrow_mut().pop().unwrap_or_else(|| BytesMut::with_capacity(LARGE_BYTES));
+            large.extend_from_slice(input);
+            self.recycle(std::mem::replace(input, large));
+        }
+        input.extend_from_slice(bytes);
+    }
+
+    fn recycle(&self, mut buffer: BytesMut) {
+        buffer.clear();
+        let mut spare = self.spare.borrow_mut();
+        if spare.len() < SPARE_MAX && buffer.try_reclaim(LARGE_BYTES) && buffer.capacity() == LARGE_BYTES {
+            spare.push(buffer);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Buf;
+
+    use super::*;
+
+    #[test]
+    fn links_take_turns_with_a_large_buffer_and_keep_none() {
+        let (buffers, mut addresses) = (InputBuffers::default(), Vec::new());
+        for byte in 0..3 {
+            let mut input = BytesMut::new();
+            (0..16).for_each(|_| buffers.append(&mut input, &[byte; 16 * 1024]));
+            assert!(input == [byte; 256 * 1024][..]);
+            addresses.push(input.as_ptr());
+            input.advance(input.len());
+            buffers.release(&mut input);
+            assert_eq!((input.capacity(), buffers.spare.borrow().len()), (0, 1));
+        }
+        assert_eq!(addresses, [addresses[0]; 3]);
+    }
+
+    #[test]
+    fn a_buffer_that_has_grown_for_a_longer_frame_is_freed() {
+        let (buffers, mut input) = (InputBuffers::default(), BytesMut::new());
+        (0..64).for_each(|_| buffers.append(&mut input, &[7; READ_BYTES]));
+        input.advance(input.len());
+        buffers.release(&mut input);
+        assert_eq!((input.capacity(), buffers.spare.borrow().len()), (0, 0));
+    }
+}
