@@ -357,6 +357,11 @@ fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration
 /// Checks that after a quiet period no node has an operation in flight, and that each is within its limits.
 pub(super) fn check_bounds(cluster: &mut Cluster, members: &[usize]) -> Vec<Violation> {
     cluster.run_for(QUIET);
+    // A request that the last fault has lost can open a circuit breaker until it times out. Hints are retried until the
+    // breaker has closed again, some seconds later.
+    if members.iter().any(|node| cluster.operations(*node) > 0) {
+        cluster.run_for(QUIET);
+    }
     let left: Vec<usize> = members.iter().map(|node| cluster.operations(*node)).collect();
     let mut violations = Vec::new();
     if left.iter().any(|operations| *operations > 0) {
