@@ -105,8 +105,8 @@ mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/a
   'held.eviction_mark() == EvictionMark::NONE ||' \
   'true ||'
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
-  'if must_stay_absent && change' \
-  'if false && change'
+  'let drops_unproven = change' \
+  'let drops_unproven = false && change'
 mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/leader.rs \
   'ctx.shared.roles.begin_change(partition);' \
   '' \
@@ -440,5 +440,8 @@ mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/
 mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
   'is_access) == *version;' \
   'is_access).is_some() == version.is_some();'
+mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies engine/src/worker/write/apply.rs \
+  'if entry.is_some() {' \
+  'if entry.is_some() { shared.roles.end_change(partition);'
 
 run_mutants

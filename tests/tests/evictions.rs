@@ -215,6 +215,24 @@ fn what_a_write_did_not_find_does_not_return_with_a_replica_that_was_away() {
 }
 
 #[test]
+fn what_a_write_did_not_find_does_not_return_with_copies_that_were_being_restored() {
+    let mut cluster = ring(1);
+    set(&mut cluster, 0, "key", "text");
+    let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    for replica in [second, third] {
+        cluster.evict(replica, "key");
+        cluster.network.slow_link(leader, replica, 50_000);
+    }
+    // This changes nothing, so the leader only restores the other copies. The next write's lookup overtakes that.
+    assert!(cluster.request_line(leader, 0, "add key 0 0 1\r\n1"));
+    cluster.network.heal();
+    cluster.evict(leader, "key");
+    assert_eq!(cluster.call(leader, "touch key 100"), Some(Response::NotFound));
+    cluster.run_for(millis(200));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
+}
+
+#[test]
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
         let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);

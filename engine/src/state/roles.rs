@@ -147,7 +147,7 @@ impl PartitionRoles {
         self.taking_over[partition.index()].store(false, Ordering::Release);
     }
 
-    /// Counts a change that this node orders. Call it before the change is stored.
+    /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
     pub(crate) fn begin_change(&self, partition: Partition) {
         self.changes_begun[partition.index()].fetch_add(1, Ordering::SeqCst);
     }

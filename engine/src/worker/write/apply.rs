@@ -84,6 +84,18 @@ enum Certainty {
     Incomplete,
 }
 
+impl Certainty {
+    /// Whether a mutation that finds no item must delete the key, so that an unproven copy cannot return.
+    fn must_stay_absent(self, mutation: &Mutation) -> bool {
+        match self {
+            Certainty::Newest | Certainty::NoCopy => false,
+            Certainty::Unprovable => true,
+            // `Confirm` comes from a read, which may miss now and hit later. A write's answer must be final.
+            Certainty::Incomplete => *mutation != Mutation::Confirm,
+        }
+    }
+}
+
 /// Applies a write as the leader of `term`: finds the key's newest entry (`base`), computes the mutation's outcome and
 /// change from it, and stores the change under a new version. If the store has no space, nothing changes.
 pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
@@ -111,14 +123,8 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        let must_stay_absent = match certainty {
-            Certainty::Newest | Certainty::NoCopy => false,
-            Certainty::Unprovable => true,
-            // `Confirm` comes from a read, which may miss now and hit later. A write's answer must be final.
-            Certainty::Incomplete => request.mutation != Mutation::Confirm,
-        };
-        let (change, drops_unproven) =
-            if must_stay_absent && change == KeyChange::Keep { (KeyChange::Delete, true) } else { (change, false) };
+        let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutation);
+        let change = if drops_unproven { KeyChange::Delete } else { change };
         // The new stamp must be above every version that was found, even an unproven one.
         let floor = held.version().max(newest_elsewhere).unwrap_or_default().stamp;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
@@ -141,6 +147,10 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
                 let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
                 let kept = entry.as_ref().filter(|new| !request.is_background || !held.may_have_evicted(new.version));
                 let change = keep_or_amend(held, kept, counts_as_read);
+                if entry.is_some() {
+                    // Until it arrives, a lookup could find no copy of a key that the replicas are about to hold again.
+                    shared.roles.begin_change(partition);
+                }
                 (change, ApplyResult::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
             }
         }
@@ -150,7 +160,7 @@ pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) 
         (UpdateOutcome::TooLarge, applied) => (MutationOutcome::TooLarge, applied),
         (UpdateOutcome::OutOfMemory, applied) => (MutationOutcome::OutOfMemory, applied),
     };
-    if matches!(applied, ApplyResult::Changed(..)) {
+    if matches!(applied, ApplyResult::Changed(..) | ApplyResult::Unchanged(_, Some(_))) {
         shared.roles.end_change(partition);
     }
     ApplyResult::Unchanged(outcome, None)

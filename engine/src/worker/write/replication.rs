@@ -283,14 +283,14 @@ impl Leader {
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
-        let WritePhase::Replicate(Replication { quorum, outcome, changed, answered, .. }) = &mut write.phase else {
-            return;
-        };
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
+        let has_entry = replication.version().is_some();
+        let Replication { quorum, outcome, changed, answered, .. } = replication;
         let (all_acked, origin) = (quorum.is_held_by_all(), write.origin);
         let mut reply = None;
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
-            if *changed {
+            if has_entry {
                 ctx.shared.roles.end_change(partition); // pairs with `begin_change` when the write was applied
             }
             reply = Some(match verdict {
@@ -343,7 +343,7 @@ impl Leader {
         if replication.answered {
             self.writes.discard(id, ctx);
         } else if overdue {
-            if replication.changed {
+            if replication.version().is_some() {
                 ctx.shared.roles.end_change(write.request.key.partition());
             }
             let reply = in_doubt(&replication.quorum);
