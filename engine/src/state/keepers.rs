@@ -3,7 +3,7 @@
 //! These *keepers* are the first replicas in the ring's order that are not away. Every node computes that for itself. If
 //! two nodes disagree for a moment, an item has a copy more or is a miss, but no answer is wrong.
 
-use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::version::{Slot, Version};
 
 use super::{Shared, Topology};
@@ -27,6 +27,14 @@ impl Shared {
         others
             .find(|slot| self.is_usable(topology, *slot))
             .filter(|_| self.keeper_count(key.as_bytes()) < replicas.len())
+    }
+
+    /// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is known
+    /// to be current even if it is the last one, while two other replicas that lack the key would agree on a miss.
+    #[cold]
+    pub(crate) fn preferred_leader(&self, topology: &Topology, partition: Partition) -> Option<Slot> {
+        let leader = self.store.leader_after_eviction(partition)?;
+        (self.is_usable(topology, leader) && !self.is_slow(topology, leader)).then_some(leader)
     }
 
     /// Lets the store drop this node's spare copy of a write that it has made, if all keepers have stored that write.

@@ -24,13 +24,6 @@ impl Shard {
         self.probation_queue(self.pool_of(self.record(addr).key()), self.size_of_item(addr))
     }
 
-    /// Returns the bytes of a record with its value, wherever that is.
-    #[inline(always)]
-    pub(super) fn size_of_item(&self, addr: u32) -> usize {
-        let record = self.record(addr);
-        record.head_len() + if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) }
-    }
-
     /// Lets the next light item of this key's pool in. A saved light queue arrives in one run, which is no scan.
     pub(super) fn clear_light_debt(&mut self, key: &[u8]) {
         let pool = self.pool_of(key);

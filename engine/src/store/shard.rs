@@ -182,6 +182,13 @@ impl Shard {
         self.table.version(addr)
     }
 
+    /// Returns the bytes of a record with its value, wherever that is.
+    #[inline(always)]
+    pub(super) fn size_of_item(&self, addr: u32) -> usize {
+        let record = self.record(addr);
+        record.head_len() + if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) }
+    }
+
     pub(super) fn log(&self, queue: Queue) -> &Log {
         &self.table.logs()[queue]
     }

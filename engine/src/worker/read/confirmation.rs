@@ -6,7 +6,6 @@ use memring_protocol::message::KeyVersion;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::Slot;
 
-use super::gather::preferred_leader;
 use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
@@ -74,7 +73,7 @@ impl<'a> Confirmation<'a> {
     fn likely_holder(&self, ctx: &Context<'_>, key: KeyRef<'_>) -> Option<Slot> {
         let (shared, topology) = (ctx.shared, ctx.topology);
         let keeper = || shared.has_spares().then(|| shared.first_other_keeper(topology, key)).flatten();
-        let leader = preferred_leader(shared, topology, key.partition());
+        let leader = shared.preferred_leader(topology, key.partition());
         leader.filter(|slot| *slot != self.me && self.replicas.contains(slot)).or_else(keeper)
     }
 }

@@ -7,7 +7,7 @@
 //! of the item. A read `has_missed` if one copy was enough but lacked the item, so that a second replica is queried.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult};
 use memring_protocol::version::{Slot, Version};
@@ -184,7 +184,7 @@ impl KeyReader<'_> {
         } else if Some(slot) == self.topology.me() {
             let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key);
             if result == ReadResult::Absent
-                && let Some(leader) = preferred_leader(self.shared, self.topology, key.partition())
+                && let Some(leader) = self.shared.preferred_leader(self.topology, key.partition())
             {
                 op.prefer(leader);
             }
@@ -280,14 +280,6 @@ impl KeyReader<'_> {
         }
         candidates
     }
-}
-
-/// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is known
-/// to be current even if it is the last one, while two other replicas that lack the key would agree on a miss.
-#[cold]
-pub(super) fn preferred_leader(shared: &Shared, topology: &Topology, partition: Partition) -> Option<Slot> {
-    let leader = shared.store.leader_after_eviction(partition)?;
-    (shared.is_usable(topology, leader) && !shared.is_slow(topology, leader)).then_some(leader)
 }
 
 impl KeyRead {
