@@ -160,12 +160,12 @@ impl Miniature {
         }
     }
 
-    /// Whether it holds a key, or its ghost queue remembers it. As in the store, that lasts for a quarter more evictions
-    /// than there are items, however many other keys have returned meanwhile.
+    /// Whether it holds a key, or its ghost queue remembers it. As in the store, that lasts for about as many
+    /// evictions as there are items, however many other keys have returned meanwhile.
     pub(super) fn knows(&self, key: &TrackedKey) -> bool {
         let place = key.places[self.size];
         let age = u64::from(self.evictions.wrapping_sub(place.evicted_at())) << EVICTION_SHIFT;
-        place.is_resident() || (place.queue == Queue::Ghost && age <= self.copies + self.copies / 4)
+        place.is_resident() || (place.queue == Queue::Ghost && age <= self.copies)
     }
 
     /// Stores a key that is not resident.
