@@ -5,6 +5,8 @@
 
 A client reads each key of a trace through one node after another, and stores what it misses. The first half of the trace
 warms the cache. The exit code is 1 if an estimate for the second half is more than three points off.
+The run that estimates is paced. Each node sends its samples in batches, up to a second late, so the miniatures see the
+reads in the right order only if an item stays in the cache for much longer than that.
 """
 
 import argparse
@@ -79,17 +81,26 @@ def cluster(binary: str, nodes: int, megabytes: int, options: list[str]) -> Iter
         yield clients
 
 
-def replay(clients: list[Client], steps: list[Step], wants_estimate: bool) -> tuple[float, dict[str, str]]:
-    """Returns the hit rate of the second half in percent, and `stats estimate`."""
+def read_all(clients: list[Client], steps: list[Step], seconds: float) -> int:
+    """Takes at least `seconds`, and returns the number of misses."""
+    misses, started = 0, time.monotonic()
+    for number, step in enumerate(steps):
+        misses += clients[number % len(clients)].read_through(step)
+        if seconds:
+            time.sleep(max(0, started + seconds * number / len(steps) - time.monotonic()))
+    return misses
+
+
+def replay(clients: list[Client], steps: list[Step], seconds: float) -> tuple[float, dict[str, str]]:
+    """Returns the hit rate of the second half in percent, and `stats estimate` if the run is paced."""
     # Samples travel, and the estimate is renewed, once a second.
-    settle_s = 2.5 if wants_estimate else 0
+    settle_s = 2.5 if seconds else 0
     half = len(steps) // 2
-    for number, step in enumerate(steps[:half]):
-        clients[number % len(clients)].read_through(step)
+    read_all(clients, steps[:half], seconds / 2)
     time.sleep(settle_s)
     clients[0].request(b"stats reset\r\n")
     time.sleep(settle_s / 5)
-    misses = sum(clients[number % len(clients)].read_through(step) for number, step in enumerate(steps[half:]))
+    misses = read_all(clients, steps[half:], seconds / 2)
     time.sleep(settle_s)
     return 100 - 100 * misses / sum(map(len, steps[half:])), clients[-1].stats(b"estimate")
 
@@ -120,7 +131,7 @@ def blocks_of_sizes(path: str, megabytes: int) -> list[Step]:
 def compare(arguments: argparse.Namespace, name: str, steps: list[Step], nodes: int) -> bool:
     def run(megabytes: int) -> tuple[float, dict[str, str]]:
         with cluster(arguments.binary, nodes, megabytes, arguments.options.split()) as clients:
-            return replay(clients, steps, megabytes == arguments.memory)
+            return replay(clients, steps, arguments.seconds if megabytes == arguments.memory else 0)
 
     own, estimate = run(arguments.memory)
     if not estimate:
@@ -141,6 +152,7 @@ def main() -> int:
     parser.add_argument("--blocks", action="append", default=[], help="a file with one line of value sizes per block")
     parser.add_argument("--memory", type=int, default=64, help="the megabytes of each node that estimates")
     parser.add_argument("--reads", type=int, default=800_000, help="the most reads of a trace of keys")
+    parser.add_argument("--seconds", type=float, default=60, help="the duration of the run that estimates")
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
     parser.add_argument("--options", default="", help="further options of `memring serve`")
     arguments = parser.parse_args()
