@@ -229,8 +229,8 @@ mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
   'let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };' \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
-  'self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));' \
-  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));'
+  'let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
+  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
@@ -443,5 +443,17 @@ mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
 mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies engine/src/worker/write/apply.rs \
   'if entry.is_some() {' \
   'if entry.is_some() { shared.roles.end_change(partition);'
+
+mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_a_new engine/src/worker/write/short.rs \
+  'let (fence, entry) = (Some(version.ballot),' \
+  'let (fence, entry) = (None,'
+
+mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked engine/src/replica/mod.rs \
+  'shared.roles.note_consultation(key.partition());' \
+  ''
+
+mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_after_the_leader_has_recovered engine/src/replica/delta.rs \
+  'shared.roles.note_consultation(partition);' \
+  ''
 
 run_mutants

@@ -208,6 +208,7 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::Compare(same) => (if *same { "the same" } else { "different" }).to_owned(),
         Reply::Differences(indexes) => format!("{} different", indexes.len()),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
+        Reply::Write(WriteReply::Ordered(_)) => "ordered".to_owned(),
         Reply::Write(other) => format!("{other:?}"),
         Reply::Replicate(ack) => describe_ack(*ack),
         Reply::Fetch(page) => format!("{} entries", page.entries.len()),

@@ -225,6 +225,8 @@ fn replies_have_these_bytes() {
         "2700000001820000 010811000000220000000000000000000000050500000076616c75650107000000000000000100",
     );
     check_reply(Reply::Write(WriteReply::Redirect(Slot::new(1023).expect("legal"))), "0300000001820000 02ff03");
+    let ordered = WriteReply::Ordered(Version { ballot: Ballot(7), stamp: Stamp(9) });
+    check_reply(Reply::Write(ordered), "1100000001820000 0607000000000000000900000000000000");
     check_reply(Reply::Write(WriteReply::Deposed(Slot::new(1023).expect("legal"))), "0300000001820000 05ff03");
     check_reply(Reply::Write(WriteReply::Refused(Refusal::Recovering)), "0200000001820000 0301");
     check_reply(Reply::Write(WriteReply::InDoubt { acknowledged: 1, needed: 2 }), "0300000001820000 040102");
@@ -377,6 +379,7 @@ fn messages_with_milliseconds_have_these_bytes() {
         Replicate { epoch: Epoch(9), fence: None, key: key("key"), entry: Some(entry.clone()), resend: None };
     let write = WriteRequest {
         is_background: false,
+        offered_by: None,
         epoch: Epoch(9),
         key: key("key"),
         mutation: Mutation::Touch(ends),
@@ -457,6 +460,7 @@ fn check_reply(reply: Reply, expected: &str) {
 fn check_write(mutation: Mutation, expected: &str) {
     let write = WriteRequest {
         is_background: false,
+        offered_by: None,
         epoch: Epoch(9),
         key: key("key"),
         mutation,
@@ -693,9 +697,15 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
             upto,
             timeout_ms: 1,
             is_background,
+            offered_by: None,
         })
     };
     check_request(write(true), "2100000001020000 090000000000000002020300000000000000050000000000000001000000016b06");
+    let Request::Write(plain) = write(false) else { unreachable!() };
+    check_request(
+        Request::Write(WriteRequest { offered_by: Slot::new(1023), ..plain }),
+        "2300000001020000 09000000000000000204ff030300000000000000050000000000000001000000016b06",
+    );
 
     let page = |eviction_mark, popular| {
         let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });

@@ -215,6 +215,7 @@ fn a_message_that_passes_the_frame_leaves_the_buffer_alone() {
         let key = Key::copy_from(b"k").expect("legal");
         request(Request::Write(WriteRequest {
             is_background: false,
+            offered_by: None,
             epoch: Epoch(1),
             key,
             mutation,

@@ -27,6 +27,7 @@ mod restarts;
 mod ring;
 mod rules;
 mod scenarios;
+mod short_writes;
 mod sim;
 mod slowness;
 mod statistics;

@@ -133,6 +133,7 @@ pub(crate) fn answer(
             Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
             Err(Denial::Rebuilt) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
             Ok(()) => {
+                shared.roles.note_consultation(partition);
                 // Read the promised leader ballot first: later writes under it also go to the requesting replica.
                 let (promised, dropped) = (store.promised(partition), store.dropped(partition));
                 let (cursor, result) = match query {

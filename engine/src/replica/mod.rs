@@ -160,6 +160,7 @@ pub(crate) fn read_key(
             return ReadResult::Refused(Refusal::Fenced(promised));
         }
         shared.store.raise_promised(key.partition(), ballot);
+        shared.roles.note_consultation(key.partition());
     }
     match options.want {
         ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
@@ -335,6 +336,7 @@ fn fetch_partition(
     if !shared.roles.is_synced(partition) {
         return refused(Refusal::Recovering);
     }
+    shared.roles.note_consultation(partition);
     // Read the promise before the digest: a later write under this ballot also goes to the replica that fetches.
     let promised = shared.store.promised(partition);
     // `dropped` is the highest stamp of a tombstone that was dropped early, for lack of memory.

@@ -154,6 +154,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
             horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)
         }
         Reply::AntiEntropy(reply) => horizon.stamp(reply.latest),
+        Reply::Write(WriteReply::Ordered(version)) => horizon.version(*version),
         Reply::Write(WriteReply::Refused(refusal)) => horizon.refusal(*refusal),
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,

@@ -32,6 +32,8 @@ pub(crate) struct PartitionRoles {
     /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
     changes_begun: Box<[AtomicU32]>,
     changes_ended: Box<[AtomicU32]>,
+    /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
+    consultations: Box<[AtomicU32]>,
 }
 
 /// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
@@ -73,6 +75,7 @@ impl PartitionRoles {
     pub(super) fn new() -> Self {
         let flags = || (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect();
         let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
+        let counters = || (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
         Self {
             synced: flags(),
             copy_ids: numbers(),
@@ -80,8 +83,9 @@ impl PartitionRoles {
             digests_match: flags(),
             taking_over: flags(),
             writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
-            changes_begun: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
-            changes_ended: (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect(),
+            changes_begun: counters(),
+            changes_ended: counters(),
+            consultations: counters(),
         }
     }
 
@@ -152,7 +156,7 @@ impl PartitionRoles {
         self.changes_begun[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Counts a change that is on a majority, or was given up.
+    /// Counts a change that is on a majority, was left to its coordinator, or was given up.
     pub(crate) fn end_change(&self, partition: Partition) {
         self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
     }
@@ -164,6 +168,15 @@ impl PartitionRoles {
 
     pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
         self.changes_begun[partition.index()].load(Ordering::SeqCst)
+    }
+
+    /// Counts a leader's lookup or a recovering replica's fetch. Call it before the copy is read.
+    pub(crate) fn note_consultation(&self, partition: Partition) {
+        self.consultations[partition.index()].fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn consultations(&self, partition: Partition) -> u32 {
+        self.consultations[partition.index()].load(Ordering::SeqCst)
     }
 
     /// The replica that took the partition's writes when this node last heard: its leader, if there is one.

@@ -38,6 +38,7 @@
 //! - [`PREFIX_FLUSHES`]: pongs and fetch replies include prefix flushes (see [`Message::without_prefix_fields`]). Other
 //!   peers refuse a request about them.
 //! - [`DIFFERENCES`]: the reply to a comparison names the keys that differ. Other peers learn only that some do.
+//! - [`SHORT_WRITES`]: the sender of a write may offer to store the entry itself. Other peers get no such offer.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -91,7 +92,7 @@ pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, Sen
 pub use self::header::HEADER_BYTES;
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX,
-    PREFIX_FLUSHES, Preamble, PreambleError, cluster_hash, decode_preamble, encode_preamble, is_preamble,
+    PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 

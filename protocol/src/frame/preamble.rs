@@ -58,6 +58,9 @@ pub const PREFIX_FLUSHES: u64 = 1 << 8;
 /// [`PREFIX_FLUSHES`] too.
 pub const DIFFERENCES: u64 = 1 << 10;
 
+/// Feature: it decodes a coordinator's offer to store a write itself. Every node with it has [`DIFFERENCES`] too.
+pub const SHORT_WRITES: u64 = 1 << 11;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The ring of the node that has dialled a link.
@@ -109,7 +112,14 @@ impl Preamble {
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
-            features: FRAGMENTS | ACKNOWLEDGEMENTS | MILLISECONDS | CONTEXTS | EVICTIONS | PREFIX_FLUSHES | DIFFERENCES,
+            features: FRAGMENTS
+                | ACKNOWLEDGEMENTS
+                | MILLISECONDS
+                | CONTEXTS
+                | EVICTIONS
+                | PREFIX_FLUSHES
+                | DIFFERENCES
+                | SHORT_WRITES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

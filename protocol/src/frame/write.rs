@@ -6,7 +6,8 @@
 //! ```text
 //! epoch       u64  the number of the sender's ring config
 //! copies      u8   how many replicas must store the result
-//! options     u8   the bits TAKEOVER and BACKGROUND
+//! options     u8   the bits TAKEOVER, BACKGROUND and OFFER
+//! offered_by  u16  only with OFFER: the sender's member number
 //! above, upto u64  the range of leaders' terms (ballots) in which the write may be applied; this makes retries safe
 //! timeout_ms  u32  how long the sender waits
 //! key, then the mutation: the change to apply
@@ -52,6 +53,7 @@ const REDIRECT: u8 = 2;
 const REFUSED: u8 = 3;
 const IN_DOUBT: u8 = 4;
 const DEPOSED: u8 = 5;
+const ORDERED: u8 = 6;
 
 // Tags of `MutationOutcome`.
 const STORED: u8 = 1;
@@ -71,11 +73,20 @@ const OUT_OF_MEMORY: u8 = 12;
 const TAKEOVER: u8 = 1;
 /// The write is background work, such as an export.
 const BACKGROUND: u8 = 2;
+/// The sender offers to store the entry itself.
+const OFFER: u8 = 4;
 
 pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u64(request.epoch.0);
     writer.u8(request.copies);
-    writer.u8((u8::from(request.takeover) * TAKEOVER) | (u8::from(request.is_background) * BACKGROUND));
+    let options = (u8::from(request.takeover) * TAKEOVER) | (u8::from(request.is_background) * BACKGROUND);
+    match request.offered_by {
+        Some(slot) => {
+            writer.u8(options | OFFER);
+            writer.u16(slot.number());
+        }
+        None => writer.u8(options),
+    }
     writer.u64(request.above.0);
     writer.u64(request.upto.0);
     writer.u32(request.timeout_ms);
@@ -86,16 +97,18 @@ pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Re
 pub(super) fn take_request(id: RequestId, reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let copies = reader.u8()?;
-    let (takeover, is_background) = match reader.u8()? {
-        options if options <= TAKEOVER | BACKGROUND => (options & TAKEOVER != 0, options & BACKGROUND != 0),
-        other => return Err(invalid_value("option of a write", other)),
-    };
+    let options = reader.u8()?;
+    if options > TAKEOVER | BACKGROUND | OFFER {
+        return Err(invalid_value("option of a write", options));
+    }
+    let (takeover, is_background) = (options & TAKEOVER != 0, options & BACKGROUND != 0);
+    let offered_by = if options & OFFER != 0 { Some(reader.slot()?) } else { None };
     let above = Ballot(reader.u64()?);
     let upto = Ballot(reader.u64()?);
     let timeout_ms = reader.u32()?;
     let key = reader.key()?;
     let mutation = take_mutation(id, reader)?;
-    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, timeout_ms, is_background })
+    Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, timeout_ms, is_background, offered_by })
 }
 
 fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {
@@ -256,6 +269,10 @@ pub(super) fn put_reply(reply: &WriteReply, writer: &mut Writer<'_>) -> Result<(
             writer.u8(DONE);
             put_outcome(outcome, writer)?;
         }
+        WriteReply::Ordered(version) => {
+            writer.u8(ORDERED);
+            writer.version(*version);
+        }
         WriteReply::Redirect(slot) => {
             writer.u8(REDIRECT);
             writer.u16(slot.number());
@@ -280,6 +297,7 @@ pub(super) fn put_reply(reply: &WriteReply, writer: &mut Writer<'_>) -> Result<(
 pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<WriteReply, FrameError> {
     Ok(match reader.u8()? {
         DONE => WriteReply::Done(take_outcome(reader)?),
+        ORDERED => WriteReply::Ordered(reader.version()?),
         REDIRECT => WriteReply::Redirect(reader.slot()?),
         DEPOSED => WriteReply::Deposed(reader.slot()?),
         REFUSED => WriteReply::Refused(reader.refusal()?),

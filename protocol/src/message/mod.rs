@@ -214,6 +214,9 @@ pub struct WriteRequest {
     /// Whether the write is background work: an export or a replay. The leader then restores no evicted copy, because
     /// that would evict other items.
     pub is_background: bool,
+    /// The sender, if it is a replica that offers to store the entry itself. The leader may then answer with
+    /// [`WriteReply::Ordered`].
+    pub offered_by: Option<Slot>,
 }
 
 /// The answer to a [`WriteRequest`].
@@ -221,6 +224,8 @@ pub struct WriteRequest {
 pub enum WriteReply {
     /// The write was ordered, and the requested number of replicas hold it.
     Done(MutationOutcome),
+    /// The leader holds the set under this version. It is done once the sender, which has offered that, holds it too.
+    Ordered(Version),
     /// Nothing was done. Send the write to this replica, which holds the ballot.
     Redirect(Slot),
     /// The write was ordered, but the term ended before enough replicas held it. Retry at this replica, which holds the

@@ -148,6 +148,7 @@ fn write_request() -> BoxedStrategy<WriteRequest> {
     (epoch(), key(), mutation(), any::<u8>(), any::<bool>(), ballot(), ballot(), any::<u32>())
         .prop_map(|(epoch, key, mutation, copies, takeover, above, upto, timeout_ms)| WriteRequest {
             is_background: mutation == Mutation::Confirm && takeover,
+            offered_by: Slot::new(copies.into()).filter(|_| timeout_ms % 2 == 0),
             epoch,
             key,
             mutation,
@@ -229,6 +230,7 @@ fn write_reply() -> BoxedStrategy<WriteReply> {
         4 => outcome().prop_map(WriteReply::Done),
         1 => slot().prop_map(WriteReply::Redirect),
         1 => slot().prop_map(WriteReply::Deposed),
+        1 => version().prop_map(WriteReply::Ordered),
         1 => refusal().prop_map(WriteReply::Refused),
         1 => any::<(u8, u8)>().prop_map(|(acknowledged, needed)| WriteReply::InDoubt { acknowledged, needed }),
     ]

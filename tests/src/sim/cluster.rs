@@ -1083,7 +1083,13 @@ impl Cluster {
                     let response = as_received(response);
                     self.answers.push(ClientReply { node, operation: ticket.connection, response });
                 }
-                Effect::Send(peer, message) => self.send(from, peer, &message),
+                Effect::Send(peer, mut message) => {
+                    if let Message::Request(_, Request::Write(write)) = &mut message {
+                        let is_old = |node: usize| self.is_old_release.get(node) == Some(&true);
+                        write.offered_by.take_if(|_| is_old(node) || node_at(peer).is_some_and(is_old));
+                    }
+                    self.send(from, peer, &message);
+                }
                 Effect::Answer(link, message) => {
                     let precision = self
                         .link_owners

@@ -12,7 +12,7 @@
 //! copy, is *unordered*: any replica applies it, without a leader. In this file `held` is the key's entry in the local
 //! store.
 
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
+use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, WriteRequest};
 use memring_protocol::ring::Epoch;
@@ -281,6 +281,13 @@ pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
     };
     let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
     matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
+}
+
+/// Returns the outcome and the entry that the leader has made of a plain set with this version.
+pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(MutationOutcome, Entry)> {
+    let (outcome, KeyChange::Put(put)) = mutate(mutation, None, AccessInfo::default(), usize::MAX) else { return None };
+    let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
+    Some((outcome, Entry { version, body: Body::Item(item) }))
 }
 
 fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {

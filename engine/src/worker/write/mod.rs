@@ -17,6 +17,7 @@ mod operation;
 mod own_copy;
 pub(crate) mod replay;
 mod replication;
+mod short;
 mod takeover;
 mod target;
 
@@ -25,12 +26,13 @@ use std::time::Duration;
 
 use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, Request, WriteReply, WriteRequest};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Version};
 
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
 pub(crate) use self::operation::{WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::own_copy::OwnCopyFetch;
+use self::short::ShortWrite;
 use self::takeover::round_at;
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
@@ -129,6 +131,7 @@ impl<P> Writes<P> {
             above: Ballot::NONE,
             upto: Ballot::NONE,
             in_doubt: false,
+            short: None,
             deadline,
         };
         if replicas == 0 || copies > replicas {
@@ -162,6 +165,9 @@ impl<P> Writes<P> {
         let attempt = WriteAttempt { write: id, number: write.attempt };
         let takeover = takeover || write.takeover;
         let timeout = write.deadline.since(ctx.mono());
+        let may_offer = Some(slot) != ctx.topology.me() && !write.in_doubt;
+        write.short =
+            if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
         let request = WriteRequest {
             epoch: ctx.topology.epoch(),
             key: write.key.clone(),
@@ -170,6 +176,7 @@ impl<P> Writes<P> {
             takeover,
             above: write.above,
             is_background: write.is_background,
+            offered_by: write.short.and(ctx.topology.me()),
             upto: write.upto,
             timeout_ms: timeout.as_millis() as u32,
         };
@@ -203,6 +210,7 @@ impl<P> Writes<P> {
                 ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
                 self.end_remote(ctx, write, from, outcome);
             }
+            WriteReply::Ordered(version) => self.on_ordered(ctx, id, from, version),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             // `from` applied the write, but was replaced as the leader before enough replicas had it.
             WriteReply::Deposed(slot) => {
@@ -233,6 +241,18 @@ impl<P> Writes<P> {
                 self.end(write, WriteResult::Unmet(usize::from(acknowledged), usize::from(needed)));
             }
         }
+    }
+
+    /// Completes a short write with this node's copy. If that does not count, retries it as an ordinary write.
+    fn on_ordered(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, version: Version) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let Some(outcome) = write.short.and_then(|short| short.store(ctx, &write.key, &write.mutation, version)) else {
+            write.in_doubt = true;
+            return self.attempt(ctx, id);
+        };
+        let Some(write) = self.writes.close(id, ctx) else { return };
+        ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
+        self.end(write, WriteResult::Done(outcome));
     }
 
     /// Follows a redirect from `from` to the leader `holder`. If `holder` is unreachable, `from` must take over.

@@ -11,6 +11,7 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot};
 
+use super::short::ShortWrite;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
@@ -69,6 +70,8 @@ pub(crate) struct WriteOp<P> {
     pub(super) upto: Ballot,
     /// An earlier attempt may have been applied.
     pub(super) in_doubt: bool,
+    /// Set if the present attempt offers to store the entry on this node.
+    pub(super) short: Option<ShortWrite>,
     pub(crate) deadline: Mono,
 }
 

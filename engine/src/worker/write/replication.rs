@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use memring_protocol::entry::Entry;
+use memring_protocol::level::majority;
 use memring_protocol::message::{
     Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply,
     WriteRequest,
@@ -58,6 +59,8 @@ pub(crate) struct Replication {
     /// A replica has promised a later term and has no hint yet.
     fenced: bool,
     resends: u8,
+    /// The coordinator, if it stores the entry itself (`short`). Its vote is assumed here, and checked by it.
+    stored_by: Option<Slot>,
 }
 
 impl Replication {
@@ -74,6 +77,7 @@ impl Replication {
             outdated: false,
             fenced: false,
             resends: 0,
+            stored_by: None,
         }
     }
 
@@ -93,7 +97,9 @@ impl Leader {
         entry: Entry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        self.send_replication(ctx, id, Replication::new(quorum, Some(ballot), outcome, Some(entry)));
+        let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));
+        let replication = Replication { stored_by, ..Replication::new(quorum, Some(ballot), outcome, Some(entry)) };
+        self.send_replication(ctx, id, replication);
     }
 
     /// Has the other replicas confirm the term of a write that changed nothing, and restores their copies of the entry.
@@ -165,6 +171,11 @@ impl Leader {
             replication.quorum.yes(me, true); // true: this node's copy is complete
         }
         replication.outdated = !ctx.shared.is_current(ctx.topology);
+        let stored_by = replication.stored_by.filter(|_| !replication.outdated);
+        replication.stored_by = stored_by;
+        if let Some(coordinator) = stored_by {
+            replication.quorum.yes(coordinator, true);
+        }
         let (replicas, answered, outdated) =
             (replication.quorum.replicas(), replication.answered, replication.outdated);
         let (epoch, is_touch) = (ctx.topology.epoch(), replication.touched.is_some());
@@ -181,7 +192,7 @@ impl Leader {
             return self.send_touch(ctx, id, &replicas);
         }
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
-        for &slot in replicas.iter().filter(|slot| Some(**slot) != me) {
+        for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != stored_by) {
             if ctx.shared.is_usable(ctx.topology, slot) {
                 self.replicate_to(ctx, id, slot, &mut receivers);
             } else {
@@ -284,17 +295,20 @@ impl Leader {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
-        let has_entry = replication.version().is_some();
-        let Replication { quorum, outcome, changed, answered, .. } = replication;
+        let version = replication.version();
+        let Replication { quorum, outcome, changed, answered, stored_by, .. } = replication;
         let (all_acked, origin) = (quorum.is_held_by_all(), write.origin);
         let mut reply = None;
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
-            if has_entry {
+            if version.is_some() {
                 ctx.shared.roles.end_change(partition); // pairs with `begin_change` when the write was applied
             }
             reply = Some(match verdict {
-                QuorumState::Reached => WriteReply::Done(outcome.clone()),
+                QuorumState::Reached => match stored_by.and(version) {
+                    Some(version) => WriteReply::Ordered(version),
+                    None => WriteReply::Done(outcome.clone()),
+                },
                 _ => {
                     let holder = ctx.shared.store.promised(partition).holder();
                     let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
@@ -325,8 +339,8 @@ impl Leader {
         let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !overdue };
         if replication.outdated && may_resend {
             let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
-            let replication =
-                Replication { quorum, resends: replication.resends.saturating_add(1), ..replication.clone() };
+            let resends = replication.resends.saturating_add(1);
+            let replication = Replication { quorum, resends, stored_by: None, ..replication.clone() };
             return self.send_replication(ctx, id, replication);
         }
         if let Some(hint_at) = hint_at {
@@ -358,6 +372,18 @@ impl Leader {
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
     let (layout, partition) = (topology.layout()?, request.key.partition());
     Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))
+}
+
+/// Returns the coordinator if it has offered to store the entry, and its copy and this node's meet the level in a stable
+/// ring. With spare copies, the leader must know who really holds the entry.
+fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
+    let (coordinator, topology, partition) = (request.offered_by?, ctx.topology, request.key.partition());
+    let (layout, me) = (topology.layout()?, topology.me()?);
+    let replicas = layout.replicas(partition);
+    let is_enough = request.copies == 2 && majority(replicas.len()) == 2 && coordinator != me;
+    let is_stable = layout.next_replicas(partition).is_none() && topology.agrees(request.epoch, partition);
+    let are_replicas = replicas.contains(&me) && replicas.contains(&coordinator);
+    (is_enough && is_stable && are_replicas && !ctx.shared.has_spares()).then_some(coordinator)
 }
 
 fn in_doubt(quorum: &Quorum) -> WriteReply {

@@ -15,9 +15,9 @@ use std::task::Waker;
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
-    FrameError, MILLISECONDS, PREFIX_FLUSHES, SendCredit, TraceContext, put_context, put_credit,
+    FrameError, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext, put_context, put_credit,
 };
-use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId};
+use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest};
 
 use super::budget::LinkBudget;
 use super::long_queue::LongQueue;
@@ -55,11 +55,21 @@ impl PeerFeatures {
         matches!(self, Self::Known(features) if features & DIFFERENCES != 0)
     }
 
+    fn has_short_writes(self) -> bool {
+        matches!(self, Self::Known(features) if features & SHORT_WRITES != 0)
+    }
+
     /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
-        if let Message::Reply(id, Reply::Differences(_)) = message {
-            return Some(Message::Reply(*id, Reply::Compare(false)));
+        match message {
+            Message::Request(id, Request::Write(write)) if write.offered_by.is_some() => {
+                return Some(Message::Request(*id, Request::Write(WriteRequest { offered_by: None, ..write.clone() })));
+            }
+            Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
+                return Some(Message::Reply(*id, Reply::Compare(false)));
+            }
+            _ => {}
         }
         if self.has_prefix_flushes() {
             return None;
@@ -124,7 +134,7 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_differences()
+        if !self.peer.get().has_short_writes()
             && let Some(downgraded) = self.peer.get().downgrade(message)
         {
             return self.push(&downgraded);

@@ -366,6 +366,7 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
             upto: Ballot::NONE,
             timeout_ms: 100,
             is_background: false,
+            offered_by: None,
         };
         let mut bytes = preamble();
         encode(&Message::Request(RequestId(1), Request::Write(write)), &mut bytes).expect("small");
