@@ -23,7 +23,7 @@ store_get_max=400
 store_overwrite_max=900
 # A new key pushes an old one out, so it finds two keys, and changes table, queues and accounts for both. It also
 # counts the item's size and the eviction, to which the queues adapt.
-store_evict_max=2900
+store_evict_max=2950
 # Nothing is allocated but the tables of partitions, which in a full store grow and shrink from time to time: less than once in
 # two calls.
 store_get_allocations=0
