@@ -17,6 +17,12 @@ const FUNCTION_LINES_MAX: usize = 70;
 /// Names that say nothing of what is inside.
 const BANNED_MODULES: [&str; 9] = ["helper", "helpers", "util", "utils", "common", "manager", "data", "info", "system"];
 
+/// The page whose list items and table rows are promises to clients.
+const PROMISES_PAGE: &str = "docs/consistency.md";
+
+/// The file that names the tests behind each of these promises.
+const PROMISES_INDEX: &str = "tests/promises.txt";
+
 /// A file of the repository, read once.
 struct Source {
     /// Relative to the top, with forward slashes.
@@ -824,48 +830,84 @@ fn functions_are_measured_from_signature_to_brace() {
     assert_eq!(source.production_len(), 8);
 }
 
-/// Each promise of the page on consistency has an id, and the page's last table names the tests behind each id.
+/// The index quotes each promise of the page on consistency, and names the tests behind it.
 #[test]
 fn every_promise_names_a_test_and_every_test_it_names_exists() {
-    const PAGE: &str = "docs/consistency.md";
-    const LAST_TABLE: &str = "## Tests behind the promises";
     let tests: BTreeSet<String> = rust_sources().iter().flat_map(test_names).collect();
     assert!(tests.contains("every_promise_names_a_test_and_every_test_it_names_exists"), "no test is found");
-    let pages = sources();
-    let page = pages.iter().find(|source| source.path == PAGE).expect("the page is there");
-    let (heading, _) = page.lines().find(|(_, line)| *line == LAST_TABLE).expect("the last table has its heading");
-    let (stated, rows): (Vec<_>, Vec<_>) = promises(&page.text).into_iter().partition(|(line, _)| *line < heading);
-    assert!(stated.len() > 40, "only {} promises were seen", stated.len());
-    let (mut tested, mut violations) = (BTreeSet::new(), Vec::new());
-    for (line, row) in &rows {
-        let id = row.split('|').nth(1).unwrap_or_default().trim();
-        if !tested.insert(id) {
-            violations.push(format!("{PAGE}:{line}: a second row for {id}"));
-        }
-        let named: Vec<&str> =
-            row.split('`').skip(1).step_by(2).filter(|word| word.matches('_').count() >= 3).collect();
-        if named.is_empty() {
-            violations.push(format!("{PAGE}:{line}: {id} names no test"));
-        }
-        let unknown = named.into_iter().filter(|name| !tests.contains(*name));
-        violations.extend(unknown.map(|name| format!("{PAGE}:{line}: there is no test {name}")));
-    }
-    let without_id = stated.iter().filter(|(_, promise)| promise_ids(promise).next().is_none());
-    violations.extend(without_id.map(|(line, _)| format!("{PAGE}:{line}: a promise without an id such as [P1]")));
-    let mut cited = BTreeSet::new();
-    for (line, text) in page.lines().take_while(|(line, _)| *line < heading) {
-        cited.extend(promise_ids(text));
-        let untested = promise_ids(text).filter(|id| !tested.contains(id));
-        violations.extend(untested.map(|id| format!("{PAGE}:{line}: {id} has no row in the last table")));
-    }
-    violations.extend(tested.difference(&cited).map(|id| format!("{PAGE}: no promise has the id {id}")));
-    assert_none(&violations);
+    let read = |path: &str| fs::read_to_string(top().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let page = read(PROMISES_PAGE);
+    let stated = promises(&page).len();
+    assert!(stated > 40, "only {stated} promises were seen");
+    assert_none(&promise_violations(&page, &read(PROMISES_INDEX), &tests));
 }
 
-/// The ids in a text: `P` and a number, in square brackets.
-fn promise_ids(text: &str) -> impl Iterator<Item = &str> {
-    let bracketed = text.split('[').skip(1).filter_map(|rest| Some(rest.split_once(']')?.0));
-    bracketed.filter(|id| id.strip_prefix('P').is_some_and(|number| number.parse::<u16>().is_ok()))
+#[test]
+fn a_promise_and_its_index_entry_must_match() {
+    let page = "Intro.\n\n- A [set](a.md#b) is\n  kept.\n\n| head |\n|---|\n| A get sees it. |\n";
+    let tests = BTreeSet::from(["it_holds".to_owned()]);
+    let index = "# Comment\n> A set is kept.\nit_holds\n\n> A get sees it.\nit_holds\n";
+    assert_none(&promise_violations(page, index, &tests));
+    for (page, index, expected) in [
+        (format!("{page}\n- A new one.\n"), index.to_owned(), "a promise that"),
+        (format!("{page}| A new one. |\n"), index.to_owned(), "a promise that"),
+        (format!("{page}\nA get sees it.\n"), index.to_owned(), "2 times"),
+        (page.to_owned(), format!("{index}> Gone.\nit_holds\n"), "0 times"),
+        (page.to_owned(), format!("{index}> A get sees it.\nit_holds\n"), "a second entry"),
+        (page.to_owned(), format!("{index}> Intro.\n"), "names no test"),
+        (page.to_owned(), format!("{index}made_up\n"), "there is no test made_up"),
+        (page.to_owned(), format!("it_holds\n{index}"), "before the first quotation"),
+    ] {
+        let violations = promise_violations(&page, &index, &tests);
+        assert!(violations.len() == 1 && violations[0].contains(expected), "{expected}: {violations:?}");
+    }
+}
+
+/// Where the page, its index and the names of the existing tests disagree. The index explains its format.
+fn promise_violations(page: &str, index: &str, tests: &BTreeSet<String>) -> Vec<String> {
+    let (whole_page, mut violations) = (quotable(page), Vec::new());
+    // The line, the quotation and the number of tests of each entry.
+    let mut entries: Vec<(usize, &str, usize)> = Vec::new();
+    for (number, line) in (1..).zip(index.lines()).filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+        let mut report = |what: String| violations.push(format!("{PROMISES_INDEX}:{number}: {what}"));
+        if let Some(quotation) = line.strip_prefix("> ") {
+            let count = whole_page.matches(quotation).count();
+            if count != 1 {
+                report(format!("{PROMISES_PAGE} has this text {count} times"));
+            }
+            if entries.iter().any(|(_, earlier, _)| *earlier == quotation) {
+                report("a second entry for this promise".to_owned());
+            }
+            entries.push((number, quotation, 0));
+        } else if let Some((_, _, named)) = entries.last_mut() {
+            *named += 1;
+            if !tests.contains(line) {
+                report(format!("there is no test {line}"));
+            }
+        } else {
+            report("a test before the first quotation".to_owned());
+        }
+    }
+    let untested = entries.iter().filter(|(_, _, named)| *named == 0);
+    violations.extend(untested.map(|(number, ..)| format!("{PROMISES_INDEX}:{number}: the entry names no test")));
+    for (number, promise) in promises(page) {
+        let promise = quotable(&promise);
+        if !entries.iter().any(|(_, quotation, _)| promise.contains(quotation)) {
+            violations.push(format!("{PROMISES_PAGE}:{number}: a promise that {PROMISES_INDEX} does not quote"));
+        }
+    }
+    violations
+}
+
+/// Markdown as the index quotes it: on one line, and with only the text of each link.
+fn quotable(markdown: &str) -> String {
+    let mut text = markdown.split_whitespace().collect::<Vec<_>>().join(" ");
+    while let Some((before, after)) = text.split_once("](") {
+        let (before, label) = before.rsplit_once('[').unwrap_or((before, ""));
+        let after = after.split_once(')').map_or(after, |(_, rest)| rest);
+        text = format!("{before}{label}{after}");
+    }
+    text
 }
 
 /// The table rows and list items of a page, each with the number of its first line.
