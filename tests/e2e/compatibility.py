@@ -1,17 +1,19 @@
-"""docs/compatibility.md held against the tables: no command or flag is missing, no named test is made up.
+"""docs/compatibility.md and commands.toml held against the tables: no command or flag is missing, no named test is made up.
 
-The section "Differences on purpose" has a table: `id` | what | why. The other tables whose rows begin with a backtick have two
-columns: `command or flag`, … | test. A test is "file.toml: name of a row", or "e2e part" for what a row cannot ask.
+The page names each command, and its section "Differences on purpose" has a table: `id` | what | why. commands.toml gives each
+command and flag a test: "file.toml: name of a row", or "e2e part" for what a row cannot ask.
 """
 
 import os
 import re
+import tomllib
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "compatibility.md")
+INDEX = os.path.join(os.path.dirname(os.path.abspath(__file__)), "commands.toml")
 DIFFERENCES_MAX = 10
 PARTS = {"e2e text", "e2e random", "e2e semantics", "e2e files", "e2e kill"}
 
-# The words of the protocol: each needs a line of the page, and a row of the tables that sends it in its simplest form; those
+# The words of the protocol: each needs a line of the index, and a row of the tables that sends it in its simplest form; those
 # of WITHOUT_ROWS are sent beside others, or are no words of a client.
 FLAGS = {
     "mg": "bkOqPLcCEfhlstTNRuv",
@@ -53,32 +55,32 @@ def cells(section_text):
 def check(table, report):
     with open(PAGE, encoding="utf-8") as file:
         page = file.read()
-    before, _, rest = page.partition("## Differences on purpose\n")
-    differences, _, after = rest.partition("\n## ")
+    with open(INDEX, "rb") as file:
+        index = tomllib.load(file)
+    differences = page.partition("## Differences on purpose\n")[2].partition("\n## ")[0]
     wrong = [f"no row of the tables sends {word}" for word in sorted(VOCABULARY - set().union(*map(words_of, table)))]
-    wrong += lines_of_words(cells(before) + cells(after), table)
+    wrong += lines_of_words(index, table)
     ids = lines_of_differences(cells(differences), table)
-    report.check(f"docs/compatibility.md names {len(VOCABULARY) + len(WITHOUT_ROWS)} commands and flags, each with a test", wrong)
+    report.check(f"commands.toml names {len(VOCABULARY) + len(WITHOUT_ROWS)} commands and flags, each with a test", wrong)
+    report.check("docs/compatibility.md names each command", unnamed_commands(page))
     report.check("every difference on purpose has its reason there, and there are few", ids)
 
 
-def lines_of_words(lines, table):
-    wrong, named = [], {}
+def unnamed_commands(page):
+    """The commands, without their subcommands, that the page does not have in backticks."""
+    named = set(re.findall(r"`(\w+)[ `]", page))
+    return [f"missing: {word}" for word in sorted({command.split()[0] for command in COMMANDS} - named)]
+
+
+def lines_of_words(index, table):
+    wrong = []
     rows = {str(row): row for row in table}
-    for line in lines:
-        if len(line) != 2:
-            wrong.append(f"not two cells: {' | '.join(line)}")
-            continue
-        words, test = [word.strip("`") for word in line[0].split(", ")], line[1]
+    for word, test in index.items():
         if test not in rows and test not in PARTS:
-            wrong.append(f"{line[0]}: there is no such test: {test}")
-        for word in words:
-            if word in named:
-                wrong.append(f"{word} is there twice")
-            named[word] = test
-            if test in rows and word not in WITHOUT_ROWS and word not in words_of(rows[test]):
-                wrong.append(f"{word}: the row does not send it: {test}")
-    missing = (VOCABULARY | set(WITHOUT_ROWS)) - set(named)
+            wrong.append(f"{word}: there is no such test: {test}")
+        if test in rows and word not in WITHOUT_ROWS and word not in words_of(rows[test]):
+            wrong.append(f"{word}: the row does not send it: {test}")
+    missing = (VOCABULARY | set(WITHOUT_ROWS)) - set(index)
     return wrong + [f"missing: {word}" for word in sorted(missing)]
 
 
