@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks of the Helm chart without a cluster (tests/chart): scripts/chart.sh [--write]
-# --write first makes the chart's README and its copies of deploy/grafana anew.
+# --write first makes the chart's VALUES.md and its copies of deploy/grafana anew.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install-tools.sh charts

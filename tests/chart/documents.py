@@ -1,9 +1,10 @@
-"""What is written twice says the same: README and values, schema and values, versions, alerts and dashboard.
+"""What is written twice says the same: VALUES.md and values, schema and values, versions, alerts and dashboard.
 
 Must not know how the chart renders.
 """
 
 import json
+import re
 import tomllib
 
 import yaml
@@ -12,24 +13,24 @@ from charts import TOOLS, run
 # What deploy/grafana holds and tests, and the chart hands out: Helm reads no file from outside a chart.
 COPIES = ("alerts.yaml", "dashboard.json")
 
-README_IS_MADE_BY = "scripts/chart.sh --write"
+MADE_BY = "scripts/chart.sh --write"
 
 
 def check(report, chart):
     """All of it, without changing anything."""
-    readme = (chart.path / "README.md").read_text() if (chart.path / "README.md").exists() else ""
-    report.check("README.md", [] if readme == made_readme(chart) else [f"it is old: {README_IS_MADE_BY}"])
+    page = (chart.path / "VALUES.md").read_text() if (chart.path / "VALUES.md").exists() else ""
+    report.check("VALUES.md", [] if page == made_values_page(chart) else [f"it is old: {MADE_BY}"])
     values = yaml.safe_load((chart.path / "values.yaml").read_text())
     schema = json.loads((chart.path / "values.schema.json").read_text())
     report.check("values.schema.json", unlike(values, schema, ""))
     report.check("values.yaml", [f"{name}: no comment `# --`" for name in undocumented(chart, values)])
-    report.check("appVersion", unlike_workspace(chart))
+    report.check("appVersion", unlike_workspace(chart) + unlike_readme(chart))
     report.check("copies of deploy/grafana", unlike_originals(chart))
 
 
 def write(chart):
-    """Makes what is made: the README, and the copies."""
-    (chart.path / "README.md").write_text(made_readme(chart))
+    """Makes what is made: the page of values, and the copies."""
+    (chart.path / "VALUES.md").write_text(made_values_page(chart))
     for name in COPIES:
         original = chart.root / "deploy/grafana" / name
         if original.exists():
@@ -37,11 +38,10 @@ def write(chart):
             (chart.path / "files" / name).write_bytes(original.read_bytes())
 
 
-def made_readme(chart):
+def made_values_page(chart):
     """What helm-docs makes of the values' comments."""
-    done = run(
-        [TOOLS / "helm-docs", "--dry-run", "--log-level", "error", "--sort-values-order", "file", "--chart-search-root", chart.path]
-    )
+    options = ["--dry-run", "--log-level", "error", "--sort-values-order", "file", "--template-files", "VALUES.md.gotmpl"]
+    done = run([TOOLS / "helm-docs", *options, "--chart-search-root", chart.path])
     lines = [line.rstrip() for line in done.stdout.splitlines()]
     return "\n".join(lines).strip() + "\n"
 
@@ -74,6 +74,13 @@ def unlike_workspace(chart):
     return [] if meta["appVersion"] == workspace else [f"{meta['appVersion']}, but the workspace is {workspace}"]
 
 
+def unlike_readme(chart):
+    """The image that the README pushes is the one that the chart installs."""
+    version = yaml.safe_load((chart.path / "Chart.yaml").read_text())["appVersion"]
+    tags = set(re.findall(r"memring/memring:([\w.-]+)", (chart.path / "README.md").read_text()))
+    return [] if tags == {version} else [f"{version}, but README.md has the tags {sorted(tags)}"]
+
+
 def unlike_originals(chart):
     """Copies that are missing, or not what deploy/grafana says."""
     wrong = []
@@ -82,5 +89,5 @@ def unlike_originals(chart):
         if original.exists() != copy.exists():
             wrong.append(f"{name}: only {'the original' if original.exists() else 'the copy'} is there")
         elif original.exists() and original.read_bytes() != copy.read_bytes():
-            wrong.append(f"{name}: the copy differs: {README_IS_MADE_BY}")
+            wrong.append(f"{name}: the copy differs: {MADE_BY}")
     return wrong

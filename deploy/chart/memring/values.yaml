@@ -1,4 +1,4 @@
-# Default values. values.schema.json checks their types. README.md lists them with the comments `# --` and `@default`. Values
+# Default values. values.schema.json checks their types. VALUES.md lists them with the comments `# --` and `@default`. Values
 # with the comment "Kubernetes field" set the field of the same name in a Kubernetes object.
 
 # -- Used only by a parent chart with `condition: memring.enabled`
@@ -36,11 +36,11 @@ image:
   # -- Names of pull secrets
   pullSecrets: []
 
-# -- Number of nodes, unless `autoscaling` or `keda` sets it
+# -- Number of nodes, unless `autoscaling` or `keda` sets it. memring's `--replicas` is `copies`
 replicas: 3
 # -- Copies of each item. A cluster with fewer nodes keeps one copy per node. A change takes effect when all pods are replaced
 copies: 3
-# -- [Copies that a rarely read item keeps](#copies-of-cold-items) when memory is full, from 1 to `copies`
+# -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods. Images older than this chart do not start with it
 # @default -- as `copies`
 coldCopies: null
 # -- Memory for items per node, in MiB or with `Mi` or `Gi`
@@ -61,7 +61,7 @@ writeLevel: ""
 namespaces: []
 # -- Memory per node for hints: writes that an absent node missed
 hintMemory: 64Mi
-# -- Longest wait of a stopping node until other nodes hold enough copies
+# -- Longest wait of a stopping node until other nodes hold enough copies. It is long because a second rollout can stop a pod while another still fetches its copies. A short `terminationGracePeriodSeconds` reduces it, but not below 60
 # @default -- 60 + 1 per 32 MiB of `memory`, at most 1800
 stopWaitSeconds: null
 # -- Time after which the ring removes an absent node
@@ -71,7 +71,7 @@ removeAfter: 15m
 clusterName: ""
 # -- Listen address. `::` means all IPv4 and IPv6 addresses
 listenAddress: "::"
-# -- More client ports, each with a Service of its own, for [clients whose keys do not tell their kind](#a-port-for-each-kind-of-data): `{name: blooms, port: 11221, prefix: "blooms:"}`
+# -- More client ports, each with a Service of its own, for [clients whose keys have no prefix](README.md#a-port-for-each-kind-of-data): `{name: blooms, port: 11221, prefix: "blooms:"}`
 clientPorts: []
 log:
   # -- `text` or `json`
@@ -84,22 +84,22 @@ auth:
   # -- Key of the file in the Secret
   key: users
 tls:
-  # -- Use [TLS](#tls) for clients, between nodes and for metrics
+  # -- Use [TLS](README.md#tls) for clients, between nodes and for metrics
   enabled: false
   # -- Secret with `tls.crt`, `tls.key` and `ca.crt`. Without it, cert-manager makes the certificate
   existingSecret: ""
   # -- Secret with `gossip.keys`. Without it, the chart makes a key
   gossipSecret: ""
-  # -- Issuer for cert-manager: `{name: …, kind: ClusterIssuer}`
+  # -- Issuer for cert-manager: `{name: …, kind: ClusterIssuer}`. Its CA must be private, because public ones do not sign names that end with `.memring`
   # @default -- a CA for this release
   issuerRef: {}
   # -- More names and addresses in the certificate, such as that of a load balancer
   hosts: []
   # -- Whether clients need a certificate: `none`, `request` or `require`
   verify: none
-  # -- Also accept nodes without TLS, [during a move](#move-a-running-cluster-to-tls)
+  # -- Also accept nodes without TLS, [during a move](README.md#move-a-running-cluster-to-tls)
   allowPlainPeers: false
-  # -- Also accept clients without TLS, [during a move](#move-a-running-cluster-to-tls)
+  # -- Also accept clients without TLS, [during a move](README.md#move-a-running-cluster-to-tls)
   allowPlainClients: false
 # -- More flags of `memring serve`: `{idle-timeout: 600, sloppy: true}`. They override the chart's flags
 extraArgs: {}
@@ -111,7 +111,7 @@ extraEnvFrom: []
 # -- Seconds that a stopping node still serves clients, until services drop it
 lingerSeconds: 5
 drainOnScaleIn:
-  # -- Let nodes read their StatefulSet, to [drain before a scale-in](#stops-and-restarts) and to start sooner
+  # -- Let nodes read their StatefulSet, to [drain before a scale-in](README.md#stops-and-restarts) and to start sooner
   enabled: true
   # -- Longest drain
   # @default -- 60 + 1 per 32 MiB of `memory`, 120 to 1800
@@ -121,15 +121,15 @@ drainOnScaleIn:
 terminationGracePeriodSeconds: null
 
 zone:
-  # -- Read a node's [zone](#zones) from its pod's label
+  # -- Read a node's zone from its pod's label `topology.kubernetes.io/zone`, so that the copies of an item go to different zones. Kubernetes sets the label from version 1.35. Before that, the zone is empty unless another tool sets it
   fromPodLabel: true
-  # -- Zone of all nodes, instead of the label
+  # -- Zone of all nodes instead of the label, if each zone has its own release
   name: ""
 
 # -- CPU request, unless `resources` is set
 allocatedCPU: 500m
-# -- Resources of the node container
-# @default -- [computed](#memory)
+# -- Resources of the node container. By default the memory request and limit are both the larger of 1.2 × `memory` and 1.05 × `memory` + 32 MiB + 4 KiB × `connectionLimit` + `hintMemory`, and 64 MiB more with `disk.size`. Set a higher limit on Arm: the allocator assumes pages of 64 KiB there, so items can take 1.17 × `memory` instead of 1.05 ×
+# @default -- computed
 resources: {}
 # -- Kubernetes field
 resizePolicy: []
@@ -355,18 +355,18 @@ keda:
   annotations: {}
 
 disk:
-  # -- Size of a [disk for values](#disks) that `memory` has no room for, in each node. Empty: none
+  # -- Size of a [disk for values](README.md#disks) that `memory` has no room for, in each node. The file takes 95 % of it, and outlasts restarts of the pod. Empty: none
   size: ""
   # -- Storage class of the disk. `-` sets an empty one
   # @default -- the cluster's default
   storageClass: ""
-  # -- A folder of each machine instead of a volume claim. It must exist, and the pod's user must be allowed to write there
+  # -- A folder of each machine instead of a volume claim. It must exist, and the pod's user must be allowed to write there. Each pod has a file there, which you must remove when the pod has moved or gone. The Pod Security Standards allow host paths only at the level `privileged`
   hostPath: ""
 
 persistence:
-  # -- Give each node a [disk](#disks)
+  # -- Give each node a [disk](README.md#disks)
   enabled: false
-  # -- Size of each disk
+  # -- Size of each disk. Make it twice `memory`, to hold both hints and saved items
   size: 2Gi
   # -- Storage class. `-` sets an empty one
   # @default -- the cluster's default
@@ -384,9 +384,9 @@ persistence:
   # -- Annotations of the volume claims
   annotations: {}
   retentionPolicy:
-    # -- `Delete` or `Retain` the disks of a deleted StatefulSet
+    # -- `Delete` or `Retain` the disks of a deleted StatefulSet, including those of `disk`
     whenDeleted: Delete
-    # -- `Delete` or `Retain` the disk of a node that a scale-in removed
+    # -- `Delete` or `Retain` the disks of a node that a scale-in removed, including that of `disk`
     whenScaled: Delete
 
 metrics:
@@ -424,7 +424,7 @@ metrics:
     # -- Namespace of the PrometheusRule
     # @default -- the release's
     namespace: ""
-    # -- Address of your copy of the repository, which is put before each runbook link, `docs/operations.md#…`
+    # -- Address of your copy of the repository, which is put before each runbook link, `docs/runbooks.md#…`
     # @default -- relative links
     runbookBaseUrl: ""
     # -- More groups of rules
