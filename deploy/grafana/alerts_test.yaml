@@ -19,7 +19,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 is down"
               description: "Prometheus cannot scrape the node. Other nodes serve its keys, but if another node fails, data can be lost."
-              runbook_url: docs/operations.md#memringnodedown
+              runbook_url: docs/runbooks.md#memringnodedown
   - name: MemringNotReady
     interval: 1m
     input_series:
@@ -34,7 +34,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 is not in a ring"
               description: "The /readyz probe fails, so clients are not sent to the node. It finds no ring, or it takes long to stop."
-              runbook_url: docs/operations.md#memringnotready
+              runbook_url: docs/runbooks.md#memringnotready
   - name: MemringQuorumLost
     interval: 1m
     input_series:
@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 has lost its quorum"
               description: "Too few members are up. Writes fail and reads miss, or no node can join or leave the ring."
-              runbook_url: docs/operations.md#memringquorumlost
+              runbook_url: docs/runbooks.md#memringquorumlost
   - name: MemringMemberFailed
     interval: 1m
     input_series:
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: "memring members have failed"
               description: "Failed members of the ring: 1. After --remove-after (15 minutes by default), the other nodes replace their copies."
-              runbook_url: docs/operations.md#memringmemberfailed
+              runbook_url: docs/runbooks.md#memringmemberfailed
   - name: MemringRingDisagrees
     interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
             exp_annotations:
               summary: "memring nodes disagree about the ring"
               description: "Nodes of the same job have different ring configs. Some nodes are cut off, or have formed a ring of their own."
-              runbook_url: docs/operations.md#memringringdisagrees
+              runbook_url: docs/runbooks.md#memringringdisagrees
   - name: MemringRingDisagrees, two rings with the same epoch
     interval: 1m
     input_series:
@@ -104,7 +104,7 @@ tests:
             exp_annotations:
               summary: "memring nodes disagree about the ring"
               description: "Nodes of the same job have different ring configs. Some nodes are cut off, or have formed a ring of their own."
-              runbook_url: docs/operations.md#memringringdisagrees
+              runbook_url: docs/runbooks.md#memringringdisagrees
   - name: MemringRingSplit
     interval: 1m
     input_series:
@@ -119,7 +119,7 @@ tests:
             exp_annotations:
               summary: "memring is split into several rings"
               description: "The --join of n1:11213 leads to another ring, and the rings have not merged. Clients may read outdated values."
-              runbook_url: docs/operations.md#memringringsplit
+              runbook_url: docs/runbooks.md#memringringsplit
   - name: MemringPartitionsNotSynced
     interval: 1m
     input_series:
@@ -134,7 +134,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 has incomplete copies"
               description: "Incomplete partitions: 7. Other nodes serve their reads, and these copies do not count for a quorum."
-              runbook_url: docs/operations.md#memringpartitionsnotsynced
+              runbook_url: docs/runbooks.md#memringpartitionsnotsynced
   - name: MemringDrainStuck
     interval: 1m
     input_series:
@@ -151,7 +151,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 cannot finish its drain"
               description: "The node is leaving the ring, but has not handed over a partition for at least 30 minutes."
-              runbook_url: docs/operations.md#memringdrainstuck
+              runbook_url: docs/runbooks.md#memringdrainstuck
   - name: MemringHintsDropped
     interval: 1m
     input_series:
@@ -166,7 +166,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 has dropped hints"
               description: "Hints for an absent member were lost. The member gets these writes only when copies are compared. Raise --hint-memory, or set --data-dir."
-              runbook_url: docs/operations.md#memringhintsdropped
+              runbook_url: docs/runbooks.md#memringhintsdropped
   - name: MemringHintsOld
     interval: 1m
     input_series:
@@ -181,7 +181,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 holds old hints"
               description: "A member has not received writes that are older than 20 minutes. It is down, unreachable from this node, or too slow."
-              runbook_url: docs/operations.md#memringhintsold
+              runbook_url: docs/runbooks.md#memringhintsold
   - name: MemringHintDiskFailing
     interval: 1m
     input_series:
@@ -196,7 +196,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 has found damaged hint files"
               description: "Files in --data-dir have unexpected content. The missed writes are found by comparing copies. Check the disk."
-              runbook_url: docs/operations.md#memringhintdiskfailing
+              runbook_url: docs/runbooks.md#memringhintdiskfailing
   - name: MemringDiskFailing
     interval: 1m
     input_series:
@@ -215,12 +215,12 @@ tests:
             exp_annotations:
               summary: "The disk of memring node n1:11213 is failing or too slow"
               description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
-              runbook_url: docs/operations.md#memringdiskfailing
+              runbook_url: docs/runbooks.md#memringdiskfailing
           - exp_labels: {severity: "warning", instance: "n2:11213", job: "memring"}
             exp_annotations:
               summary: "The disk of memring node n2:11213 is failing or too slow"
               description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
-              runbook_url: docs/operations.md#memringdiskfailing
+              runbook_url: docs/runbooks.md#memringdiskfailing
   - name: MemringReadsUnmet
     interval: 1m
     input_series:
@@ -235,7 +235,7 @@ tests:
             exp_annotations:
               summary: "memring reads do not reach their level"
               description: "Too few copies answer. Reads reported as misses or errors: 1 per second."
-              runbook_url: docs/operations.md#memringreadsunmet
+              runbook_url: docs/runbooks.md#memringreadsunmet
   - name: MemringWritesUnmet
     interval: 1m
     input_series:
@@ -250,7 +250,7 @@ tests:
             exp_annotations:
               summary: "memring writes do not reach their level"
               description: "Too few copies answer. Writes in doubt: 1 per second."
-              runbook_url: docs/operations.md#memringwritesunmet
+              runbook_url: docs/runbooks.md#memringwritesunmet
   - name: MemringPartitionsRefounded
     interval: 1m
     input_series:
@@ -267,7 +267,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 may have lost data"
               description: "Too many replicas failed at once. The node declared the remaining data complete, so acknowledged writes may be lost."
-              runbook_url: docs/operations.md#memringpartitionsrefounded
+              runbook_url: docs/runbooks.md#memringpartitionsrefounded
   - name: MemringTombstonesDropped
     interval: 1m
     input_series:
@@ -282,7 +282,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 forgets deletions early"
               description: "There is no room for all records of deletions. Members that return after an absence may have to start empty."
-              runbook_url: docs/operations.md#memringtombstonesdropped
+              runbook_url: docs/runbooks.md#memringtombstonesdropped
   - name: MemringOutOfMemory
     interval: 1m
     input_series:
@@ -297,7 +297,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 refuses values"
               description: "There is no memory for values from clients. With --disable-evictions the store is full, otherwise too many large values are in transfer."
-              runbook_url: docs/operations.md#memringoutofmemory
+              runbook_url: docs/runbooks.md#memringoutofmemory
   - name: MemringItemsTooLarge
     interval: 1m
     input_series:
@@ -314,7 +314,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 refuses large values"
               description: "Clients send values above --max-item-size. The node does not store them, so each read of them is a miss."
-              runbook_url: docs/operations.md#memringitemstoolarge
+              runbook_url: docs/runbooks.md#memringitemstoolarge
   - name: MemringMemoryAboveReserve in a control group
     interval: 1m
     input_series:
@@ -338,7 +338,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 is near its memory limit"
               description: "The process uses more than 95 % of the limit of its control group. Without such a limit, it uses more than 1.2 times --memory-limit plus 100 MiB. The system may kill it. memring_memory_bytes shows what uses the memory."
-              runbook_url: docs/operations.md#memringmemoryabovereserve
+              runbook_url: docs/runbooks.md#memringmemoryabovereserve
   - name: MemringMemoryAboveReserve
     interval: 1m
     input_series:
@@ -357,7 +357,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 is near its memory limit"
               description: "The process uses more than 95 % of the limit of its control group. Without such a limit, it uses more than 1.2 times --memory-limit plus 100 MiB. The system may kill it. memring_memory_bytes shows what uses the memory."
-              runbook_url: docs/operations.md#memringmemoryabovereserve
+              runbook_url: docs/runbooks.md#memringmemoryabovereserve
   - name: MemringWorkingSetTooLarge
     interval: 1m
     input_series:
@@ -374,7 +374,7 @@ tests:
             exp_annotations:
               summary: "memring evicts items that clients read"
               description: "Clients had read most of the evicted items. More memory or more nodes would raise the hit rate."
-              runbook_url: docs/operations.md#memringworkingsettoolarge
+              runbook_url: docs/runbooks.md#memringworkingsettoolarge
   - name: MemringConnectionsNearLimit
     interval: 1m
     input_series:
@@ -391,7 +391,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 is near its connection limit"
               description: "90% of the allowed connections are in use. At the limit, the node refuses clients. Raise --conn-limit."
-              runbook_url: docs/operations.md#memringconnectionsnearlimit
+              runbook_url: docs/runbooks.md#memringconnectionsnearlimit
   - name: MemringConnectionsRefused
     interval: 1m
     input_series:
@@ -406,7 +406,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 refuses clients"
               description: "The node has reached its connection limit. This is --conn-limit, or less if the system allows too few open files."
-              runbook_url: docs/operations.md#memringconnectionsrefused
+              runbook_url: docs/runbooks.md#memringconnectionsrefused
   - name: MemringPeerAvoided
     interval: 1m
     input_series:
@@ -421,7 +421,7 @@ tests:
             exp_annotations:
               summary: "memring node n2 is avoided by other nodes"
               description: "At least one node gets no reliable answers from it. The node hangs, or the network between them fails."
-              runbook_url: docs/operations.md#memringpeeravoided
+              runbook_url: docs/runbooks.md#memringpeeravoided
   - name: MemringPeerSlow
     interval: 1m
     input_series:
@@ -436,7 +436,7 @@ tests:
             exp_annotations:
               summary: "memring node n2 is slow"
               description: "It takes at least five times as long to answer as the other nodes. They ask it last."
-              runbook_url: docs/operations.md#memringpeerslow
+              runbook_url: docs/runbooks.md#memringpeerslow
   - name: MemringSlowCommands
     interval: 1m
     input_series:
@@ -455,7 +455,7 @@ tests:
             exp_annotations:
               summary: "memring is slow"
               description: "1 % of the commands take longer than 495.5ms. Clients with short timeouts fail."
-              runbook_url: docs/operations.md#memringslowcommands
+              runbook_url: docs/runbooks.md#memringslowcommands
   - name: MemringCertificateExpires
     interval: 1m
     input_series:
@@ -471,7 +471,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 needs a new certificate"
               description: "Its certificate expires in 6d 23h 35m 0s. After that, clients and other nodes refuse the node."
-              runbook_url: docs/operations.md#memringcertificateexpires
+              runbook_url: docs/runbooks.md#memringcertificateexpires
   - name: MemringPeersRefused
     interval: 1m
     input_series:
@@ -486,7 +486,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 refuses other nodes"
               description: "Another host connects to the port for nodes, but has no valid certificate or gossip key. The log names its address."
-              runbook_url: docs/operations.md#memringpeersrefused
+              runbook_url: docs/runbooks.md#memringpeersrefused
   - name: MemringClockOff
     interval: 1m
     input_series:
@@ -501,7 +501,7 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 has a wrong clock"
               description: "Its clock differs from the time of the ring by more than two seconds. Expiry follows the time of the ring, but the log uses this clock."
-              runbook_url: docs/operations.md#memringclockoff
+              runbook_url: docs/runbooks.md#memringclockoff
   - name: MemringLogStorm
     interval: 1m
     input_series:
@@ -516,4 +516,4 @@ tests:
             exp_annotations:
               summary: "memring node n1:11213 suppresses log lines"
               description: "One place in the code logged too many lines. The log names this place."
-              runbook_url: docs/operations.md#memringlogstorm
+              runbook_url: docs/runbooks.md#memringlogstorm

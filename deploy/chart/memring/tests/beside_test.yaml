@@ -100,7 +100,7 @@ tests:
     asserts:
       - equal:
           path: spec.groups[0].rules[0].annotations.runbook_url
-          value: docs/operations.md#memringnodedown
+          value: docs/runbooks.md#memringnodedown
 
   - it: puts the base address before runbook links
     template: prometheusrule.yaml
@@ -110,7 +110,7 @@ tests:
     asserts:
       - equal:
           path: spec.groups[0].rules[1].annotations.runbook_url
-          value: https://git.example.com/memring/blob/main/docs/operations.md#memringnotready
+          value: https://git.example.com/memring/blob/main/docs/runbooks.md#memringnotready
 
   - it: adds groups of rules
     template: prometheusrule.yaml
