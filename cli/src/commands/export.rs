@@ -46,6 +46,11 @@ pub(crate) fn command() -> Command {
         .after_help(
             "memring import reads the file. It contains each item with its flags and the date when it expires, and only its owner\n\
              can read it. Clients can continue to write: each item is as it was when the command read it.\n\n\
+             The file has each item of the cluster once, with checksums. In a full cluster the nodes evict different keys, so the\n\
+             command collects the keys of all nodes and reads each item like a get. Items that only a minority of the replicas\n\
+             hold come last, because reading them can copy them to a full node.\n\n\
+             With - as FILE, the progress and the result go to standard error, and the list of keys to TMPDIR. If the command\n\
+             fails, an object store still keeps the partial stream. Use set -o pipefail, and a new name for each export.\n\n\
              Examples:\n  memring export items.memring\n  memring export sessions.memring --prefix session: --server memring-0\n  \
              memring export - | rclone rcat s3:backups/items.memring",
         )

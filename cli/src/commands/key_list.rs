@@ -44,6 +44,8 @@ pub(crate) fn command() -> Command {
             "The command queries all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
              includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
              answer. The header is printed only to a terminal.\n\n\
+             Keys that only a minority of the replicas hold are read like a get. They come last, because such a read can copy an\n\
+             item to a full node.\n\n\
              Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \
              memring keys --json --server memring-0:11211",
         )

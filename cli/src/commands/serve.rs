@@ -27,6 +27,7 @@ A TIME is a number of seconds, or has a unit: 500ms, 90s, 5m, 12h, 1d.
 --check validates all options, and tries the files and addresses that they name. It writes nothing and listens on no
 port. You can save its output as a configuration file. If the start would fail, the command prints one line and exits
 with code 2. Ports and files that a running node holds are no error, so you can check before a restart.
+The first lines of the output name such TCP ports (in_use in JSON).
 
 Examples:
   memring serve                                           run a single node on 127.0.0.1

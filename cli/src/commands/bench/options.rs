@@ -138,7 +138,8 @@ Open loop (--rate): requests are due at equal intervals, and are sent regardless
 latency from the time when a request was due, and from the time when it was sent. The first includes the delay that a
 pause of the server causes for all requests that wait (coordinated omission).
 
-Errors are counted by kind, and have no latency. Ctrl-C ends the load and prints the results so far.
+Errors are counted by kind, and have no latency. Ctrl-C ends the load and prints the results so far, also to the
+files. TLS handshakes are over before the measurement starts. With --protocol binary, logins use SASL.
 
 Examples:
   memring bench --fill                                        16 connections, closed loop

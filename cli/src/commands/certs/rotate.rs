@@ -42,7 +42,7 @@ pub(super) fn command() -> Command {
              each step it waits until every node has read the files, so the cluster runs on. The nodes must see DIR, or\n\
              --deploy-hook must copy it to them. If the command stops, run it again.\n\n\
              Examples:\n  memring certs rotate tls --server n1:11211\n  \
-             memring certs rotate tls --server n1:11211 --deploy-hook './copy-to-nodes.sh tls'",
+             memring certs rotate tls --server n1:11211 --deploy-hook './copy-to-nodes tls'",
         )
 }
 

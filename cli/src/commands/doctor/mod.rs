@@ -22,6 +22,8 @@ pub(crate) fn command() -> Command {
         .after_help(
             "Queries all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
              The exit code is 1 if there are findings.\n\n\
+             It checks members, the quorum, ports, names, clocks, limits, disks, versions and the size of the cache. Each finding\n\
+             has a remedy. Refusals and disk errors count for five minutes.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }

@@ -100,7 +100,11 @@ pub(super) fn command() -> Command {
         )
         .arg(argument().required(true))
         .after_help(
-            "The runs can be from different machines. Both have the same scales.\n\nExamples:\n  \
+            "Each run has the name of its file. With bench --rate, the latency counts from the time when a request was due, and\n\
+             otherwise from the time when it was sent. The colour of the heat map shows how many of the requests that were\n\
+             answered at a time took so long. An SVG follows the light or dark theme of the reader, and a PNG is always light.\n\
+             Repeat --plot to get both.\n\n\
+             The runs can be from different machines. Both have the same scales.\n\nExamples:\n  \
              memring bench --server old:11211 --rate 20k --json > memcached.json\n  \
              memring bench --server new:11211 --rate 20k --json > memring.json\n  \
              memring bench plot memcached.json memring.json --plot both.svg",
