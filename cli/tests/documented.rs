@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::real::{capture, memring};
+use crate::real::{Node, capture, memring};
 use crate::repository::{files, read, top};
 
 /// A page, without what stands in other pages.
@@ -121,7 +121,7 @@ fn variables_in_the_pages_exist() {
     // Those of the client commands, and of the scripts.
     let others =
         ["SERVER", "USER", "PASSWORD_FILE", "TLS", "CA", "CERT", "KEY", "SERVER_NAME", "CERTS", "CONFIG", "BIN"];
-    variables.extend(others.map(|name| format!("MEMRING_{name}")));
+    variables.extend(others.iter().chain(&["STATEFULSET"]).map(|name| format!("MEMRING_{name}")));
     hold(&pages(), |code| {
         let named = words(&code.text).filter(|word| word.starts_with("MEMRING_") && word.len() > "MEMRING_".len());
         named.filter(|name| !variables.contains(*name)).map(str::to_owned).collect()
@@ -147,6 +147,26 @@ fn metrics_in_the_pages_exist() {
     hold(&pages(), |code| {
         words(&code.text).filter(is_metric).filter(|name| !exists(name)).map(str::to_owned).collect()
     });
+}
+
+#[test]
+fn each_statistic_of_a_node_has_one_row() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = format!("{}:64m", folder.path().join("values").display());
+    let node = Node::start(&["--replicas", "1", "--idle-timeout", "1h", "--disk", &disk]);
+    let (_, stats, errors) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
+    let stats: serde_json::Value = serde_json::from_str(&stats).expect(&errors);
+    let page = read("docs/statistics.md");
+    let general = page.split("\n## ").find(|section| section.starts_with("General statistics")).expect("a section");
+    let first_cells = general.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
+    let listed: Vec<&str> = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    let rows = |name: &str| {
+        listed.iter().filter(|it| it.strip_suffix('*').map_or(**it == name, |start| name.starts_with(start))).count()
+    };
+    let names = stats.as_object().expect("an object");
+    assert!(names.contains_key("disks_full"), "{names:?}");
+    let wrong: Vec<&String> = names.keys().filter(|name| rows(name) != 1).collect();
+    assert!(wrong.is_empty(), "no row, or several: {wrong:?}");
 }
 
 #[test]

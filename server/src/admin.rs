@@ -12,6 +12,8 @@ mod live;
 pub(crate) mod metrics;
 mod page;
 mod profile;
+#[cfg(test)]
+mod reference;
 mod ring;
 mod stop;
 mod usage;

@@ -1,5 +1,8 @@
 //! `memring manual`: generates manual pages, one for memring and one for each command, from their clap definitions.
 
+#[cfg(test)]
+mod reference;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 

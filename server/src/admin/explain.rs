@@ -19,6 +19,7 @@ pub(super) const NODE_PATH: &str = "/api/node/key";
 
 #[derive(Serialize)]
 struct ExplainView {
+    /// The key, with unprintable bytes escaped.
     key: String,
     #[serde(flatten)]
     explanation: Explanation,

@@ -41,30 +41,43 @@ fn default_true() -> bool {
 /// The JSON of `/api/node`.
 #[derive(Serialize)]
 struct NodeView {
+    /// The node's name.
     name: String,
+    /// Its release of memring.
     version: &'static str,
     /// The cluster time, in Unix milliseconds.
     at_ms: u64,
+    /// Seconds since it started.
     uptime_s: u64,
+    /// Whether it is in a ring and is not stopping.
     is_ready: bool,
+    /// The progress of its drain, as in `/api/drain`.
     drain: DrainView,
     /// The progress of restoring saved items, while that is running.
     read_back_percent: Option<u8>,
+    /// Items held, including copies.
     items: u64,
+    /// The memory in use that the limit covers.
     memory_bytes: u64,
+    /// The memory limit.
     memory_limit_bytes: u64,
+    /// Open client connections.
     connections: u64,
     /// Writes that other nodes have missed, in memory and on disk.
     hints: u64,
+    /// The bytes of these writes.
     hint_bytes: u64,
+    /// The age of the oldest of them; 0 if there is none.
     oldest_hint_ms: u64,
     /// Entries queued for replicas that lack them.
     repairs: usize,
     /// The numbers of synced and of recovering partitions on this node.
     partitions: (usize, usize),
+    /// The reads and the memory of each configured key prefix, and of all other keys.
     namespaces: Vec<NamespaceView>,
     /// The upper bounds of the latency buckets in `steps`. The last bucket is unbounded.
     bounds_us: [u64; BOUNDS_US.len()],
+    /// The history of the last half hour, in intervals of five seconds.
     steps: Vec<HistoryInterval>,
     /// When members started and changed their state, as this node saw it.
     changes: Vec<MemberChange>,
@@ -75,13 +88,21 @@ struct NodeView {
 
 #[derive(Serialize)]
 struct NamespaceView {
+    /// The key prefix; `None` for all other keys.
     prefix: Option<String>,
+    /// Reads that found a value.
     hits: u64,
+    /// Reads that found none.
     misses: u64,
+    /// The bytes of its items.
     memory_bytes: u64,
+    /// The bytes of its values on disk.
     disk_bytes: u64,
+    /// The lower bound of its share of the memory; 0 if it has none.
     memory_min_bytes: usize,
+    /// The upper bound of its share; `None` if it has none.
     memory_max_bytes: Option<usize>,
+    /// Items evicted.
     evictions: u64,
     /// How long the most recently evicted item had gone unread.
     evicted_age_s: u64,
@@ -89,30 +110,42 @@ struct NamespaceView {
 
 #[derive(Serialize)]
 struct SensitiveView {
+    /// The keys that clients read most, at most 32, the hottest first.
     hot: Vec<HotKeyView>,
+    /// The latest requests that took 10 ms or longer, the newest first.
     slow: Vec<SlowRequestView>,
+    /// The last 100 lines of the log.
     log: Vec<String>,
 }
 
 #[derive(Serialize)]
 struct HotKeyView {
+    /// The key, with unprintable bytes escaped.
     key: String,
+    /// An estimate of its recent reads.
     reads: u64,
 }
 
 #[derive(Serialize)]
 struct SlowRequestView {
+    /// When the request was answered, in Unix milliseconds.
     at_ms: u64,
+    /// How long it took, in microseconds.
     us: u64,
+    /// Its command.
     command: &'static str,
+    /// Its outcome, as in the labels of `memring_request_duration_seconds`.
     outcome: &'static str,
+    /// Its first key, with unprintable bytes escaped.
     key: String,
 }
 
 /// The JSON of `/api/live`.
 #[derive(Serialize)]
 struct LiveView {
+    /// The cluster, as in `/api/cluster`.
     cluster: ClusterView,
+    /// Whether the answer includes keys and log lines.
     shows_keys: bool,
     /// Whether a plain link to this node's profile would work: a browser presents its certificate there, but no token.
     links_profile: bool,
@@ -224,8 +257,9 @@ impl SlowRequestView {
 /// The JSON of `/api/homes`: the replicas of a key.
 #[derive(Serialize)]
 struct ReplicasView {
+    /// The number of the key's partition.
     partition: u16,
-    /// Node names, in ring order.
+    /// The names of its replicas, in ring order.
     #[serde(rename = "homes")]
     replicas: Vec<String>,
 }

@@ -32,6 +32,7 @@ pub(super) struct RemoveQuery {
 struct RemoveResponse {
     #[serde(flatten)]
     plan: Option<RemovalPlan>,
+    /// Why the removal is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }

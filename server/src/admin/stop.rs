@@ -11,7 +11,9 @@ use super::Admin;
 
 #[derive(Serialize)]
 struct SafeToStopResponse<'a> {
+    /// The name of the node that answers.
     node: &'a str,
+    /// Whether the other nodes can do without it now.
     safe: bool,
     /// Why it is not safe to stop.
     reason: Option<&'a str>,

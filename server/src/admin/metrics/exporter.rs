@@ -123,6 +123,16 @@ const ITEMS: &[ExporterMetric] = &[
     ("age_warm", "memcached_slab_warm_age_seconds", Gauge, "Time since the oldest item in the main queue was read."),
 ];
 
+/// The name, type and help text of a metric that is not the value of one statistic.
+type DerivedMetric = (&'static str, MetricKind, &'static str);
+
+const UP: DerivedMetric = ("memcached_up", Gauge, "Always 1.");
+const VERSION: DerivedMetric = ("memcached_version", Gauge, "Always 1. The label is the compatible memcached release.");
+const COMMANDS_TOTAL: DerivedMetric = ("memcached_commands_total", Counter, "Client commands, by result.");
+const MALLOCED: DerivedMetric = ("memcached_malloced_bytes", Gauge, "Memory in use within the limit.");
+const SLAB_HITS_TOTAL: DerivedMetric = ("memcached_slab_lru_hits_total", Counter, "Hits, by queue.");
+const SLAB_COMMANDS_TOTAL: DerivedMetric = ("memcached_slab_commands_total", Counter, "Client commands, by result.");
+
 /// The hit statistics of `stats items`, each with its queue label.
 const QUEUE_HITS: &[(&str, &str)] =
     &[("hits_to_hot", "hot"), ("hits_to_warm", "warm"), ("hits_to_cold", "cold"), ("hits_to_temp", "temporary")];
@@ -163,14 +173,14 @@ type StatValues = BTreeMap<String, MetricValue>;
 pub(super) fn collect(stats: impl Fn(&str) -> StatLines, families: &mut Families) {
     let lines = stats("");
     let version = lines.iter().find(|(name, _)| name == "version").map(|(_, version)| version.clone());
-    families.add_one(("memcached_up", Gauge, "Always 1."), MetricValue::Integer(1));
+    families.add_one(UP, MetricValue::Integer(1));
     let version = version.map(|version| (vec![("version", Cow::Owned(version))], MetricValue::Integer(1)));
-    families.add(("memcached_version", Gauge, "Always 1. The label is the compatible memcached release."), version);
+    families.add(VERSION, version);
     let general = parse_stats(lines);
     add_rows(GENERAL, &general, families);
     add_rows(EXTSTORE, &general, families);
     let commands = commands_of(&general, COMMANDS, &["cas_hits", "cas_misses", "cas_badval"], None);
-    families.add(("memcached_commands_total", Counter, "Client commands, by result."), commands);
+    families.add(COMMANDS_TOTAL, commands);
     let settings = parse_stats(stats("settings"));
     add_rows(SETTINGS, &settings, families);
     if settings.get("lru_crawler") == Some(&MetricValue::Integer(1)) {
@@ -179,7 +189,7 @@ pub(super) fn collect(stats: impl Fn(&str) -> StatLines, families: &mut Families
     let (items, mut slabs) = (by_class(stats("items"), Some("items")), by_class(stats("slabs"), None));
     let malloced = slabs.remove("").and_then(|mut all| all.remove("total_malloced"));
     let malloced = malloced.map(|bytes| (Labels::new(), bytes));
-    families.add(("memcached_malloced_bytes", Gauge, "Memory in use within the limit."), malloced);
+    families.add(MALLOCED, malloced);
     add_classes(ITEMS, &items, families);
     add_classes(SLABS, &slabs, families);
     add_class_hits(&items, &slabs, families);
@@ -237,12 +247,12 @@ fn add_class_hits(items: &BTreeMap<String, StatValues>, slabs: &BTreeMap<String,
             hits.push((labels, count.clone()));
         }
     }
-    families.add(("memcached_slab_lru_hits_total", Counter, "Hits, by queue."), hits);
+    families.add(SLAB_HITS_TOTAL, hits);
     let of_class = |(class, stats): (&String, &StatValues)| {
         commands_of(stats, SLAB_COMMANDS, &["cas_hits", "cas_badval"], Some(class))
     };
     let commands: Vec<(Labels, MetricValue)> = slabs.iter().flat_map(of_class).collect();
-    families.add(("memcached_slab_commands_total", Counter, "Client commands, by result."), commands);
+    families.add(SLAB_COMMANDS_TOTAL, commands);
 }
 
 fn slab(class: &str) -> Labels {
@@ -269,4 +279,43 @@ fn commands_of(
     let series =
         commands.iter().map(|&(command, status, stat)| (labels(command, status), MetricValue::Integer(count_of(stat))));
     series.chain([(labels("set", "hit"), MetricValue::Integer(sets))]).collect()
+}
+
+#[cfg(test)]
+pub(super) mod reference {
+    use super::{
+        COMMANDS_TOTAL, CRAWLER, DerivedMetric, EXTSTORE, GENERAL, ITEMS, MALLOCED, QUEUE_HITS, SETTINGS,
+        SLAB_COMMANDS_TOTAL, SLAB_HITS_TOTAL, SLABS, UP, VERSION,
+    };
+    use crate::admin::reference::metrics::MetricDefinition;
+
+    pub(in crate::admin::metrics) fn definitions() -> Vec<MetricDefinition> {
+        let define = |(name, kind, help): DerivedMetric, labels| {
+            let kind = kind.in_text();
+            MetricDefinition { name, kind, labels, help, condition: "", stat: None }
+        };
+        let open = |label| (label, Vec::new());
+        let mut all = vec![
+            define(UP, Vec::new()),
+            define(VERSION, vec![open("version")]),
+            define(COMMANDS_TOTAL, vec![open("command"), ("status", vec!["hit", "miss", "badval"])]),
+            define(MALLOCED, Vec::new()),
+            define(SLAB_HITS_TOTAL, vec![open("slab"), ("lru", QUEUE_HITS.iter().map(|(_, queue)| *queue).collect())]),
+            define(SLAB_COMMANDS_TOTAL, vec![open("slab"), open("command"), ("status", vec!["hit", "badval"])]),
+        ];
+        for (rows, group, label, condition) in [
+            (GENERAL, "", None, ""),
+            (EXTSTORE, "", None, "Only with `--disk`."),
+            (SETTINGS, "settings", None, ""),
+            (CRAWLER, "settings", None, ""),
+            (SLABS, "slabs", Some("slab"), ""),
+            (ITEMS, "items", Some("slab"), ""),
+        ] {
+            all.extend(rows.iter().map(|&(stat, name, kind, help)| {
+                let metric = define((name, kind, help), label.map(open).into_iter().collect());
+                MetricDefinition { condition, stat: Some((group, stat)), ..metric }
+            }));
+        }
+        all
+    }
 }

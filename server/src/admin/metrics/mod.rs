@@ -70,3 +70,9 @@ impl Metrics {
         families
     }
 }
+
+/// Returns the definitions of all metrics, for the reference pages.
+#[cfg(test)]
+pub(super) fn definitions() -> Vec<super::reference::metrics::MetricDefinition> {
+    own::reference::definitions().into_iter().chain(exporter::reference::definitions()).collect()
+}

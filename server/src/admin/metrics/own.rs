@@ -1,7 +1,7 @@
 //! memring's own metrics, for which memcached has no names.
 //!
 //! Those that are also in `stats` are defined in the engine's [`OWN_STATS`], and all others in the tables here. A metric
-//! is a counter if its name ends in `_total`. The test below keeps docs/metrics.md in line with both definitions.
+//! is a counter if its name ends in `_total`. docs/metrics.md is generated from both definitions.
 //!
 //! The only open-ended label values are the names of ring members, rate limits and configured namespaces. A *hint* is a
 //! note that a replica has missed a write. The engine reports hints as `(memory, disk)`, partitions as
@@ -347,72 +347,31 @@ fn histograms(scrape: &Scrape<'_>) -> SeriesList {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
+pub(super) mod reference {
+    use super::{ALWAYS, Any, By, Metric, OWN_STATS, One, WITH_DISKS, WITH_TLS, kind_of};
+    use crate::admin::reference::metrics::MetricDefinition;
 
-    const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
-
-    /// Returns the labels, the help text and the condition of each metric, by name.
-    fn definitions() -> BTreeMap<&'static str, (String, &'static str, &'static str)> {
-        let mut all: BTreeMap<_, _> =
-            OWN_STATS.iter().filter_map(|own| Some((own.metric?, (String::new(), own.help, "")))).collect();
-        for (table, condition) in [(ALWAYS, ""), (WITH_DISKS, " Only with `--disk`."), (WITH_TLS, " Only with TLS.")] {
+    pub(in crate::admin::metrics) fn definitions() -> Vec<MetricDefinition> {
+        let define = |name, labels, help, condition, stat| {
+            let kind = kind_of(name).in_text();
+            MetricDefinition { name, kind, labels, help, condition, stat }
+        };
+        let mut all = Vec::new();
+        for own in OWN_STATS {
+            all.extend(own.metric.map(|name| define(name, Vec::new(), own.help, "", own.stat.map(|stat| ("", stat)))));
+        }
+        for (table, condition) in [(ALWAYS, ""), (WITH_DISKS, "Only with `--disk`."), (WITH_TLS, "Only with TLS.")] {
             for Metric(name, help, shape) in table {
-                let labels = match shape {
-                    One(_) => String::new(),
-                    By(label, [_]) => format!("`{label}`"),
-                    By(label, series) => {
-                        format!("`{label}` ({})", series.iter().map(|(value, _)| *value).collect::<Vec<_>>().join(", "))
-                    }
-                    Any(labels, _) => labels.iter().map(|label| format!("`{label}`")).collect::<Vec<_>>().join(", "),
+                let labels = match *shape {
+                    One(_) => Vec::new(),
+                    // The only value is the release, which would change the page with each version.
+                    By(label, [_]) => vec![(label, Vec::new())],
+                    By(label, series) => vec![(label, series.iter().map(|(value, _)| *value).collect())],
+                    Any(labels, _) => labels.iter().map(|label| (*label, Vec::new())).collect(),
                 };
-                assert!(all.insert(name, (labels, help, condition)).is_none(), "{name} is defined twice");
+                all.push(define(name, labels, help, condition, None));
             }
         }
         all
-    }
-
-    /// Returns a metric's row. It keeps what the `old` cells add to the definition: the values of open-ended labels,
-    /// and sentences after the help text.
-    fn row(name: &str, (labels, help, condition): (String, &str, &str), old: [&str; 2]) -> String {
-        let old_labels: Vec<_> = old[0].split('`').skip(1).step_by(2).map(|label| format!("`{label}`")).collect();
-        let labels = if old_labels.join(", ") == labels { old[0] } else { &labels };
-        let is_current = old[1].starts_with(help) && old[1].ends_with(condition);
-        let meaning = if is_current { old[1].to_owned() } else { format!("{help}{condition}") };
-        format!("| `{name}` | {} | {labels} | {meaning} |\n", kind_of(name).in_text()).replace("|  |", "| |")
-    }
-
-    /// With `UPDATE_DOCS=1` this rewrites the page. New rows go after `memring_hops_total`, and may be moved.
-    #[test]
-    fn the_reference_page_follows_the_definitions() {
-        let page = std::fs::read_to_string(format!("{DOCS}/metrics.md")).expect("the page");
-        let (mut defined, mut lines) = (definitions(), Vec::new());
-        for line in page.lines() {
-            match line.split('|').map(str::trim).collect::<Vec<_>>()[..] {
-                ["", name, _, labels, meaning, ""] if name.starts_with('`') && !name.starts_with("`memcached_") => {
-                    let name = name.trim_matches('`');
-                    lines.extend(defined.remove(name).map(|definition| row(name, definition, [labels, meaning])));
-                }
-                _ => lines.push(format!("{line}\n")),
-            }
-        }
-        let hops = lines.iter().position(|line| line.starts_with("| `memring_hops_total`")).expect("a row");
-        lines[hops].extend(defined.into_iter().map(|(name, definition)| row(name, definition, ["", ""])));
-        let expected = lines.concat();
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            return std::fs::write(format!("{DOCS}/metrics.md"), expected).expect("the page is written");
-        }
-        let differing = expected.lines().zip(page.lines()).find(|(expected, found)| expected != found);
-        assert!(expected == page, "{differing:#?}\nUPDATE_DOCS=1 cargo test -p memring-server --lib reference_page");
-    }
-
-    #[test]
-    fn every_statistic_has_a_row_in_the_manual_or_a_metric_of_its_name() {
-        let page = std::fs::read_to_string(format!("{DOCS}/statistics.md")).expect("the page");
-        for own in OWN_STATS {
-            let Some(stat) = own.stat else { continue };
-            let metric = own.metric.and_then(|name| name.trim_end_matches("_total").strip_prefix("memring_"));
-            assert!(metric == Some(stat) || page.contains(&format!("`{stat}`")), "docs/statistics.md lacks {stat}");
-        }
     }
 }

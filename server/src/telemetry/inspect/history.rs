@@ -34,7 +34,9 @@ pub(crate) struct HistoryTotals {
 /// The store's memory at the end of an interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub(crate) struct MemoryUse {
+    /// The memory in use at the end of the interval.
     pub(crate) memory_bytes: u64,
+    /// The memory limit at that time.
     pub(crate) memory_limit_bytes: u64,
 }
 
@@ -45,8 +47,11 @@ pub(crate) struct HistoryInterval {
     pub(crate) at_ms: u64,
     /// Commands on keys, by latency bucket.
     pub(crate) waits: LatencyBuckets,
+    /// Reads in the interval that found a value.
     pub(crate) hits: u64,
+    /// Reads in the interval that found none.
     pub(crate) misses: u64,
+    /// Items evicted in the interval.
     pub(crate) evictions: u64,
     #[serde(flatten)]
     pub(crate) memory: MemoryUse,

@@ -26,8 +26,9 @@ pub(crate) struct MemberSample<'a> {
 /// A member started, or entered a state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct MemberChange {
-    /// In milliseconds since 1970.
+    /// The time of the change, in Unix milliseconds.
     at_ms: u64,
+    /// The member's name.
     node: String,
     /// A state of `/api/cluster` other than `suspect`, or `started`, or `removed`.
     state: &'static str,
