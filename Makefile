@@ -115,8 +115,9 @@ cycles: ## count the cycles of imports and calls between files of the engine
 
 ##@ Benchmarks
 
-bench: ## memring's speed beside memcached's, written into docs/performance.md (QUICK=1: a look, not written)
+bench: ## processor time beside memcached's, written into docs/performance.md, and latency (QUICK=1: a look, not written)
 	scripts/side-by-side.sh speed --write docs/performance.md
+	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
 
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)
 	scripts/side-by-side.sh memory

@@ -10,17 +10,13 @@ reads in the right order only if an item stays in the cache for much longer than
 """
 
 import argparse
-import contextlib
 import lzma
 import random
-import socket
-import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
-from servers import free_ports, wait
+from local_cluster import Client, cluster
 
 ERROR_POINTS_MAX = 3.0
 KEYS_PER_STEP = 50
@@ -30,62 +26,20 @@ VALUE = bytes(2 << 20)
 Step = list[tuple[bytes, int]]
 
 
-class Client:
-    def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-
-    def request(self, requests: bytes) -> list[bytes]:
-        """Returns the lines of the replies, none of which may have a value."""
-        self.socket.sendall(requests + b"mn\r\n")
-        replies = b""
-        while not replies.endswith(b"MN\r\n"):
-            replies += self.socket.recv(1 << 16) or sys.exit("a node has closed the connection")
-        return replies.splitlines()[:-1]
-
-    def read_through(self, step: Step) -> int:
-        """Returns the number of misses."""
-        replies = self.request(b"".join([b"mg %s\r\n" % key for key, _ in step]))
-        missed = [item for item, reply in zip(step, replies, strict=True) if reply == b"EN"]
-        if missed:
-            self.request(b"".join(b"ms %s %d q\r\n%s\r\n" % (key, size, VALUE[:size]) for key, size in missed))
-        return len(missed)
-
-    def stats(self, name: bytes) -> dict[str, str]:
-        lines = [line.decode().split() for line in self.request(b"stats %s\r\n" % name)]
-        return {words[1]: words[2] for words in lines if words[0] == "STAT"}
-
-
-@contextlib.contextmanager
-def cluster(binary: str, nodes: int, megabytes: int, options: list[str]) -> Iterator[list[Client]]:
-    ports = free_ports(3 * nodes)
-    common = ["-m", str(megabytes), "-I", "5m", "--threads", "1", *options]
-    if nodes > 1:
-        common += ["--join", f"127.0.0.1:{ports[1]}", "--expect", str(nodes)]
-    with contextlib.ExitStack() as stack:
-        clients = []
-        for node in range(nodes):
-            port, peer, admin = map(str, ports[3 * node : 3 * node + 3])
-            own = ["--name", f"n{node}", "--port", port, "--peer-port", peer, "--admin-port", admin]
-            process = stack.enter_context(subprocess.Popen([binary, "serve", *own, *common], stderr=subprocess.DEVNULL))
-            stack.callback(process.kill)
-            wait(int(port), process)
-            clients.append(Client(int(port)))
-            stack.callback(clients[-1].socket.close)
-        give_up = time.monotonic() + 60
-        probes = b"".join(b"ms ready%d 0\r\n\r\n" % number for number in range(100))
-        while not all(set(client.request(probes)) == {b"HD"} for client in clients):
-            if time.monotonic() > give_up:
-                sys.exit("the nodes take no writes")
-            time.sleep(0.1)
-        yield clients
+def read_through(client: Client, step: Step) -> int:
+    """Returns the number of misses."""
+    replies = client.request(b"".join([b"mg %s\r\n" % key for key, _ in step]))
+    missed = [item for item, reply in zip(step, replies, strict=True) if reply == b"EN"]
+    if missed:
+        client.request(b"".join(b"ms %s %d q\r\n%s\r\n" % (key, size, VALUE[:size]) for key, size in missed))
+    return len(missed)
 
 
 def read_all(clients: list[Client], steps: list[Step], seconds: float) -> int:
     """Takes at least `seconds`, and returns the number of misses."""
     misses, started = 0, time.monotonic()
     for number, step in enumerate(steps):
-        misses += clients[number % len(clients)].read_through(step)
+        misses += read_through(clients[number % len(clients)], step)
         if seconds:
             time.sleep(max(0, started + seconds * number / len(steps) - time.monotonic()))
     return misses
@@ -130,8 +84,9 @@ def blocks_of_sizes(path: str, megabytes: int) -> list[Step]:
 
 def compare(arguments: argparse.Namespace, name: str, steps: list[Step], nodes: int) -> bool:
     def run(megabytes: int) -> tuple[float, dict[str, str]]:
-        with cluster(arguments.binary, nodes, megabytes, arguments.options.split()) as clients:
-            return replay(clients, steps, arguments.seconds if megabytes == arguments.memory else 0)
+        options = ["-m", str(megabytes), "-I", "5m", *arguments.options.split()]
+        with cluster([arguments.binary], nodes, options) as running:
+            return replay([node.client for node in running], steps, arguments.seconds if megabytes == arguments.memory else 0)
 
     own, estimate = run(arguments.memory)
     if not estimate:

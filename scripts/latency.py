@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+"""Measures p50 and p99 at a fixed rate: one memcached, three nodes at quorum, and three with 0.5 ms between them.
+
+    scripts/latency.py MEMRING MEMCACHED
+
+It runs in a network namespace of its own. Not every kernel has netem, so a TUN device delays the packets: the nodes
+advertise an address behind it, and each packet comes back with source and destination swapped. Clients are not delayed.
+"""
+
+import argparse
+import collections
+import contextlib
+import fcntl
+import json
+import os
+import select
+import statistics
+import struct
+import subprocess
+import sys
+import threading
+import time
+
+from local_cluster import cluster
+from servers import free_ports, wait
+
+DELAY_SECONDS = 0.0005
+LOCAL_ADDRESS, DELAYED_ADDRESS = "192.0.2.1", "192.0.2.2"
+LOADS = {"GET": "1:0", "SET": "0:1"}
+# From linux/if_tun.h.
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
+
+
+def open_device() -> int:
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN | IFF_NO_PI))
+    for command in ("link set lo up", f"address add {LOCAL_ADDRESS}/24 dev delay", "link set delay mtu 65000 up"):
+        subprocess.run(["ip", *command.split()], check=True)
+    return device
+
+
+def reflect(device: int) -> None:
+    """Returns each IPv4 packet to its sender after the delay. Swapping the addresses changes no checksum."""
+    queue: collections.deque[tuple[float, bytes]] = collections.deque()
+    while True:
+        timeout = max(0, queue[0][0] - time.monotonic()) if queue else None
+        if select.select([device], [], [], timeout)[0]:
+            packet = os.read(device, 1 << 16)
+            if packet[0] >> 4 == 4:
+                swapped = packet[:12] + packet[16:20] + packet[12:16] + packet[20:]
+                queue.append((time.monotonic() + DELAY_SECONDS, swapped))
+        while queue and queue[0][0] <= time.monotonic():
+            os.write(device, queue.popleft()[1])
+
+
+def bench(binary: str, ports: list[int], options: str) -> dict[str, float]:
+    """Returns the percentiles in microseconds, from the time when a request was due."""
+    servers = ",".join(f"127.0.0.1:{port}" for port in ports)
+    command = [binary, "bench", "--server", servers, *f"--json --keys 20k --value-size 1000 {options}".split()]
+    result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    if result["errors_total"] or result["misses"]:
+        sys.exit(f"latency: {result['errors_total']} errors and {result['misses']} misses: {result['first_error']}")
+    percentiles: dict[str, float] = result["latency_us"]["from_due"]["all"]
+    return percentiles
+
+
+def start_servers(stack: contextlib.ExitStack, memring: str, memcached: str) -> dict[str, list[int]]:
+    """Returns the client ports of each setup."""
+    [port] = free_ports(1)
+    process = stack.enter_context(subprocess.Popen([memcached, *f"-l 127.0.0.1 -p {port} -t 1 -u root".split()]))
+    stack.callback(process.kill)
+    wait(port, process)
+    setups = {"one memcached": [port]}
+    for name, address in (("three nodes", LOCAL_ADDRESS), ("three nodes, 0.5 ms apart", DELAYED_ADDRESS)):
+        nodes = stack.enter_context(cluster([memring], 3, ["-l", "0.0.0.0", "--advertise", address]))
+        setups[name] = [node.port for node in nodes]
+    return setups
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("memring")
+    parser.add_argument("memcached")
+    parser.add_argument("--rate", type=int, default=2000, help="requests a second")
+    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if not arguments.in_namespace:
+        privileges = ["--map-current-user", "--keep-caps"] if os.getuid() else []
+        os.execvp("unshare", ["unshare", *privileges, "--net", sys.executable, *sys.argv, "--in-namespace"])
+    threading.Thread(target=reflect, args=(open_device(),), daemon=True).start()
+    results = collections.defaultdict(list)
+    with contextlib.ExitStack() as stack:
+        setups = start_servers(stack, arguments.memring, arguments.memcached)
+        for ports in setups.values():
+            bench(arguments.memring, ports, "--fill --rate 100 --warm-up 100ms --duration 1s")
+        for _ in range(arguments.rounds):
+            for load, ratio in LOADS.items():
+                for name, ports in setups.items():
+                    options = f"--ratio {ratio} --rate {arguments.rate} --warm-up 200ms --duration 1s"
+                    results[name, load].append(bench(arguments.memring, ports, options))
+    columns = [(load, percentile) for load in LOADS for percentile in ("p50", "p99")]
+    print("| ms | " + " | ".join(map(" ".join, columns)) + " |\n|---|---|---|---|---|")
+    for name in setups:
+        medians = [statistics.median(run[percentile] for run in results[name, load]) for load, percentile in columns]
+        print(f"| {name} | " + " | ".join(f"{median / 1000:.2f}" for median in medians) + " |")
+
+
+if __name__ == "__main__":
+    main()
