@@ -49,8 +49,8 @@ alone_mget_max=235000
 
 # What a set of 1 KB at quorum on three nodes costs, twenty at a time, as busy links carry them; its copies told apart too.
 # About 1250 of each are the key's SHA-1, once a node that hears of it: valgrind has no instructions for it, processors do.
-# All of it: the asked node leads a third of the keys; the others' sets go there and back in frames of their own.
-cluster_quorum_max=21600
+# All of it: the asked node leads a third of the keys; the others are short writes.
+cluster_quorum_max=19200
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
 cluster_coordinator_max=10900
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
@@ -88,6 +88,10 @@ plain_get_max=3600
 plain_set_max=4060
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
+# The same at quorum, in the workers of three real nodes together. Nothing is batched, so each message pays for a loop iteration
+# of its own. The limits are a tenth above the counts, which depend a little on how the nodes are scheduled.
+real_cluster_get_max=25000
+real_cluster_set_max=36800
 # memcached's figure is only shown.
 yardstick_rounds=2000
 
@@ -217,6 +221,17 @@ time_gets() {
   if [ "$more" -gt "$timing_max" ]; then failed=1; fi
 }
 
+# real_cluster: see scripts/count-cluster.py.
+real_cluster() {
+  local verb count limit
+  scripts/count-cluster.py "$server" >"$counts/cluster"
+  while read -r verb count; do
+    limit=real_cluster_${verb}_max
+    echo "instructions: three real nodes: $verb of 1 KB at quorum $count (limit ${!limit})"
+    if [ "$count" -gt "${!limit}" ]; then failed=1; fi
+  done <"$counts/cluster"
+}
+
 check copy "a copy of 36 bytes, to see that allocations are counted:" - 1
 check digest "SHA-1 of a 30-byte key, without the processor's instructions for it:" - 0
 digest=$instructions
@@ -269,6 +284,7 @@ time_gets "a real server: get of 1 KB" "$plain_rounds" 1 "$ours"
 a_request memring get 32 "$timing_rounds_of_many"
 time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32 "$request"
 plain set "$plain_set_max"
+real_cluster
 if [ "$failed" != 0 ]; then
   echo "instructions: above a limit" >&2
   exit 1
