@@ -67,6 +67,18 @@ fn help(arguments: &[&str]) -> String {
 }
 
 #[test]
+fn each_alert_links_to_its_runbook() {
+    let (alerts, runbooks) = (read("deploy/grafana/alerts.yaml"), read("docs/runbooks.md"));
+    let values = |key: &str| -> Vec<&str> { alerts.lines().filter_map(|line| line.trim().strip_prefix(key)).collect() };
+    let (names, links) = (values("- alert: "), values("runbook_url: "));
+    assert!(names.len() > 20 && names.len() == links.len(), "{names:?}");
+    for (name, link) in names.into_iter().zip(links) {
+        assert_eq!(link, format!("docs/runbooks.md#{}", name.to_lowercase()));
+        assert!(runbooks.contains(&format!("# {name}\n")), "{name} has no runbook");
+    }
+}
+
+#[test]
 fn links_to_headings_find_them() {
     let slug = |heading: &str| -> String {
         let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
