@@ -13,7 +13,7 @@ use crate::remote::servers::{self, Servers};
 
 /// The arguments that `stats` accepts.
 const GROUPS: &str = "cluster, settings, namespaces, latency, hotkeys, slow, conns, tls, items, slabs, sizes, extstore, \
-                      usage, explain KEY, cachedump CLASS LIMIT, detail on|off|dump, reset";
+                      usage, estimate, explain KEY, cachedump CLASS LIMIT, detail on|off|dump, reset";
 
 pub(crate) fn command() -> Command {
     Command::new("stats")
