@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Rows of cells under a header.
+/// Rows of cells under a header. `{:#}` writes them without padding.
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
@@ -22,7 +22,8 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = |at: usize| self.rows.iter().map(|row| row[at].chars().count()).max().unwrap_or_default();
-        let widths: Vec<usize> = (0..self.rows[0].len()).map(width).collect();
+        let widths: Vec<usize> =
+            (0..self.rows[0].len()).map(|at| if out.alternate() { 1 } else { width(at) }).collect();
         for (number, row) in self.rows.iter().enumerate() {
             for (cell, width) in row.iter().zip(&widths) {
                 write!(out, "| {cell:width$} ")?;

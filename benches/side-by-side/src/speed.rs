@@ -47,7 +47,7 @@ const SETTINGS: ServerSettings =
     ServerSettings { cap_mib: CAP_MIB, threads: 1, connections_max: 1024, cores: Some(SERVER_CORE) };
 
 /// Our columns' names where they are not a contestant's.
-const CLUSTER: &str = "memring cluster, all nodes";
+const CLUSTER: &str = "memring cluster";
 const BY_EPOLL: &str = "by epoll";
 const THROUGH_ONE_NODE: &str = "clients on one node";
 
@@ -83,18 +83,37 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
         parts.extend(titled("Instructions", counted));
     }
     let names: Vec<String> = contestants.iter().map(|contestant| contestant.name.clone()).collect();
-    let text = format!("{}\n{}", page::facts(&names, &request.command), parts.join("\n"));
-    println!("{text}");
-    if request.page.is_empty() { Ok(()) } else { page::write(Path::new(&request.page), &text) }
+    let text = |table: fn(&Section) -> Option<&String>| {
+        let titled = |part: &Section| Some(format!("\n### {}\n\n{}", part.title, table(part)?));
+        page::facts(&names, &request.command) + &parts.iter().filter_map(titled).collect::<String>()
+    };
+    println!("{}", text(|part| Some(&part.details)));
+    if request.page.is_empty() {
+        return Ok(());
+    }
+    page::write(Path::new(&request.page), &text(|part| part.summary.as_ref()))
 }
 
-fn titled(title: &str, table: Option<String>) -> Option<String> {
-    table.map(|table| format!("### {title}\n\n{table}"))
+/// One table of results.
+struct Section {
+    title: &'static str,
+    /// For standard output: all figures and the bars.
+    details: String,
+    /// For the manual, if it shows this section.
+    summary: Option<String>,
 }
 
-/// Returns a section of the page, or `None` if no row was selected.
-fn part(title: &str, names: &[String], rows: &[MeasuredRow]) -> Option<String> {
-    titled(title, (!rows.is_empty()).then(|| compared::table(names, rows)))
+fn titled(title: &'static str, table: Option<String>) -> Option<Section> {
+    table.map(|details| Section { title, details, summary: None })
+}
+
+/// Returns `None` if no row was selected.
+fn part(title: &'static str, names: &[String], rows: &[MeasuredRow]) -> Option<Section> {
+    (!rows.is_empty()).then(|| Section {
+        title,
+        details: compared::table(names, rows),
+        summary: Some(compared::summary_table(names, rows)),
+    })
 }
 
 /// Fills the targets with the items that the workloads read.
@@ -110,15 +129,14 @@ fn loads(rows: &[Row]) -> impl Iterator<Item = &Workload> {
     rows.iter().map(|row| &row.workload)
 }
 
-fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
+fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let row = |(workload, bar): (Workload, f64)| Row { name: workload.name.to_owned(), workload, bar };
     let rows = request.wanted(SINGLE.map(row).to_vec());
     if rows.is_empty() {
         return Ok(None);
     }
     let mut targets = vec![Target::alone(&contestants[0], &SETTINGS)?, Target::alone(&contestants[1], &SETTINGS)?];
-    let name = format!("{} --io epoll", contestants[0].name);
-    targets.push(Target::alone_with(&contestants[0], &SETTINGS, "--io epoll")?.named(&name));
+    targets.push(Target::alone_with(&contestants[0], &SETTINGS, "--io epoll")?.named(BY_EPOLL));
     for other in &contestants[2..] {
         targets.push(Target::alone(other, &SETTINGS)?);
     }
@@ -130,7 +148,7 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<St
 
 /// Measures clusters beside a single server: by io_uring, by epoll, and with all clients on one node. Each setup runs
 /// alone, because nodes exchange messages even when idle.
-fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
+fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let row = |name: &str, workload, bar| Row { name: name.to_owned(), workload, bar };
     let settings: [(usize, &str, bool, Vec<Row>); 4] = [
         (3, "--read one", false, vec![row("3 nodes: GET 1 KB at one", GET_1K, 1.10)]),
@@ -149,8 +167,7 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
         (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.5)]),
         (6, "--replicas 2 --read one", false, vec![row("6 nodes, 2 copies: GET 256 KB at one", GET_CHUNK, 2.0)]),
     ];
-    let yardstick = format!("{} queried directly", contestants[1].name);
-    let mut names = [CLUSTER, &yardstick, BY_EPOLL, THROUGH_ONE_NODE].map(str::to_owned).to_vec();
+    let mut names = [CLUSTER, &contestants[1].name, BY_EPOLL, THROUGH_ONE_NODE].map(str::to_owned).to_vec();
     let mut seen = Vec::new();
     for (nodes, more, is_proxied, rows) in settings {
         let rows = request.wanted(rows);
@@ -171,11 +188,11 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
         targets.insert(3, targets[0].through_first().named(THROUGH_ONE_NODE));
         seen.extend(measured(&request.plan, &targets, &rows)?);
     }
-    Ok(part("Clusters", &names, &seen))
+    Ok(part("All nodes of a cluster", &names, &seen))
 }
 
 /// Two workers beside one, with neither servers nor generator bound to a core.
-fn workers(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
+fn workers(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let row = |workload: Workload| Row { name: format!("two workers: {}", workload.name), workload, bar: 1.10 };
     let rows = request.wanted([GET_1K, SET_1K].map(row).to_vec());
     if rows.is_empty() {
@@ -194,7 +211,7 @@ fn workers(contestants: &[Contestant], request: &Request) -> Result<Option<Strin
     Ok(part("Two workers", &names, &seen?))
 }
 
-fn syscalls(contestants: &[Contestant], request: &Request) -> Result<Option<String>> {
+fn syscalls(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let rows = syscalls::wanted(&request.only);
     if rows.is_empty() {
         return Ok(None);

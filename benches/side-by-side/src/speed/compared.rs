@@ -61,6 +61,22 @@ pub(crate) fn table(names: &[String], rows: &[MeasuredRow]) -> String {
     table.to_string()
 }
 
+/// The yardstick's processor time, and the median ratio of every other target to it.
+pub(crate) fn summary_table(names: &[String], rows: &[MeasuredRow]) -> String {
+    let compared = || (0..names.len()).filter(|at| *at != 1);
+    let mut header = vec!["load".to_owned(), format!("{}, µs", names[1])];
+    header.extend(compared().map(|at| names[at].clone()));
+    let mut table = Table::new(header);
+    for row in rows {
+        let yardstick = &row.columns[1];
+        let shown = |samples: &Samples| format!("{:.2}", ratio(samples, yardstick, Sample::micros_each).median);
+        let mut cells = vec![row.name.clone(), format!("{:.1}", median(yardstick.iter().map(Sample::micros_each)))];
+        cells.extend(compared().map(|at| row.columns.get(at).map_or("-".to_owned(), shown)));
+        table.row(cells);
+    }
+    format!("{table:#}")
+}
+
 impl MeasuredRow {
     /// For so many columns, of which those that took no part are dashes.
     fn cells(&self, columns: usize) -> Vec<String> {
@@ -94,7 +110,7 @@ fn cpu_ratio(ours: &Samples, theirs: &Samples) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{MeasuredRow, table};
+    use super::{MeasuredRow, summary_table, table};
     use crate::speed::rounds::Sample;
 
     #[test]
@@ -105,6 +121,9 @@ mod tests {
         let ours = ["5.00, 100.0, 50 %", "5.00, 100.0, 50 %", "-", "-", "1.00 (0.80-1.20)", "1.00", "0.95", "MISSED"];
         assert_eq!(row.cells(3)[1..], ours);
         let names = ["a", "b", "c"].map(str::to_owned);
-        assert_eq!(table(&names, &[row]).lines().count(), 3);
+        let rows = [row];
+        assert_eq!(table(&names, &rows).lines().count(), 3);
+        let summary = "| load | b, µs | a | c |\n|---|---|---|---|\n| GET | 5.0 | 1.00 | - |\n";
+        assert_eq!(summary_table(&names, &rows), summary);
     }
 }
