@@ -25,47 +25,23 @@ PAGE_WIDTH = 120
 PREFACE = """\
 # What clients see while nodes come and go
 
-This page compares memring with memcached while nodes fail, restart, join and leave. `make survive` wrote it at commit
+This page compares memring with memcached while nodes fail, restart, join and leave. `make survive` generated it at commit
 {commit}, {where}. The servers and the load share the machine.
 
-**Servers.** Three nodes with `-m {memory}` hold {keys:,} keys of {value_bytes} bytes. memring keeps three, two or one copies
-of each key, and has its defaults otherwise. Each run has new nodes: {calm:.0f} s of calm, the event, {after:.0f} s of calm.
+Three nodes with `-m {memory}` hold {keys:,} keys of {value_bytes} bytes. grafana/gomemcache sends {rate:,} operations a second,
+{set_share:.0%} of them sets, and reads {batch_keys} keys at once every {batch_ms} ms. Its timeout is {timeout_ms} ms. It does not
+write a missed key again, so only the regular sets bring lost keys back. A killed node starts again after {down:.0f} s, a hang lasts
+{pause:.0f} s or {outage:.0f} s, each node of a rolling restart is down for {restart:.0f} s, and added nodes stay for {hold:.0f} s.
 
-**Events.** A killed node starts again after {down:.0f} s. A node hangs for {pause:.0f} s, or for {outage:.0f} s in the last
-section. In the rolling restart, each node is down for {restart:.0f} s. Two added nodes stay for {hold:.0f} s.
+memring keeps three copies, and clients reach it through one address, as with a Kubernetes Service (*service* in the charts).
+memcached servers do not share keys, so its clients hash over the ready servers, which they look up every {refresh:.0f} s (*list*).
 
-**Load.** grafana/gomemcache sends {rate:,} single operations a second, {set_share:.0%} of them sets. Every {batch_ms} ms it
-also reads {batch_keys} keys at once. Its timeout is {timeout_ms} ms to connect, and the same for an answer. Each operation
-has a planned start, and its wait counts from then, also if it fails. Clients do not write a missed key again, so only the
-regular sets bring lost keys back. pymemcache adds {thin_rate} gets a second.
-
-**Set-up *service*.** Clients have one address. Their connections go to the ready nodes in turn, as with a Kubernetes
-Service. memcached servers do not share keys, so two of three gets miss there even in calm.
-
-**Set-up *list*.** Clients choose a node by Grafana's jump hash over the addresses of the ready nodes, and look these up every
-{refresh:.0f} s, as in DNS. pymemcache uses its own hash over a fixed list.
-
-A memring node is ready while `/readyz` succeeds, and a memcached server while it accepts connections. Both are checked every
-100 ms.
-
-**Columns.** A figure of several runs is their median, with the worst in brackets.
-
-- Lowest hit rate: hits of the answered gets, in the worst window of 5 s.
-
-- Failed on the node away: failures from the node that was killed, stopped or restarted at that moment.
-
-- Batches failed after 100 ms: those that were due more than 100 ms after the event began.
-
-- Slowest: the longest wait of a single operation since the event began, timeouts included.
-
-- Slow seconds: those with a p99 above five times the calm one.
-
-- First second: operations answered in the first second of the event, compared with a calm second.
-
-- RSS: the largest node. Its limit is 1.05 times `-m`, plus 15 MB, 64 MB for hints and 4 KB a connection.
-
-- Hints, below the last table: the run whose delivery took longest.
+The hit rate is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
+multi-gets that got an error or timed out. Each figure is the median of the runs (`RUNS={runs}`). `make survive` also prints latencies, memory and
+the figures of other setups.
 """
+# The page's table compares each server as people deploy it.
+COMPARED = (("service", "memring N=3"), ("list", "memcached"))
 
 # Each column: its heading, and whether a small number is the worse one.
 COLUMNS = {
@@ -188,18 +164,37 @@ def asides(names, runs):
     return [f"- {names[1]}, {names[0]}: {'; '.join(told)}."] if told else []
 
 
+def lowest_hit_rate(cell):
+    rates = cell["figures"]["hit_rate"]
+    return 100 * min(rates[phase] or 0 for phase in ("within", "after"))
+
+
+def failed_requests(cell):
+    return sum(map(sum, cell["figures"]["failed"].values()))
+
+
+def summary(groups):
+    """The figures of one event in the page's table."""
+    return [
+        format(statistics.median(map(figure, groups[names])), style) if names in groups else "-"
+        for figure, style in ((lowest_hit_rate, ".1f"), (failed_requests, ",.0f"))
+        for names in COMPARED
+    ]
+
+
 def write(cells):
     """Writes all of docs/survive.md, and docs/survive/*.png."""
     folder = pathlib.Path("docs/survive")
     folder.mkdir(exist_ok=True)
-    told = tables(cells)
+    table = ["", "| event | memring: hits, % | memcached: hits, % | memring: failed | memcached: failed |", "|---" * 5 + "|"]
+    charts = []
     for event, title in TITLES.items():
         groups = grouped(cells, event)
         if groups:
             plots.draw(folder / f"{event}.png", {names: runs[0] for names, runs in groups.items()})
-            at = told.index(f"## {title}") + 1
-            told[at:at] = ["", f"![hit rate and waits: {title}](survive/{event}.png)"]
-    pathlib.Path("docs/survive.md").write_text("\n".join(preface(cells[0]["settings"]) + told) + "\n")
+            table.append(f"| {' | '.join([title, *summary(groups)])} |")
+            charts += ["", f"## {title}", "", f"![Hit rate and p99 over time](survive/{event}.png)"]
+    pathlib.Path("docs/survive.md").write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n")
     print("survive: docs/survive.md is written", flush=True)
 
 
