@@ -229,6 +229,7 @@ fn what_a_write_did_not_find_does_not_return_with_copies_that_were_being_restore
     cluster.evict(leader, "key");
     assert_eq!(cluster.call(leader, "touch key 100"), Some(Response::NotFound));
     cluster.run_for(millis(200));
+    assert_eq!(ALL.map(|node| cluster.holds(node, "key")), [false; 3]);
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
 }
 
