@@ -35,6 +35,7 @@ write a missed key again, so only the regular sets bring lost keys back. A kille
 
 memring keeps three copies, and clients reach it through one address, as with a Kubernetes Service (*service* in the charts).
 memcached servers do not share keys, so its clients hash over the ready servers, which they look up every {refresh:.0f} s (*list*).
+The difference in failed requests comes from these setups: a client with a list also keeps sending to a memring node that is away.
 
 The hit rate is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
 multi-gets that got an error or timed out. Each figure is the median of the runs (`RUNS={runs}`). `make survive` also prints latencies, memory and
