@@ -84,8 +84,8 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
     }
     let names: Vec<String> = contestants.iter().map(|contestant| contestant.name.clone()).collect();
     let text = |table: fn(&Section) -> Option<&String>| {
-        let titled = |part: &Section| Some(format!("\n### {}\n\n{}", part.title, table(part)?));
-        page::facts(&names, &request.command) + &parts.iter().filter_map(titled).collect::<String>()
+        let with_heading = |part: &Section| Some(format!("\n### {}\n\n{}", part.title, table(part)?));
+        page::facts(&names, &request.command) + &parts.iter().filter_map(with_heading).collect::<String>()
     };
     println!("{}", text(|part| Some(&part.details)));
     if request.page.is_empty() {
