@@ -76,7 +76,7 @@ pub(crate) fn command() -> Command {
             "No item is lost: the node serves clients until the other nodes hold all its data. Then it leaves the ring, and\n\
              forwards requests until you stop it. If you start it again with --join, it joins as a new member. The node\n\
              continues if this command stops. Run the command again to watch the progress. --force and --cancel need the admin port.\n\
-             So does the drain if the node refuses it from clients. To remove a node that is down, use memring remove.\n\n\
+             With --disable-drain on the node, every drain does. To remove a node that is down, use memring remove.\n\n\
              Examples:\n  memring drain\n  memring drain --cancel\n  memring drain --server memring-2:11211 --json",
         )
 }
