@@ -34,7 +34,8 @@ write a missed key again, so only the regular sets bring lost keys back. A kille
 {pause:.0f} s or {outage:.0f} s, each node of a rolling restart is down for {restart:.0f} s, and added nodes stay for {hold:.0f} s.
 
 memring keeps three copies, and clients reach it through one address, as with a Kubernetes Service (*service* in the charts).
-memcached servers do not share keys, so its clients hash over the ready servers, which they look up every {refresh:.0f} s (*list*).
+memcached servers do not share keys, so two of three gets would miss behind such an address. Its clients hash over the ready
+servers, which they look up every {refresh:.0f} s (*list*).
 The difference in failed requests comes from these setups: a client with a list also keeps sending to a memring node that is away.
 
 The hit rate is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
@@ -44,7 +45,10 @@ the figures of other setups.
 # The page's table compares each server as people deploy it.
 COMPARED = (("service", "memring N=3"), ("list", "memcached"))
 
-# Each column: its heading, and whether a small number is the worse one.
+# Each column: its heading, and whether a small number is the worse one. Waits count from an operation's planned start.
+# "The node away" is the one that was killed, stopped or restarted at that moment. "After 100 ms" counts from the start of the event.
+# A slow second has a p99 above five times the calm one. "First second" compares the answers in it with those of a calm second.
+# The limit of RSS is 1.05 times `-m`, plus 15 MB, 64 MB for hints and 4 KB a connection.
 COLUMNS = {
     "lowest hit rate, %: before / within / after": min,
     "failed on the node away: gets / sets / batches": max,
